@@ -28,7 +28,7 @@ from malachi_model.checker.exits import Exit
 from malachi_model.reference import rolling
 from malachi_model.reference.frontend import Options
 from tests.cluster_logs import judged, run_of
-from tests.more_brokers import FAULTY_BROKERS
+from tests.more_brokers import ONE_TOO_FAR
 
 MODEL = (sys.executable, "-m", "malachi_model.checker")
 
@@ -150,7 +150,7 @@ def test_an_adapter_that_shows_no_state_is_judged_by_replies_and_effects():
 
         return Remote(Bench(lambda: InProcess(Shy()), Limits()))
 
-    schedule, (faulty,) = schedule_of("1", Shape(1, 30)), FAULTY_BROKERS
+    schedule, faulty = schedule_of("1", Shape(1, 30)), ONE_TOO_FAR
 
     assert play(schedule, [member(replace(faulty, calls={}).adapter())]).departure is None
     assert play(schedule, [member(faulty.adapter())]).departure.op != "adopt_offsets"
