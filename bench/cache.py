@@ -1,23 +1,37 @@
-"""Is the cache exact? Change helpers, constants and defaults, and check with it and without.
+"""Is the cache exact? Change the sources, and check with it and without.
 
-Changes are drawn from the sources until so many of each kind have changed a result. Exits with 1
-if the two checks ever differ.
+Changes of helpers, constants, defaults, invariants of harm and scripts, and reported faults, are
+drawn until so many of each kind have changed a result. Exits with 1 if the two checks ever differ.
 """
 
 import argparse
 import ast
 import json
 import random
+import re
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bench.checkouts import Checkout
+from bench.checkouts import Checkout, reported_faults
 
-SCOPES = ("moves", "split-again", "read-overrun", "overlap")
-FILES = ("reference/*.py", "spec/vocabulary.py", "checker/world/behaviours/[pr][au]*.py")
+SCOPES = (
+    "moves",
+    "split-again",
+    "read-overrun",
+    "overlap",
+    "client-retry",
+    "client-retention",
+    "client-groups",
+)
+FILES = (
+    "reference/*.py",
+    "spec/vocabulary.py",
+    "checker/world/behaviours/[pr][au]*.py",
+    "checker/world/clients/*.py",
+)
 
 
 def places(tree: ast.Module) -> Iterator[tuple[str, ast.expr]]:
@@ -54,6 +68,23 @@ def changes(root: Path) -> Iterator[tuple[str, str, int, str]]:
                 yield kind, str(path.relative_to(root)), node.lineno, "\n".join(lines)
 
 
+def changes_for_clients(root: Path, scopes: Collection[str]) -> Iterator[tuple[str, str, int, str]]:
+    """The same of invariants of harm, of these scopes' scripts, and of the faults they notice."""
+    for fault, name, line, text in reported_faults(root):
+        if fault["scope"] in scopes:
+            yield "fault", name, line, text
+    scripts = rf"\[(?:{'|'.join(map(re.escape, scopes))})\.world\.script\].*?\n\n"
+    for kind, name, within, old, new in (
+        ("harm", "spec/laws/harm.py", ".+", "    return ", "    return not "),
+        ("script", "checker/world/scopes.toml", scripts, "f1", "f2"),
+    ):
+        text = (root / name).read_text("utf-8")
+        for part in re.finditer(within, text, re.DOTALL):
+            for found in re.compile(old).finditer(text, *part.span()):
+                before, after = text[: found.start()], text[found.end() :]
+                yield kind, name, before.count("\n") + 1, before + new + after
+
+
 def result(copy: Checkout, *arguments: str) -> tuple[int, object]:
     """The exit code and the report of a check, without its times."""
     done = copy.run("check", "--format", "json", *arguments)
@@ -71,7 +102,7 @@ def main() -> int:
     noticed, tried, wrong = Counter[str](), 0, 0
     with TemporaryDirectory() as folder:
         copy = Checkout(Path(folder))
-        drawn = list(changes(copy.root))
+        drawn = [*changes(copy.root), *changes_for_clients(copy.root, given.scopes)]
         random.Random(0).shuffle(drawn)  # noqa: S311 - the same every time
         for kind, name, line, text in drawn:
             if noticed[kind] >= given.each:

@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -57,6 +58,18 @@ class Checkout:
         text = (self.root / name).read_text("utf-8")
         end = text.index('"""\n', text.index(f"def {function}(")) + len('"""\n')
         return f"{text[:end]}    {line}\n{text[end:]}"
+
+
+def reported_faults(root: Path) -> Iterator[tuple[dict[str, str], str, int, str]]:
+    """Each reported fault that a scope notices, with its file, its line and the file's new text."""
+    listed = tomllib.loads((ROOT / "tests/data/reported_faults.toml").read_text("utf-8"))
+    for fault in (each for each in listed["fault"] if "scope" in each):
+        module, function = fault["function"].split(":")
+        name = f"reference/{module}.py"
+        text = (root / name).read_text("utf-8")
+        at = text.index(fault["old"], text.index(f"def {function}("))
+        edited = text[:at] + fault["new"] + text[at + len(fault["old"]) :]
+        yield fault, name, text.count("\n", 0, at) + 1, edited
 
 
 def commit_all(root: Path) -> None:

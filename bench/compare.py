@@ -1,11 +1,12 @@
 """Does `compare` tell changes from refactorings? `python -m bench.compare [PART...]`
 
 faults        every defect and every remedy differs from the reference
+reported      so does each reported fault that an invariant notices, as an edit of the source
 refactorings  20 commits that were to change no behaviour show no difference
 redesign      nor do the 230 commits that followed the first release
 request       the whole command for a change of one rule takes less than a minute
 
-The second and third need the history of the repository. Exits with 1 where a claim fails.
+Refactorings and redesign need the history of the repository. Exits with 1 where a claim fails.
 """
 
 import json
@@ -21,6 +22,7 @@ from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from bench.checkouts import Checkout, reported_faults
 from malachi_model.checker.compare.comparison import Selection, compare
 from malachi_model.checker.compare.sources import FOLDERS
 from malachi_model.checker.compare.versions import opened
@@ -51,6 +53,19 @@ def faults() -> Iterator[bool]:
         said = ", ".join(f"{x.kind} after {len(x.run)} steps" for x in found.differences)
         print(f"{name}: {said or f'NOT TOLD APART {found.gaps}'}", flush=True)
         yield bool(found.differences)
+
+
+def reported() -> Iterator[bool]:
+    """Compare each reported fault in the scope that notices it."""
+    with TemporaryDirectory() as folder:
+        copy = Checkout(Path(folder))
+        for fault, name, _, text in reported_faults(copy.root):
+            chosen = Selection([fault["scope"]], skipped=("findings", "scenarios"))
+            with copy.edited(name, text), opened(str(ROOT), str(copy.root)) as pair:
+                found = compare(pair, chosen)
+            said = ", ".join(f"{x.kind} in {x.cause.function}" for x in found.differences)
+            print(f"{fault['name']}: {said or f'NOT TOLD APART {found.gaps}'}", flush=True)
+            yield bool(found.differences)
 
 
 def command(old: str, new: str) -> tuple[dict[str, Any], float]:
@@ -106,7 +121,7 @@ def request() -> Iterator[bool]:
 
 def main() -> None:
     """Run the parts that are named, or all."""
-    parts = {each.__name__: each for each in (faults, refactorings, redesign, request)}
+    parts = {each.__name__: each for each in (faults, reported, refactorings, redesign, request)}
     if not parts.keys() >= {*sys.argv[1:]}:
         sys.exit(__doc__)
     found = {name: [*parts[name]()] for name in sys.argv[1:] or parts}

@@ -182,3 +182,18 @@ def test_bad_arguments_get_one_line(words, code, said, capsys):
 
     (line,) = capsys.readouterr().err.splitlines()
     assert said in line
+
+
+def test_another_answer_to_a_client_is_a_difference_and_another_script_is_none(copy, compared):
+    for name, old, new in (
+        ("reference/producing.py", "(range_id, first, last)", "(range_id, first, last + 1)"),
+        ("checker/world/scopes.toml", '"f1 produces p0"', '"f1 produces p1"'),
+    ):
+        (copy / name).write_text((copy / name).read_text("utf-8").replace(old, new), "utf-8")
+
+    code, report = compared(ROOT, copy, "--scope=client-waiting", "--scope=client-roll", *ALONE)
+
+    (found,) = report["differences"]
+    assert (code, found["kind"], found["cause"]["function"]) == (1, "reply", "_produce_group")
+    assert found["new"]["breaks"] == ["a_producer_is_told_where_its_records_are"]
+    assert {each["name"] for each in report["not_compared"]} == {"client-roll"}

@@ -17,6 +17,9 @@ from malachi_model.checker.differences import ABSENT
 from malachi_model.checker.search.model import Guard, Law, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.tables import Row, Successors, judges_step, run_rule
 
+Answers = Callable[[Step, Parts, Parts], Parts]
+"""What clients are answered in a step, given the parts before and after it. No state holds that."""
+
 
 class End(NamedTuple):
     """One outcome of a step in one version."""
@@ -79,9 +82,15 @@ class Product:
     """Two models in lockstep, and the partings that were met so far."""
 
     def __init__(
-        self, old: Model, new: Model, values: Values, ran: set[int], laws: Collection[str] = ()
+        self,
+        old: Model,
+        new: Model,
+        values: Values,
+        ran: set[int],
+        laws: Collection[str] = (),
+        answers: Sequence[Answers] = (),
     ) -> None:
-        self.values, self.ran = values, ran
+        self.values, self.ran, self.answers = values, ran, answers
         self.probes: set[int] = set()
         self.partings: dict[Hashable, Parting] = {}
         """One of each signature: the same rule, changed code and fields."""
@@ -271,8 +280,9 @@ class JointStep(Joint):
             if places and not is_loose:
                 continue
             paired.update(map(id, ends))
-            if places or ends[0].label != ends[1].label:
-                yield parting("replaced" if places else "reply", ends=ends, places=places)
+            apart = places or self._answered(states, ends)
+            if apart or ends[0].label != ends[1].label:
+                yield parting("replaced" if places else "reply", ends=ends, places=apart)
             if not places:
                 yield Both(self.name, ends, numbers)
                 yield from self._judged(states, ends)
@@ -289,6 +299,13 @@ class JointStep(Joint):
             if name in product.shared
             for place in product.values.places(*product.pairs[number], name)
         )
+
+    def _answered(self, states: list[Parts], ends: tuple[End, End]) -> Places:
+        if not self.product.answers:
+            return ()
+        sides = zip(self.product.answers, self.steps, states, ends, strict=True)
+        old, new = (ask(step, state, end.written) for ask, step, state, end in sides if step)
+        return self.product.values.places(old, new, "answers")
 
     def _judged(self, states: list[Parts], ends: tuple[End, End]) -> Iterator[Parting]:
         for laws in self.product.step_laws:

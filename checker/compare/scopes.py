@@ -39,8 +39,9 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Result:
     values = Values({*map(shape_of, pair.old.classes())} & {*map(shape_of, pair.new.classes())})
     laws = {*pair.sources.laws, *(each.defect.caught_by for each in pair if each.defect)}
     laws |= {each.finding.law for each in pair if each.finding}
-    product = Product(old, new, values, pair.sources.ran, laws)
     scope = Scope(pair, name, (old, new))
+    answers = [each.answers() for each in pair if scope.has_clients]
+    product = Product(old, new, values, pair.sources.ran, laws, answers)
     first = tuple(
         place
         for part in sorted(product.shared)
@@ -50,7 +51,8 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Result:
         start = End("the initial state", {})
         parting = Parting("replaced", None, start.label, (start, start), first)
         cause = cause_of(pair, (), (), Cause(start.label))
-        result.differences.append(scope.told([], parting, cause))
+        if old.bounds == new.bounds:  # another script or bound is no other behaviour
+            result.differences.append(scope.told([], parting, cause))
         result.gaps.append(Gap("scope", name, "the versions begin in different states"))
         return result
     report = search(product.model, max_states=max_states, options=ONE_CORE)
@@ -99,6 +101,7 @@ class Scope:
 
     def __init__(self, pair: Pair, name: str, models: tuple[Model, Model]) -> None:
         self.pair, self.name = pair, name
+        self.has_clients = all("surroundings" in each.initial for each in models)
         self.stages = [
             Stage(model, version["scope_named"](name).show)
             for version, model in zip(pair, models, strict=True)
@@ -114,7 +117,7 @@ class Scope:
         for signature, parting in product.partings.items():
             cause = self.cause(parting)
             is_answer = self.pair.overlays or (cause.fields and "checker/" not in cause.place)
-            if parting.kind == "reply" and not is_answer:
+            if parting.kind == "reply" and not (is_answer or parting.places):
                 yield Gap("label", parting.rule, " -> ".join(x.label for x in parting.ends if x))
                 continue
             alike = (kind == parting.kind and cause.is_like(other) for kind, other in known)
@@ -128,6 +131,8 @@ class Scope:
         """The function that a parting comes from."""
         calls = []
         for version, again in zip(self.pair, parting.again, strict=True):
+            if self.has_clients:  # a step that is remembered would make no call
+                version["_play"].cache_clear()
             with recording(version) as made:
                 again()
             calls.append(made)

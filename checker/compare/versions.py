@@ -7,7 +7,8 @@ share `checker.search.model` with this program, whose search runs the models of 
 import re
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from importlib import import_module
@@ -26,7 +27,7 @@ from malachi_model.checker.compare.results import raised
 from malachi_model.checker.compare.sources import FOLDERS, PACKAGE, PROBE, Sources, source_of
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.search import model as contract
-from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.model import Model, Parts, Step
 
 INSTALLED = Path(__file__).resolve().parents[2]
 PACKAGES = ("malachi_older", "malachi_newer")
@@ -37,6 +38,8 @@ MODULES = {
     "defect_named": "world.defects",
     "FINDINGS finding_named closing": "world.findings",
     "judged_by world_with": "world.seeding",
+    "owner_of": "world.behaviours.stepping",
+    "_play": "world.clients.steps",
     "Bench": "conform.running",
     "Limits": "conform.messages",
     "InProcess": "conform.channel conform.transports.inprocess",
@@ -119,6 +122,20 @@ class Version:
         else:
             built = self["scope_named"](scope).build()
         return built
+
+    def answers(self) -> Callable[[Step, Parts, Parts], Parts]:
+        """What tells the answers to clients in a step of a script, by kind and number."""
+        owner_of = self["owner_of"]
+
+        def answered(step: Step, before: Parts, after: Parts) -> Parts:
+            found, counts = {}, Counter[str]()
+            for each in owner_of(step.rule).answers(step, before, after):
+                kind = type(each).__name__.lower()
+                counts[kind] += 1
+                found[f"{kind} {counts[kind]}"] = each
+            return found
+
+        return answered
 
     def world(self, scope: str) -> World | None:
         """How a case names that model. A case has a defect or a remedy in its own scope alone."""
