@@ -20,7 +20,7 @@ from malachi_model.checker.search.model import Law, ProgressGoal, StepLaw
 from malachi_model.checker.world.causes import ASSUMED, cause_of
 from malachi_model.checker.world.defects import DEFECTS, defect_named
 from malachi_model.checker.world.findings import FINDINGS, Finding, Remedy, finding_named
-from malachi_model.checker.world.harms import HARMS, named_witness
+from malachi_model.checker.world.harms import HARMS, witness_for
 from malachi_model.checker.world.idling import why_idle
 from malachi_model.checker.world.invariants import in_words
 from malachi_model.checker.world.scopes import SCOPES
@@ -182,16 +182,21 @@ def closing_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
         yield "which leaves", f"{each.law} broken: {each.reason}"
 
 
+def titled(name: str, title: str) -> str:
+    """`D09 SEAL-KEEPS-MAX`; the title alone of a fault that has no number."""
+    return title if name.islower() else f"{name} {title}"
+
+
 def of_law(law: KnownLaw) -> Explanation:
     """What there is to know of a law: the story is that of the shortest change that breaks it."""
     defects = sorted((d for d in DEFECTS if d.caught_by == law.name), key=lambda d: d.steps)
     if law.name in HARMS and not defects:
-        defects = list(named_witness(law.name))
+        defects = list(witness_for(law.name))
     breakers: list[Defect | Finding] = list(defects)
     breakers += [each for each in FINDINGS if each.law == law.name]
     facts = [*speaking_facts(law), ("searched in", some_of(law.scopes) or "findings alone")]
     facts += [proof_of(law.name)]
-    facts += [("broken by", f"{each.name} {each.title}") for each in breakers]
+    facts += [("broken by", titled(each.name, each.title)) for each in breakers]
     return Explanation(
         kind="law",
         name=law.name,

@@ -7,7 +7,7 @@ from textwrap import wrap
 from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.differences import differences, shown
-from malachi_model.checker.pages.explanations import Explanation, of_defect, of_finding
+from malachi_model.checker.pages.explanations import Explanation, of_defect, of_finding, titled
 from malachi_model.checker.pages.recorded import Record, record_of, scope_of
 from malachi_model.checker.pages.sequences import scene_of, sequence_diagram, sequence_svg
 from malachi_model.checker.pages.traces import shown_by, trace_json
@@ -179,14 +179,17 @@ def told_of(found: Explanation, record: Record, trace: Trace) -> Told:
     scene = scene_of(record.build(), trace, scope.roles)
     notes = [f"breaks {law.name} [{law.clause}]"]
     notes += [] if trace.loop is None else [f"from step {trace.loop + 1} on it goes round for ever"]
-    words = f"{record.name} {record.title}, in the scope {record.scope}"
+    words = f"{titled(record.name, record.title)}, in the scope {record.scope}"
+    # `defects` shows a fault in its own scope, where it may break another invariant.
+    is_listed = record.kind != "defect" or found.shown_by in DEFECTS
+    again = f"{record.kind}s {record.name}" if is_listed else f"explain {found.name}"
     return Told(
         words=words if found.kind == "law" else f"In the scope {record.scope}",
         steps=tuple(rows(shown_by(scope, trace))),
         loop=trace.loop,
         remark=trace.remark,
         diagram=sequence_diagram(scene, notes),
-        again=f"malachi-model {record.kind}s {record.name}",
+        again=f"malachi-model {again}",
         trace=trace_json(shown_by(scope, trace)),
     )
 

@@ -20,6 +20,7 @@ REFUSALS: tuple[tuple[Callable[[World], object], str], ...] = (
         lambda world: world.is_reshaped,
         "its records are told apart by their keys, one by one",
     ),
+    (lambda world: world.script, "its script names each record, and its clients count them"),
     (lambda world: world.settles, IN_THE_END),
     (lambda world: world.reads, "its consumer takes single records"),
 )

@@ -41,11 +41,11 @@ def witness_of(law: str) -> tuple[str, str]:
     return fault, scope
 
 
-def named_witness(law: str) -> Iterator[Defect]:
-    """That fault as one which this invariant catches there, if it has a number."""
+def witness_for(law: str) -> Iterator[Defect]:
+    """That fault as one which this invariant catches there."""
     name, scope = witness_of(law)
     fault = replace(FAULTS[name], scope=scope, caught_by=law)
-    if fault.number and (trace := search(fault.build()).trace):
+    if trace := search(fault.build()).trace:
         yield replace(fault, steps=len(trace.moves))
 
 
