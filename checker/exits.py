@@ -13,7 +13,7 @@ from malachi_model.checker.search.report import (
     ModelError,
     NoMachineCodeError,
 )
-from malachi_model.checker.wording import unknown
+from malachi_model.checker.wording import MistakeError, unknown
 
 
 class Exit(IntEnum):
@@ -78,7 +78,7 @@ def explained(error: BaseException) -> tuple[str, Exit]:
     match error:
         case click.ClickException():
             return usage_line(error), Exit.USAGE
-        case CommandError() | CheckpointError() | NoMachineCodeError():
+        case CommandError() | MistakeError() | CheckpointError() | NoMachineCodeError():
             return str(error), getattr(error, "code", Exit.USAGE)
         case EndedError():
             return str(error), Exit.UNFINISHED

@@ -15,6 +15,10 @@ LONGEST = 80
 """So many characters of a name that nobody knows are said."""
 
 
+class MistakeError(Exception):
+    """A mistake in a data file of the checkout. The text says where, and what to do."""
+
+
 def nearest(name: str, words: Sequence[str]) -> list[str]:
     """Those that begin so, then those that are spelt much alike, in capitals or not."""
     plain, known = name.lower(), {word.lower(): word for word in words}

@@ -17,7 +17,8 @@ from malachi_model.checker.search.explore import search
 from malachi_model.checker.world.behaviours.worlds import world_named
 from malachi_model.checker.world.clients.parts import record_named, size_of
 from malachi_model.checker.world.clients.scene import PHRASES
-from malachi_model.checker.world.clients.steps import UNMET, actors_of, task_of
+from malachi_model.checker.world.clients.scripts import actors_of, task_of
+from malachi_model.checker.world.clients.steps import UNMET
 from malachi_model.checker.world.defects import DEFECTS, FAULTS, defect_named
 from malachi_model.checker.world.harms import (
     CLIENT_SCOPES,
@@ -122,7 +123,7 @@ def test_a_line_is_one_act_or_is_refused_by_its_words():
     for _ in range(2000):
         words = re.split(", but| in vain", draw.choice(lines))[0].split()
         words[draw.randrange(len(words))] = draw.choice([*words, "f2", "f3", "r1", "", "("])
-        line = " ".join(words)
+        line = " ".join(filter(None, words))
         fitting = [name for name, phrase in PHRASES.items() if re.fullmatch(phrase, line)]
         if fitting:
             assert [task_of(line, is_whole=False).name] == fitting

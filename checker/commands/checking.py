@@ -47,7 +47,9 @@ from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import REQUEST, Limits, Progress, Report, Trace
 from malachi_model.checker.search.traces import all_shortest
-from malachi_model.checker.wording import counted
+from malachi_model.checker.wording import MistakeError, counted
+from malachi_model.checker.world.behaviours.worlds import is_scripted
+from malachi_model.checker.world.clients.steps import refuse_unmet_faults
 from malachi_model.checker.world.invariants import known_laws
 from malachi_model.checker.world.kinds import Level, Scope, Size
 from malachi_model.checker.world.scopes import SCOPES, no_such_scope, scope_named
@@ -201,13 +203,21 @@ class Run:
                     scope, None if show is None else lambda far: show(progress_text(scope, far))
                 )
         except (Exception, KeyboardInterrupt) as error:
-            if not self.reports:
+            if not self.reports or isinstance(error, MistakeError):
                 raise
             # What the scopes before it came to is not lost with this one.
             line, code = explained(error)
             complain(f"{scope.name}: {line}")
             self.exits.append(code)
             return False
+        # Where the size has changed, it may be a rule that keeps a fault from happening.
+        is_asked = (
+            self.is_recording
+            or not scope.size
+            or (self.is_named and not size_problem(scope, report))
+        )
+        if is_asked and report.verdict == "holds" and is_scripted(scope.name):
+            refuse_unmet_faults(scope.build())
         if self.is_recording and record_sizes({scope.name: report}):
             scope = replace(scope, size=Size(report.states, report.transitions, report.depth))
         self.reports.append((scope, report))

@@ -7,7 +7,6 @@ from functools import cache, partial
 from itertools import chain
 from typing import Any, NamedTuple
 
-from malachi_model.checker.inputs import shipped_toml
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.world.behaviours.calling import COMMANDED
 from malachi_model.checker.world.behaviours.model import model_of
@@ -24,6 +23,7 @@ from malachi_model.checker.world.behaviours.rules import (
     serve_what_a_majority_holds,
 )
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, Script, World
+from malachi_model.checker.world.entries import read_entries
 from malachi_model.checker.world.goals import kind_of
 
 MODES = ("raft", "authoritative")
@@ -79,7 +79,7 @@ SETTING = re.compile(r"([a-z]+)=([0-9](?:\+[0-9])*)")
 @cache
 def listed() -> Mapping[str, Mapping[str, Any]]:
     """What `scopes.toml` says of each scope and world."""
-    return shipped_toml("malachi_model.checker.world", "scopes.toml")
+    return read_entries()
 
 
 @cache

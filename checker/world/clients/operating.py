@@ -41,7 +41,10 @@ GROUPS = (Group("g"), Group("h"))
 
 RANGE = r"(r\d+(?: of \w)?)"
 SEGMENT = r"(r\d)\.s(\d)"
-BROKERS = r"((?:b\d ?)+|nobody)"
+BROKERS = r"(b\d(?: b\d)*|nobody)"
+AT = r" at (?:start|\d+\.\d+)"
+POSITIONS = "|".join(rf"r\d+{of}{AT}(?:, r\d+{of}{AT})*" for of in ("(?: of t)?", " of u"))
+"""All of one commit are in one topic."""
 
 
 def range_named(name: str) -> RangeId:
@@ -100,7 +103,7 @@ def bind(scene: Scene, topic: TopicName, name: str) -> None:
     _set(scene, reply, {(topic, "policy"): policy})
 
 
-@act(r"F commits (.+) for ([gh])")
+@act(f"F commits ({POSITIONS}) for ([gh])")
 def commit(scene: Scene, said: str, group: Group) -> None:
     """Commit positions such as `r1 at 0.2, r2 at start`: a cursor is a source and an offset."""
     positions: dict[RangeId, commands.CommittedPosition] = {}

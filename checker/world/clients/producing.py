@@ -31,7 +31,7 @@ from malachi_model.spec.vocabulary import (
     TopicName,
 )
 
-RECORDS = r"((?:[a-z][0-3_-] ?)+?)(?: to (\w+))?"
+RECORDS = r"([a-z][0-3_-](?: [a-z][0-3_-])*)(?: to (\w+))?"
 """Such as `a0 b3 to u`: see `record_named`."""
 
 TIMEOUT = Failed("timeout")

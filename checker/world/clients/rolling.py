@@ -78,7 +78,7 @@ def sweep_and_fence(scene: Scene) -> None:
     send_fences(scene)
 
 
-@act(f"F (?:splits|merges) {RANGE}(?: and {RANGE})?")
+@act(f"F (?:splits(?!.* and )|merges(?=.* and )) {RANGE}(?: and {RANGE})?")
 def reshape(scene: Scene, *names: str | None) -> None:
     """[ROL-40] Close the head of each parent, and then send the command."""
     next_parent(scene, tuple(range_named(each) for each in names if each), ())

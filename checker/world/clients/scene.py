@@ -74,6 +74,7 @@ class Scene:
         self._fault = fault
         self.scripted = act.fault.split(" and ") if act.fault else []
         """The faults that the script asks for, until they have happened."""
+        self.possible: list[str] = []
         self.following: list[Task] = []
         self.answers: list[Answer] = []
         self.phrases: list[str] = []
@@ -121,6 +122,7 @@ class Scene:
 
     def goes_wrong(self, kind: str, phrase: str) -> bool:
         """Whether a fault happens here. The step is run once more for each place that asks."""
+        self.possible.append(phrase)
         if phrase in self.scripted:
             self.scripted.remove(phrase)
             self.has_failed = True

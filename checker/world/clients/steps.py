@@ -1,19 +1,22 @@
 """A script becomes the parts and the steps of a model."""
 
-import re
 from collections import Counter
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, replace
-from functools import cache
 from operator import not_
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from malachi_model.checker.search.model import Model, Outcome, Parts, Step
 from malachi_model.checker.world.behaviours.parts import TOPIC
 from malachi_model.checker.world.behaviours.rules import NOW, Rules
 from malachi_model.checker.world.behaviours.settings import Script
-from malachi_model.checker.world.behaviours.stepping import Condition, Outcomes, fault, step
-from malachi_model.checker.world.clients import consuming, coordinating, rolling  # noqa: F401 - their acts
+from malachi_model.checker.world.behaviours.stepping import (
+    Condition,
+    Outcomes,
+    fault,
+    owner_of,
+    step,
+)
 from malachi_model.checker.world.clients.operating import racks_named
 from malachi_model.checker.world.clients.parts import (
     BITS,
@@ -22,11 +25,12 @@ from malachi_model.checker.world.clients.parts import (
     Exposure,
     History,
     Surroundings,
-    Task,
     position_of,
     rank_of,
 )
-from malachi_model.checker.world.clients.scene import PHRASES, SHARED, TASKS, Scene
+from malachi_model.checker.world.clients.scene import SHARED, TASKS, Scene
+from malachi_model.checker.world.clients.scripts import actors_of, mistakes_in
+from malachi_model.checker.world.entries import mistake
 from malachi_model.checker.world.projection import Remembering
 from malachi_model.reference import frontend, refreshing, vnodes
 from malachi_model.spec.answers import Answer, Holding
@@ -34,55 +38,10 @@ from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import ByteSize, VnodeId
 
-LINE = re.compile(r"(?P<act>.+?)(?P<whole> at once)?(?P<wrong> in vain)?(?:, but (?P<fault>.+))?")
-"""An act may be one step, may have to be refused, and may meet a fault, told by its phrase."""
-
-AUDIT = (
-    "things settle",
-    "the consumer reads through f2",
-    "f1 produces x0 x_ and waits",
-    "f2 refreshes",
-    "f2 produces y0 y_ and waits",
-    "the consumer reads through f2",
-    "a new consumer reads through f1",
-)
-"""What `the audit` stands for: once all is quiet, both frontends take and serve every record."""
-
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
 """The topic `u` lives on v1. `t` hashes above both tokens, and so goes round to v2."""
 
 UNMET = "that fault does not come about"
-
-Tasks = tuple[Task, ...]
-
-
-@cache
-def task_of(line: str, *, is_whole: bool) -> Task:
-    """What a line of a script says. Raises a ValueError where it is no act."""
-    said = LINE.fullmatch(line)
-    for name, phrase in PHRASES.items():
-        if said and (found := re.fullmatch(phrase, said["act"])):
-            front = next((each for each in FRONTENDS if each in said["act"].split()), FRONTENDS[0])
-            is_one = is_whole or said["act"] != line
-            words = line.replace(" at once", "")
-            return Task(
-                name, front, found.groups(), words, is_one, said["fault"] or "", bool(said["wrong"])
-            )
-    raise ValueError(f"{line!r} is no act of a script: docs/clients.md lists them")
-
-
-def actors_of(script: Script) -> Mapping[str, Tasks]:
-    """The parts that hold what is still to be done, in the order of the script."""
-    together = {f"actor {number}": lines for number, lines in enumerate(script.together, 1)}
-    return {
-        name: tuple(
-            task_of(line, is_whole=name not in together)
-            for said in lines
-            for line in (AUDIT if said == "the audit" else (said,))
-        )
-        for name, lines in {"first": script.first, **together, "last": script.last}.items()
-        if lines
-    }
 
 
 def _first_parts(script: Script, faults: int) -> dict[str, Hashable]:
@@ -121,8 +80,36 @@ def _first_parts(script: Script, faults: int) -> dict[str, Hashable]:
 
 def scripted(name: str, script: Script, faults: int, rules: Rules) -> Model:
     """The model of a script, in which so many things may go wrong."""
+    for line, reason in mistakes_in(script):
+        raise mistake(name, line, reason)
     steps = tuple(_steps(script, faults, rules))
     return Model(name, _first_parts(script, faults), steps, bounds=script.in_words(faults))
+
+
+def refuse_unmet_faults(model: Model) -> None:
+    """Refuse a script with a line `..., but FAULT` whose fault happens in no run."""
+    actors = {each.reads[0]: owner_of(each.rule) for each in model.steps if each.rule_name == "act"}
+    first: dict[str, Any] = dict(model.initial)
+    unmet = {task: set[str]() for name in actors for task in first[name] if task.fault}
+    stack, seen = [first], set[Hashable]()
+    while stack and unmet:
+        state = stack.pop()
+        for made in model.steps:
+            name, read = made.reads[0], tuple(state[each] for each in made.reads)
+            for label, written in made.rule(*read):
+                if UNMET not in label:
+                    unmet.pop(state[name][0], None)
+                elif state[name][0] in unmet:
+                    played = _play(cast("Actor", actors[name]), read[: 1 + len(SHARED)], None)
+                    unmet[state[name][0]].update(played.possible)
+                after = state | dict(zip(made.writes, written, strict=True))
+                if (key := tuple(after.values())) not in seen:
+                    seen.add(key)
+                    stack.append(after)
+    for task, possible in unmet.items():
+        listed = ", ".join(map(repr, sorted(possible))) or "no fault"
+        said = f"{task.words!r} happens in no run: this act can meet {listed}"
+        raise mistake(model.name, task.fault, said)
 
 
 def _steps(script: Script, faults: int, rules: Rules) -> Iterator[Step]:
@@ -145,6 +132,8 @@ class Played(NamedTuple):
     answers: tuple[Answer, ...]
     chances: int
     """How often something could have gone wrong in it."""
+    possible: tuple[str, ...]
+    """The faults that a script could ask for in it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +182,7 @@ def _play(actor: Actor, values: tuple[Any, ...], fault_at: int | None) -> Played
         scene.say(UNMET)
     label = ": ".join(filter(None, (first.words, "; ".join(scene.phrases))))
     outcome = Outcome(label, ((*pending, *later), *scene.parts))
-    return Played(outcome, tuple(scene.answers), scene.chances)
+    return Played(outcome, tuple(scene.answers), scene.chances, tuple(scene.possible))
 
 
 def _holdings(scene: Scene) -> Iterator[Holding]:

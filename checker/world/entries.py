@@ -1,0 +1,125 @@
+"""Reading `scopes.toml`. People write it, so each mistake is one line with its place."""
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import fields
+from pathlib import Path
+from typing import Any
+
+from malachi_model.checker.inputs import UnreadableError, read_text, read_toml
+from malachi_model.checker.wording import MistakeError, unknown
+from malachi_model.checker.world.behaviours.settings import Duty, Fault, Script, World
+from malachi_model.checker.world.kinds import Level
+
+Table = Mapping[str, Any]
+
+KEYS: Table = {
+    "sentence": "",
+    "level": "",
+    "size": [0],
+    "findings": [""],
+    "idle": [""],
+    "world": {},
+    "needs": {},
+    "beyond": {},
+}
+"""What an entry may hold, each with an example of its type."""
+BESIDE_A_SCRIPT: Table = {"script": {}, "faults": 0, "is_sure": False, "like": ""}
+OF_A_SCRIPT: Table = {
+    **{each.name: each.default for each in fields(Script)},
+    "first": [""],
+    "together": [[""]],
+    "last": [""],
+    "unreliable": [""],
+}
+UNRELIABLE = (
+    *("batches", "followers", "fences", "commands", "replies", "vnodes", "recoveries", "reads"),
+    "stray answers",
+)
+TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", list: "list"}
+
+
+def _file() -> Path:
+    return Path(__file__).resolve().with_name("scopes.toml")
+
+
+def read_entries() -> Mapping[str, Table]:
+    """Every entry of the file. The acts of a script are read only when its model is built."""
+    try:
+        entries = read_toml(_file())
+    except UnreadableError as error:
+        raise MistakeError(error.located(_file())) from None
+    for name, entry in entries.items():
+        for word, reason in mistakes_in(entry):
+            raise mistake(name, word, reason)
+    return entries
+
+
+def mistake(scope: str, words: str, reason: str) -> MistakeError:
+    """An error at the first line of a scope's entry that has some words, or else at its heading."""
+    heading = re.compile(rf'\["?{re.escape(scope.partition(":")[0])}[]."]')
+    lines, is_inside = {}, False
+    for number, line in enumerate(read_text(_file()).split("\n"), 1):
+        is_inside = bool(heading.match(line)) if line.startswith("[") else is_inside
+        if is_inside and not line.startswith(("sentence", "#")):
+            lines[number] = line
+    at = next((at for at, line in lines.items() if words in line), min(lines, default=0))
+    return MistakeError(f"{_file()}{f':{at}' if at else ''}: in {scope}, {reason}")
+
+
+def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
+    """What is wrong, as the word to blame and the reason. Ask for the first one alone."""
+    if not isinstance(entry, dict):
+        yield "", "a setting stands above the heading of the first scope"
+        return
+    yield from _mistyped(entry, KEYS)
+    yield from _unknown("level", [entry.get("level", Level.QUICK)], [*map(str, Level)])
+    world = entry.get("world", {})
+    if "script" in world:
+        yield from _mistyped(world, BESIDE_A_SCRIPT)
+        yield from _mistyped(world["script"], OF_A_SCRIPT)
+        yield from _of_script(Script(**world["script"]), world.get("faults"))
+        return
+    yield from _unknown("setting", world, ["like", *(each.name for each in fields(World))])
+    for key, kind in (("kinds", Fault), ("duties", Duty)):
+        named = [str(each).lower() for each in world.get(key, ())]
+        yield from _unknown(kind.__name__.lower(), named, [each.name.lower() for each in kind])
+
+
+def _of_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
+    yield from _unknown("unreliable part", script.unreliable, UNRELIABLE)
+    for key, most in (("brokers", 9), ("replicas", 9), ("vnodes", 2)):
+        if not 1 <= getattr(script, key) <= most:
+            yield key, f"`{key}` has to be from 1 to {most}"
+    if script.brokers <= script.replicas // 2:
+        yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
+    if faults and not (script.unreliable and any(script.together)):
+        yield "faults", "no fault can happen: that takes `unreliable`, and acts in `together`"
+    if script.unreliable and faults is None:
+        yield "unreliable", "no fault can happen: say how many may, as in `world.faults = 1`"
+    if not (script.first or any(script.together) or script.last):
+        yield "last", "nothing happens: put an act into `first`, `together` or `last`"
+
+
+def _unknown(
+    kind: str, words: Collection[str], known: Collection[str]
+) -> Iterator[tuple[str, str]]:
+    return ((each, unknown(kind, each, known)) for each in words if each not in known)
+
+
+def _mistyped(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
+    yield from _unknown("setting", table, examples)
+    for key, value in table.items():
+        if not _is_like(value, examples[key]):
+            yield key, f"`{key}` has to be a {_type_of(examples[key])}"
+
+
+def _is_like(value: object, example: object) -> bool:
+    if isinstance(value, list) and isinstance(example, list):
+        return all(_is_like(each, example[0]) for each in value)
+    return type(value) is type(example) and not (isinstance(value, int) and value < 0)
+
+
+def _type_of(example: object, plural: str = "") -> str:
+    inner = f" of {_type_of(example[0], 's')}" if isinstance(example, list) else ""
+    return TYPES[type(example)] + plural + inner
