@@ -331,3 +331,22 @@ def test_what_cannot_be_opened_is_one_line(arguments, said, capsys):
     assert main(["explore", "--terminal", *arguments]) == Exit.USAGE
     (line,) = capsys.readouterr().err.splitlines()
     assert said in line
+
+
+def test_outcomes_with_the_same_words_are_told_apart_and_never_saved_as_each_other():
+    screen = after("client-opening", "f1 splits", "f2 refreshes")
+    lost = [each for each in screen.choices if "register_segment is lost" in each.label]
+
+    assert len({each.label for each in lost}) == len(lost) > 1
+    for each in lost:
+        asked = {"link": screen.link, "take": [each.token], "save": True}
+        reply = json.loads(answer(json.dumps(asked)))
+        if "keep this run as a link" not in reply.get("error", ""):
+            assert calls.run_case(parse(reply["screen"]["saved"])).verdict == "as expected"
+
+
+def test_what_a_script_lets_go_wrong_stands_with_the_faults():
+    screens = (look("F66", at=at) for at in range(6))
+    groups = [each.group for one in screens for each in one.choices if each.token == one.ahead]
+
+    assert groups == ["Frontend f1", "Faults", "Frontend f1", "Faults", "Brokers", OTHERS]

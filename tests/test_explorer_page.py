@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from base64 import b64encode
 from http.client import HTTPConnection
 from pathlib import Path
 from threading import Thread
@@ -13,10 +14,11 @@ from malachi_model.checker.commands.explore import link_to
 from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages.explorer import bundle
-from malachi_model.checker.pages.explorer.screens import answer
+from malachi_model.checker.pages.explorer.screens import answer, link_to_text
 from malachi_model.checker.pages.explorer.server import Server
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.world.defects import defect_named
+from tests.test_explorer_logs import night, text_of
 
 INCIDENT = Path(__file__).parent / "data" / "incidents" / "range-starts-again.toml"
 
@@ -105,6 +107,7 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
         {"link": "D02", "at": 1, "search": 60, "beside": "specified"},
         {"link": "lesson-5", "save": True},
         {"link": str(link_to(str(INCIDENT))), "at": 99},
+        {"file": b64encode(text_of(night()).encode()).decode()},
     ):
         there = page.evaluate("(asked) => engine.ask(asked)", json.dumps(asked))
         assert json.loads(there)["screen"] == json.loads(answer(json.dumps(asked)))["screen"]
@@ -153,3 +156,14 @@ def test_the_server_answers_its_own_page_alone(server, method, headers, status):
 def test_a_port_that_is_taken_is_one_line(server, capsys):
     assert main(["explore", "--no-open", "--port", str(server.server_address[1])]) == Exit.USAGE
     assert "name another" in capsys.readouterr().err
+
+
+def test_a_refused_log_opens_by_a_short_address_and_stays_text(page, server):
+    link = link_to_text("log", text_of(night()).replace("b1", "<i>b</i>"))
+
+    page.goto(server.address_of(str(link)), wait_until="commit")
+    page.click("text=It contradicts step 4")
+
+    assert "<i>b</i> closes t.0.0 at 3" in text(page, "#now")
+    assert link.log in page.url
+    assert not page.is_visible("#save")

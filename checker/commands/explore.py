@@ -1,12 +1,16 @@
 """`malachi-model explore`: walk through the protocol, in a browser or in the terminal."""
 
 import os
+import re
 import sys
 import webbrowser
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 from threading import Thread
+from typing import TypeVar
 
 import click
 
@@ -14,31 +18,35 @@ from malachi_model.checker.cases.files import CaseError, load, written
 from malachi_model.checker.cases.traces import case_of_recording
 from malachi_model.checker.commands.options import number
 from malachi_model.checker.exits import CommandError, Exit
-from malachi_model.checker.output import deliver, say
+from malachi_model.checker.inputs import UnreadableError, read_lines
+from malachi_model.checker.output import deliver, progress_line, say
 from malachi_model.checker.pages.explorer.lessons import lessons
-from malachi_model.checker.pages.explorer.links import ExplorerError, Link, link_of, packed
-from malachi_model.checker.pages.explorer.screens import Request, screen_for
+from malachi_model.checker.pages.explorer.links import ExplorerError, Link, link_of, packed, version
+from malachi_model.checker.pages.explorer.screens import OF_A_LOG, Request, screen_for
 from malachi_model.checker.pages.explorer.server import Server
 from malachi_model.checker.pages.explorer.subjects import catalog
 from malachi_model.checker.pages.explorer.terminal import Terminal, listed
 from malachi_model.checker.protocol.terms import MalformedError
 
+Item = TypeVar("Item")
 PORT = 8737
 """Tried first, so that a link also opens on a colleague's machine."""
 
 
 @click.command()
-@click.argument("what", default="")
+@click.argument("what", nargs=-1)
 @click.option("--terminal", is_flag=True, help="Explore in the terminal, with numbers to choose.")
 @click.option(
     "--beside", metavar="RULE", help="Also show the run under a defect (D09) or remedy (F1-remedy)."
 )
+@click.option("--mapping", metavar="FILE", help="Read a log by this mapping file, as `judge` does.")
 @number("--port", least=0, most=65535, said=f"The port; by default {PORT}, or else a free one.")
 @click.option("--no-open", is_flag=True, help="Print the address, and start no browser.")
 @click.option("--list", "is_listed", is_flag=True, help="List all that opens by its name.")
 def explore(
-    what: str,
+    what: tuple[str, ...],
     beside: str | None,
+    mapping: str | None,
     port: int | None,
     *,
     terminal: bool,
@@ -48,15 +56,19 @@ def explore(
     """Choose what happens next, look at the cluster, go back, and take another way.
 
     WHAT is a lesson (lesson-1), a scope (roll), a defect (D02), a finding (F6), an assumption (A1),
-    the file of a case or a recording, or a link. The page is served on 127.0.0.1 until Ctrl-C.
+    the file of a case or a recording, the files of an event log, or a link.
+    The page is served on 127.0.0.1 until Ctrl-C.
     """
     if is_listed:
         say("\n".join(listed(catalog())))
         return Exit.OK
-    if not (what or terminal or beside):
+    if not (what or terminal or beside or mapping):
         return serve("", port, is_opened=not no_open)
     try:
-        link = link_to(what or next(iter(lessons())))
+        if mapping or len(what) > 1:
+            link = link_to_log([Path(each) for each in what], mapping)
+        else:
+            link = link_to("".join(what) or next(iter(lessons())))
         text = str(replace(link, beside=beside or link.beside))
         screen = screen_for(Request(text))
     except (ExplorerError, CaseError) as error:
@@ -72,6 +84,8 @@ def link_to(what: str) -> Link:
     """The link to a file, or to whatever else is named."""
     path = Path(what)
     is_file = os.path.isfile(what)  # noqa: PTH113 - a link is too long a name for Path
+    if what == "-" or (is_file and is_log(path)):
+        return link_to_log([path])
     if not is_file and (
         "#" in what or (path.suffix not in {".toml", ".jsonl"} and "/" not in what)
     ):
@@ -81,6 +95,47 @@ def link_to(what: str) -> Link:
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
     return Link(case=packed(written(case)))
+
+
+def is_log(path: Path) -> bool:
+    """Whether a header or an event is among the first lines of a file, before another format."""
+    with suppress(UnreadableError):
+        for _, line in islice(read_lines(path), 10_000):
+            if OF_A_LOG.match(line):
+                return True
+            if re.search(rb"format.{1,9}malachi-", line):
+                break
+    return False
+
+
+def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
+    """Judge an event log, and answer the link to its excerpt."""
+    # Loading the judge would slow the start of everything else.
+    from malachi_model.checker.conform.parallel import rarely_collecting  # noqa: PLC0415
+    from malachi_model.checker.judge.logs.lines import events_of  # noqa: PLC0415
+    from malachi_model.checker.judge.logs.mapping import read_mapping  # noqa: PLC0415
+    from malachi_model.checker.pages.explorer.logs import excerpt_of  # noqa: PLC0415
+
+    if not paths or len(set(paths)) < len(paths):
+        raise CommandError("name each file of the log once")
+    for path in paths:
+        if not os.path.isfile(path):  # noqa: PTH113 - a link is too long a name for Path
+            raise CommandError(
+                f"{path} is no file: name one thing to open, or the files of one log (no pipe)"
+            )
+    rules = read_mapping(mapping) if mapping else None
+    name = paths[0].name + f" and {len(paths) - 1} more" * (len(paths) > 1)
+    with rarely_collecting(), progress_line() as show:
+        excerpt = excerpt_of(name, lambda report: counting(events_of(paths, report, rules), show))
+    return Link(version=version(), log=excerpt.packed())
+
+
+def counting(events: Iterable[Item], show: Callable[[str], None] | None) -> Iterator[Item]:
+    """The same events, and for a long log a line that counts them."""
+    for done, event in enumerate(events, 1):
+        if show is not None and done % 10_000 == 0:
+            show(f"reading the log: {done:,} events")
+        yield event
 
 
 def listening(port: int | None) -> Server:
@@ -97,7 +152,7 @@ def listening(port: int | None) -> Server:
 def serve(link: str, port: int | None, *, is_opened: bool) -> Exit:
     """Serve the page until somebody interrupts."""
     with listening(port) as server, suppress(KeyboardInterrupt):
-        address = f"{server.address}#{link}".removesuffix("#")
+        address = server.address_of(link)
         say(f"{address}\nCtrl-C stops the explorer. Without a browser, add --terminal.")
         deliver()
         # Without a screen Python would start a text browser, which runs no scripts.

@@ -4,4 +4,7 @@ A link (`links`) names a subject (`subjects`) and some steps. A stage (`stages`,
 these steps, and `screens` answers all that is shown there, with the state as a `cluster` that
 `picture` draws. The page in `web/` and the `terminal` only display screens. The page gets them from
 the `server`, or on the site from the same code in the browser (`bundle`).
+
+An event log has no steps to choose. `logs` judges it once and draws a few events (`logged`), and
+the link holds these pictures (`excerpts`).
 """

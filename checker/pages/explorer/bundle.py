@@ -40,13 +40,15 @@ WEB = Path(__file__).parent / "web"
 STAND_INS = {
     "malachi_model/__init__.py": "",
     "resource.py": "",
+    "click.py": "class ClickException(Exception): ...\n",
     "orjson.py": (
         "import json\nfrom json import JSONDecodeError, loads\n"
         "def dumps(value):\n"
         "    return json.dumps(value, separators=(',', ':'), ensure_ascii=False).encode()\n"
     ),
 }
-"""Modules that Pyodide lacks. Only the search in machine code uses `resource`."""
+"""Modules that Pyodide lacks. Only the search in machine code uses `resource`, and only the
+command line calls `click`."""
 
 
 class NoPyodideError(Exception):

@@ -19,6 +19,7 @@ from malachi_model.checker.pages.explorer.cluster import (
     values_of,
 )
 from malachi_model.checker.pages.explorer.links import ExplorerError
+from malachi_model.checker.pages.explorer.phrases import brief, call_in_words
 from malachi_model.checker.pages.explorer.stages import BROKERS, FAULTS, Choice, Path, Visit, slug
 from malachi_model.checker.protocol.terms import MalformedError, Term
 from malachi_model.checker.wording import in_brief
@@ -202,21 +203,30 @@ def phrase(step: AnyStep, made: Called | None) -> str:
         case Roll(_, segment_id) | (Roll(_, segment_id),):
             said = f"a fence for s{segment_id.seq}"
         case _:
-            said = in_brief(made.shown, 60)
+            said = brief(made.shown)
     if not isinstance(step, CallStep):
         return f"{announced(step)}: {said}"
+    is_told = isinstance(made.reply, Planned | Produced)
+    is_silent = step.call in {"snapshot", "refresh"} and said in {"ok", "empty"}
+    return called(step, {} if is_told else made.terms) + f": {said}" * (not is_silent)
+
+
+def called(step: CallStep, args: Mapping[str, Term]) -> str:
+    """Who calls what. A case also writes what happens around a frontend as a call of it."""
     if step.call == "authority_command":
-        return f"somebody commands {in_brief(made.terms['command'], 60)}: {said}"
-    return f"{step.frontend} calls {step.call}: {said}"
+        return f"somebody commands {brief(args.get('command'))}"
+    if step.call == "snapshot":
+        return f"the control plane is read, as snapshot {brief(args.get('name'))}"
+    caller = "somebody" if step.call.startswith("store_") else step.frontend
+    return call_in_words(caller, step.call, dict(args))
 
 
 def announced(step: AnyStep) -> str:
     """A step in words, before it is known what it answers."""
     match step:
         case CallStep():
-            given = f": {in_brief(step.args, 120)}" if step.args else ""
             answers = f", answered by {inline(dict(step.answers))}" if step.answers else ""
-            return f"{step.frontend} calls {step.call}{given}{answers}"
+            return called(step, step.args) + answers
         case MessageStep():
             fate = {"deliver": "reaches its store", "hear": "is answered", "lose": "is lost"}
             return (

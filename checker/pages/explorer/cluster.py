@@ -222,7 +222,8 @@ def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
                 cluster.facts[CONSUMERS][f"got of r{range_id.seq}"] = page_in_words(given)
         case tuple() if all(isinstance(each, Task) for each in value):
             cluster.messages += filter(None, map(_carried, value))
-            cluster.facts[LEFT][name] = counted(len(value), "task")
+            title = {"first": "setting up", "last": "closing checks"}.get(name, name)
+            cluster.facts[LEFT][title] = counted(len(value), "action")
         case _:
             return False
     return True

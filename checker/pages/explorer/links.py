@@ -41,6 +41,8 @@ class Link:
     """None for the recorded ones."""
     case: str = ""
     """The text of a case file, packed."""
+    log: str = ""
+    """The excerpt of an event log, packed."""
 
     def __str__(self) -> str:
         said = {each.name: getattr(self, each.name) for each in fields(self)}
@@ -78,9 +80,9 @@ def unpacked(word: str) -> str:
     try:
         text = stream.decompress(urlsafe_b64decode(f"{word}=="), FILE_BYTES + 1).decode()
     except (ValueError, zlib.error):
-        raise ExplorerError(DAMAGED.format("its case cannot be unpacked")) from None
+        raise ExplorerError(DAMAGED.format("its content cannot be unpacked")) from None
     if not stream.eof:
-        raise ExplorerError(DAMAGED.format("its case has no end"))
+        raise ExplorerError(DAMAGED.format("its content has no end"))
     return text
 
 

@@ -1,16 +1,19 @@
 """All that is shown at a place, as plain data; and the one function that the page calls."""
 
 import json
+import re
 from base64 import b64decode
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from malachi_model.checker.exits import CommandError
 from malachi_model.checker.inputs import UnreadableError, text_of
-from malachi_model.checker.pages.explorer.calls import CASE
+from malachi_model.checker.pages.explorer.calls import CASE, NEXT
 from malachi_model.checker.pages.explorer.costs import cost_of
+from malachi_model.checker.pages.explorer.excerpts import excerpt_in
 from malachi_model.checker.pages.explorer.lessons import Answer, lessons
-from malachi_model.checker.pages.explorer.links import ExplorerError, Link, link_of, packed
+from malachi_model.checker.pages.explorer.links import ExplorerError, Link, link_of, packed, version
 from malachi_model.checker.pages.explorer.picture import Box, mark_changes, pictures
 from malachi_model.checker.pages.explorer.stages import FAULTS, Choice, Path
 from malachi_model.checker.pages.explorer.subjects import (
@@ -30,6 +33,9 @@ from malachi_model.checker.world.findings import Finding
 from malachi_model.checker.world.invariants import in_words
 from malachi_model.spec.clauses import clauses
 
+OF_A_LOG = re.compile(rb'^(?! *(#|\w+ =)).*("malachi-events/|"event"\s*:)', re.MULTILINE)
+"""A header or an event, which is neither in a comment nor in a value of a case."""
+
 
 @dataclass(frozen=True, slots=True)
 class Request:
@@ -48,7 +54,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A broken invariant."""
+    """A broken invariant, or something that an implementation was not allowed to do."""
 
     step: int
     sentence: str
@@ -57,6 +63,9 @@ class Violation:
     """The sentence of the clause."""
     chapter: str
     cost: str
+    verb: str = "breaks"
+    contradicts: tuple[tuple[int, str], ...] = ()
+    """Other steps, with their labels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +111,8 @@ class Screen:
     breaking: list[int]
     noted: list[int]
     """The steps at which a case expects something else."""
+    flags: dict[int, str]
+    """What the list of steps says of other steps that stand out."""
     sides: list[Side]
     choices: list[Choice]
     ahead: str
@@ -113,13 +124,14 @@ class Screen:
     """The link and the words of the run that was given up for this one."""
     searched: Searched | None = None
     saved: str = ""
+    is_log: bool = False
 
 
 def screen_for(request: Request) -> Screen:
     """Do what is asked, and answer what is to be seen then. Raises ExplorerError."""
     link = link_of(request.link)
     try:
-        return _after(Walk(link), request)
+        return screen_of_log(link, request) if link.log else _after(Walk(link), request)
     except (ExplorerError, MalformedError, ModelError) as error:
         other, line = of_another_version(link), getattr(error, "line", None)
         said = f"line {line}: {error}" if line else str(error)
@@ -164,6 +176,7 @@ def screen_of(walk: Walk) -> Screen:
         labels=[each.label for each in walk.path],
         breaking=sorted({each.step for each in broken_on(walk.path).values()}),
         noted=[at for at, each in enumerate(walk.path) if each.notes],
+        flags={each.step: f"✗ {each.verb}" for each in reported(walk, walk.path)},
         sides=sides_of(walk),
         choices=sorted(walk.stage.choices(walk.past), key=order),
         ahead="".join(planned[walk.at : walk.at + 1]),
@@ -171,6 +184,71 @@ def screen_of(walk: Walk) -> Screen:
         switches=[each for each in switches(subject.scope, subject.rule) if each.name != walk.rule],
         guide=guide,
     )
+
+
+def screen_of_log(link: Link, request: Request) -> Screen:
+    """One event of a log, at first the one that `judge` names."""
+    if request.search or request.save or request.beside or link.beside:
+        raise ExplorerError(
+            "a log tells one run, and only in part: it cannot be searched, played under other"
+            " rules or saved as a case. Its link keeps it"
+        )
+    log = excerpt_in(link.log)
+    labels = [each.label for each in log.frames]
+    at = next(each for each in (request.at, link.at, log.at) if each is not None)
+    at = max(0, min(at + len(request.take), len(labels) - 1))
+    frame, other = log.frames[at], of_another_version(link)
+    verb = "shows harm" if log.word == "harm" else "is impossible"
+    others = tuple((each, labels[each]) for each in log.contradicts)
+    found = [replace(cited(log.at, log.text, log.clause, verb), contradicts=others)]
+    flags = dict.fromkeys(log.contradicts, f"≠ contradicts step {log.at}") | {log.at: f"✗ {verb}"}
+    if not log.word:
+        verdict, found, flags = "".join(log.report[-1:]), [], {}
+    elif at < log.at:
+        verdict, found = f"Ahead: step {log.at} {verb}", []
+    elif log.word == "harm":
+        verdict = "No judged event is impossible: the protocol can do this harm by itself"
+    else:
+        verdict = "The log is refused"
+    choices = [Choice(NEXT, label, "The log") for label in labels[at + 1 : at + 2]]
+    return Screen(
+        link=str(replace(link, at=at)),
+        title=log.title,
+        about=log.about,
+        scope="",
+        notices=[f"{other} The verdict is that version's: open the log again."] * bool(other),
+        at=at,
+        labels=labels,
+        breaking=[],
+        noted=[],
+        flags=flags,
+        sides=[
+            Side("As logged", frame.picture, verdict, found, frame.notes, frame.values, log.report)
+        ],
+        choices=choices,
+        ahead=NEXT * bool(choices),
+        beside="",
+        switches=[],
+        guide=None,
+        is_log=True,
+    )
+
+
+def cited(step: int, sentence: str, name: str, verb: str = "breaks") -> Violation:
+    """A violation of a clause, with the words of the clause and its cost."""
+    clause = next((each for each in clauses() if each.id == name), None)
+    if clause is None:
+        return Violation(step, sentence, name, "", "", "", verb)
+    return Violation(step, sentence, name, clause.sentence, clause.chapter, cost_of(clause), verb)
+
+
+def reported(walk: Walk, path: Path) -> list[Violation]:
+    """What went wrong in the run that a case was saved from, once a path has come to that step."""
+    subject, found = walk.subject, walk.subject.failure
+    if found is None or path[0] is not subject.stage(subject.rule).first:
+        return []
+    taken = tuple(each.token for each in path[1 : found.step + 1])
+    return [cited(*found)] * (taken == subject.recorded[: found.step])
 
 
 def sides_of(walk: Walk) -> list[Side]:
@@ -198,11 +276,13 @@ def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[s
     stage, case = walk.subject.stage(rule), walk.subject.case
     broken = list(violations(path, rule, case.breaks.law if case and case.breaks else ""))
     verdict = f"{counted(len(broken), 'invariant')} broken"
+    verdict = verdict if broken else f"All {len(stage.laws)} invariants hold"
+    failed = reported(walk, path)
     return Side(
         rule_in_words(rule),
         picture,
-        verdict if broken else f"All {len(stage.laws)} invariants hold",
-        broken,
+        verdict + " in the reference, which the picture shows" * bool(failed),
+        failed + broken,
         [*notes, *path[-1].notes],
         stage.values(path[-1]),
         [f"{in_words(name)} {clause}" for name, clause in stage.laws.items()],
@@ -212,17 +292,16 @@ def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[s
 def violations(path: Path, rule: str, first: str) -> Iterator[Violation]:
     """What a run has broken, the latest first; of one step, the law `first` before others."""
     for each in sorted(broken_on(path).values(), key=lambda one: (-one.step, one.law != first)):
-        clause = next((one for one in clauses() if one.id == each.clause), None)
+        plain = cited(each.step, each.sentence, each.clause)
         match evidence_named((each.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
             case Finding(law=law, seen_as=cost) | Assumption(law=law, clients_see=cost) if (
                 cost and (law == each.law)
             ):
                 cost = f"{cost[0].upper()}{cost[1:].removesuffix('.')}."
             case _:
-                cost = "" if clause is None else cost_of(clause)
+                cost = plain.cost
         cost += f" This is the known finding {each.finding}." if each.finding else ""
-        words, chapter = ("", "") if clause is None else (clause.sentence, clause.chapter)
-        yield Violation(each.step, each.sentence, each.clause, words, chapter, cost)
+        yield replace(plain, cost=cost)
 
 
 def guide_of(walk: Walk) -> Guide | None:
@@ -254,18 +333,29 @@ def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - any part of a sc
     return {name: getattr(value, name) for name in value.__slots__}
 
 
+def link_to_text(name: str, text: str) -> Link:
+    """The link to a case or an event log."""
+    if not OF_A_LOG.search(text.encode()):
+        return Link(case=packed(text))
+    # The site compiles what it imports, and most readers open no log.
+    from malachi_model.checker.pages.explorer.logs import excerpt_of_text  # noqa: PLC0415
+
+    return Link(version=version(), log=excerpt_of_text(name, text).packed())
+
+
 def answer(text: str) -> str:
     """Answer a request of the page, both in JSON: with a screen, the catalog, or an error.
 
-    In place of a link the request may hold a `file`: the bytes of a case, in base 64.
+    In place of a link the request may hold a `file`: a case or a log in base 64, and its `name`.
     """
     asked: dict[str, Any] = json.loads(text)
     try:
         if "file" in asked:
-            asked["link"] = str(Link(case=packed(text_of(b64decode(asked.pop("file"))))))
+            content = text_of(b64decode(asked.pop("file")))
+            asked["link"] = str(link_to_text(asked.pop("name", "log"), content))
         if asked["link"]:
             return json.dumps({"screen": screen_for(Request(**asked))}, default=_fields)
-    except (ExplorerError, UnreadableError) as error:
+    except (ExplorerError, UnreadableError, CommandError) as error:
         return json.dumps({"error": str(error)})
     questions = {name: each.question for name, each in lessons().items()}
     return json.dumps({"catalog": list(catalog()), "questions": questions})

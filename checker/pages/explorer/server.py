@@ -5,6 +5,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from importlib.resources import files
+from secrets import token_urlsafe
 from socketserver import ThreadingTCPServer
 from threading import Lock
 
@@ -19,6 +20,9 @@ FILES = {
     "/explorer.js": ("explorer.js", "text/javascript"),
     "/engine.js": ("engine-server.js", "text/javascript"),
 }
+LONGEST = 200
+"""A longer link is printed as a short address that leads to it."""
+FORWARD = '<!doctype html><link rel="icon" href="data:,"><script>location.replace({})</script>'
 JSON = "application/json"
 ONE_AT_A_TIME = Lock()
 """Stages remember what was visited, and several tabs share them."""
@@ -32,17 +36,30 @@ class Server(ThreadingTCPServer):
     def __init__(self, port: int = 0) -> None:
         super().__init__((LOOPBACK, port), Handler)
         self.address = f"http://{LOOPBACK}:{self.server_address[1]}/"
+        self.links: dict[str, str] = {}
+
+    def address_of(self, link: str) -> str:
+        """An address that fits on a terminal. It cannot be guessed, as a link may hold records."""
+        if len(link) <= LONGEST:
+            return f"{self.address}#{link}".removesuffix("#")
+        name = token_urlsafe(12)
+        self.links[f"/{name}"] = link
+        return self.address + name
 
 
 class Handler(BaseHTTPRequestHandler):
     """Answers one request."""
 
     disable_nagle_algorithm = True
+    server: Server
 
     def do_GET(self) -> None:
         """Send a file of the page."""
         found = FILES.get(self.path.partition("?")[0])
-        if found is None:
+        if link := self.server.links.get(self.path):
+            # A header could not hold every link. Links are quoted, and so have no markup.
+            self.send(FORWARD.format(json.dumps(f"/#{link}")).encode(), "text/html")
+        elif found is None:
             self.send_error(HTTPStatus.NOT_FOUND)
         else:
             page = files("malachi_model.checker.pages.explorer") / "web" / found[0]

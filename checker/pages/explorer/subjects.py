@@ -1,5 +1,6 @@
 """What can be opened: a scope, a lesson, a defect, a finding, an assumption or a case."""
 
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -44,6 +45,15 @@ class Entry(NamedTuple):
     words: str
 
 
+class Failure(NamedTuple):
+    """What went wrong in the run that `cluster` or `conform run` saved as a case."""
+
+    step: int
+    text: str
+    clause: str
+    verb: str
+
+
 @dataclass(slots=True)
 class Subject:
     """What is explored, with its recorded run where it has one."""
@@ -56,6 +66,7 @@ class Subject:
     case: Case | None = None
     lesson: Lesson | None = None
     recorded: tuple[str, ...] = ()
+    failure: Failure | None = None
     stages: dict[str, Stage] = field(default_factory=dict)
 
     def stage(self, rule: str) -> Stage:
@@ -206,7 +217,7 @@ def of_evidence(found: Evidence) -> Subject:
         case Finding():
             about = f"The documented protocol allows this: {found.meaning}."
         case Assumption():
-            about = f"Assumed: {found.sentence} Without it: {found.without}"
+            about = f"Assumed: {found.sentence}. Without it: {found.without}."
     subject = Subject(f"{found.name} {found.title}", about, found.scope, found.name)
     kept = files("malachi_model.checker.pages.explorer") / RECORDED / f"{found.name}.toml"
     if kept.is_file():
@@ -225,10 +236,22 @@ def of_case(case: Case) -> Subject:
     name, about = case.heading.name, case.heading.about
     refuse_long(len(case.steps))
     if isinstance(case, CallCase):
-        return Subject(name, about, "", case.plane.mode, case, recorded=(NEXT,) * len(case.steps))
+        subject = Subject(name, about, "", case.plane.mode, case, failure=failure_in(case))
+        return replace(subject, recorded=(NEXT,) * len(case.steps))
     world = case.world
     rule = world.defect or world.finding or (world.remedy + REMEDY if world.remedy else SPECIFIED)
     return with_run(Subject(name, about, world.scope, rule), case)
+
+
+def failure_in(case: CallCase) -> Failure | None:
+    """The failure that the heading of a saved run tells. Such a run ends where it fails."""
+    heading, last, verb = case.heading, len(case.steps), "fails in the implementation"
+    if said := re.fullmatch(r"The broker failed in (\w+) \((.*?)\): (.*)", heading.about):
+        return Failure(last, f"{said[1]}: {said[3]}", said[2], verb)
+    if not (heading.name.startswith("cluster seed ") and heading.clauses):
+        return None
+    verb = verb if re.match(r"\w+: ", heading.about) else "ends a run that harmed clients"
+    return Failure(last, heading.about, heading.clauses[0], verb)
 
 
 def refuse_long(steps: int) -> None:
@@ -253,11 +276,7 @@ def with_run(subject: Subject, case: WorldCase) -> Subject:
     run = worlds.Run(replace(case, steps=case.steps[:known]), unjudged)
     with suppress(MalformedError):  # a step that cannot be taken is told when it is tried
         run.result()
-    path = [stage.first]
-    for move in run.moves:
-        visit = stage.take(path, token_of(move.step, move.label))
-        assert visit is not None, "the same rules have just taken it"
-        path.append(visit)
+    path = stage.follow(stage.first, run.moves)
     for each in run.departures:
         path[min(each.step, len(run.moves))].notes += (f"Not as the case says: {each.text()}",)
     if run.broken and case.breaks is not None:

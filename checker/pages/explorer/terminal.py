@@ -16,6 +16,7 @@ from malachi_model.checker.pages.explorer.walks import SECONDS
 from malachi_model.checker.protocol.terms import printable
 
 KEYS = "A number takes a step; b back, f forward, c could this break?, ? more, q quit."
+LOG_KEYS = "b back, f forward, h all events, v this event, i the report of `judge`, q quit."
 HELP = """\
 NUMBER    take that step
 b, f      go back, go forward (an empty line does that too)
@@ -75,15 +76,17 @@ def side_lines(side: Side) -> Iterator[str]:
     yield from side.notes
     yield f"{side.verdict}."
     for each in side.violations:
-        yield f"! Step {each.step} breaks: {each.sentence}"
+        yield f"! Step {each.step} {each.verb}: {each.sentence}"
         yield f"    {each.clause}: {each.rule}"
-        yield f"    What it can cost: {each.cost}"
+        yield from [f"    What it can cost: {each.cost}"] * bool(each.cost)
+        yield from (f"    It contradicts step {at}: {label}" for at, label in each.contradicts)
 
 
 def steps_of(screen: Screen) -> list[str]:
     """The run, a line for each step."""
     return [
         f"{'>' if at == screen.at else ' '} step {at}: {label}{' (!)' * (at in screen.breaking)}"
+        + f"  {screen.flags.get(at, '')}".rstrip()
         for at, label in enumerate(screen.labels)
     ]
 
@@ -98,7 +101,8 @@ def lines_of(screen: Screen, width: int) -> Iterator[str]:
         yield from (f"{a:<{half}} | {b}" for a, b in zip_longest(*columns, fillvalue=""))
     else:
         yield from (line for side in screen.sides for line in side_lines(side))
-    yield "-- What can happen next" if screen.choices else "-- Nothing more can happen here."
+    end = "No later event is shown." if screen.is_log else "Nothing more can happen here."
+    yield f"-- {'What can happen next' if screen.choices else end}"
     for group, some in groupby(enumerate(screen.choices, 1), lambda each: each[1].group):
         yield group
         yield from (f"{number:>3}  {choice.label}" for number, choice in some)
@@ -146,7 +150,7 @@ class Terminal:
 
     def run(self, typed: Iterable[str]) -> None:
         """Obey lines until they end, or one says to quit."""
-        self.write([*self.introduced(), KEYS])
+        self.write([*self.introduced(), LOG_KEYS if self.screen.is_log else KEYS])
         for line in typed:
             key, _, rest = line.strip().partition(" ")
             if key.lower() in {"q", "quit", "exit"}:

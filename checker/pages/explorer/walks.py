@@ -1,20 +1,22 @@
 """A link that is opened: its steps taken, searched from, compared under other rules, or saved."""
 
 import sys
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import SequenceMatcher
 
 from malachi_model.checker.cases import worlds
 from malachi_model.checker.cases.files import written
-from malachi_model.checker.cases.kinds import Breaks, Broken, Heading
+from malachi_model.checker.cases.kinds import Breaks, Broken, Heading, WorldCase
 from malachi_model.checker.pages.explorer.calls import CallStage
 from malachi_model.checker.pages.explorer.links import ExplorerError, Link, checksum, version
-from malachi_model.checker.pages.explorer.stages import FAULTS, Path, WorldStage, alike, token_of
+from malachi_model.checker.pages.explorer.stages import FAULTS, TWIN, Path, WorldStage, alike
 from malachi_model.checker.pages.explorer.subjects import (
     refuse_long,
     subject_of,
     world_of,
 )
+from malachi_model.checker.protocol.terms import MalformedError
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.report import Move, Trace
 from malachi_model.checker.wording import counted
@@ -46,6 +48,14 @@ def broken_on(path: Path) -> dict[str, Broken]:
     return found
 
 
+def is_played_alike(case: WorldCase, trace: Trace) -> bool:
+    """Whether `run` comes to the states of a trace."""
+    run = worlds.run_of(case)
+    with suppress(MalformedError):
+        run.result()
+    return tuple(run.moves) == trace.moves
+
+
 def of_another_version(link: Link) -> str:
     """Say that a link was made with other rules than these; nothing where it was not."""
     if link.version in {"", version()}:
@@ -66,6 +76,8 @@ class Walk:
         begun = len(subject.lesson.given) if subject.lesson else 0
         recorded = subject.recorded[:begun] if subject.lesson else subject.recorded
         self.extend(recorded if link.steps is None else link.steps)
+        if subject.failure is not None and link.steps is None:
+            begun = subject.failure.step
         wanted = link.at if link.at is not None else len(link.steps) if link.steps else begun
         self.at = min(wanted, len(self.path) - 1)
         self._compare_with_sender(wanted)
@@ -146,12 +158,16 @@ class Walk:
         for number, own in enumerate(self.past[1:], 1):
             is_fault = alike(self.stage.choices(self.path[:number]), own.token)[0].group == FAULTS
             ranked = [
-                (SequenceMatcher(None, each.label, own.label).ratio(), each.token)
+                (
+                    each.token == own.token,
+                    SequenceMatcher(None, each.label, own.label).ratio(),
+                    each,
+                )
                 for each in alike(stage.choices(taken), own.token)
                 if (each.group == FAULTS) == is_fault
             ]
             try:
-                visit = stage.take(taken, max(ranked)[1]) if ranked else None
+                visit = stage.take(taken, max(ranked)[2].token) if ranked else None
             except ExplorerError:
                 visit = None
             if visit is None:
@@ -183,7 +199,7 @@ class Walk:
             moves, law = report.trace.moves, report.trace.law
             return Searched(
                 f"Yes, in {counted(len(moves), 'step')}. Broken: {law.sentence} ({law.clause})",
-                tuple(token_of(each.step, each.label) for each in moves),
+                tuple(each.token for each in self.stage.follow(self.path[self.at], moves)[1:]),
                 tuple(each.label for each in moves),
             )
         states, other = counted(report.states, "state"), " other" * bool(broken)
@@ -230,4 +246,10 @@ class Walk:
         trace = Trace(self.stage.first.parts, moves, worlds.NO_LAW)
         world = world_of(self.subject.scope, self.rule)
         case = worlds.case_of(trace, world, self.stage.show, heading.name, heading.about)
+        twins = [at for at, each in enumerate(self.past) if each.token.endswith(TWIN)]
+        if twins and not is_played_alike(case, trace):
+            raise ExplorerError(
+                f"step {twins[0]} has the same words as another outcome, which a case would take"
+                " in its place: keep this run as a link"
+            )
         return written(replace(case, breaks=breaks))

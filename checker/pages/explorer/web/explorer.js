@@ -125,6 +125,7 @@ function show(screen) {
   showPage(screen.title, [screen.about, !isNamed && make("small", ` Scope: ${screen.scope}`)], "walk");
   notify(screen.notices);
   $("walk").classList.toggle("two", screen.sides.length > 1);
+  $("walk").classList.toggle("log", screen.is_log);
   fill($("now"), screen.at && make("small", `Step ${screen.at} `), screen.labels[screen.at]);
   $("back").ariaDisabled = String(!screen.at);
   $("forward").ariaDisabled = String(!screen.ahead);
@@ -167,20 +168,22 @@ function side({ rules, picture, verdict, violations, notes, values, laws }, inde
     make("div", !isPlain && make("h3 rules", rules), index && make("p actions",
       button("Go on under these rules", () => go({ swap: true })), button("Close", () => go({ beside: "" })))),
     make("div",
-      folded(`verdict ${violations.length ? "bad" : "good"}`, verdict, () =>
+      folded(`verdict ${violations.length ? "bad" : shown.is_log ? "" : "good"}`, verdict, () => shown.is_log ?
+        [make("p", prose("`malachi-model judge` reports:")), make("pre", laws.join("\n"))] :
         [make("p", "These are judged at each step:"), make("ul", laws.map((each) => make("li", each)))]),
       violations.slice(0, 1).map(violation),
       violations.length > 1 && make("details more", make("summary", "Also broken: ",
         violations.slice(1).map((each) => `${each.sentence} `)), violations.slice(1).map(violation)),
       notes.map((each) => make("p note", prose(each)))),
     make("div picture", picture.map(box)),
-    folded("", "All values of this state", () =>
+    folded("", shown.is_log ? "All fields of this event" : "All values of this state", () =>
       make("dl", Object.entries(values).map(([name, value]) => [make("dt", name), make("dd", value)]))));
 }
 
-function violation({ step, sentence, clause, rule, chapter, cost }) {
+function violation({ step, sentence, clause, rule, chapter, cost, verb, contradicts }) {
   return make("div violation",
-    make("p", make("b", `Step ${step} breaks: ${sentence}`)),
+    make("p", make("b", `Step ${step} ${verb}: ${sentence}`)),
+    contradicts.map(([at, label]) => make("p", button(`It contradicts step ${at}: ${label}`, () => go({ at })))),
     cost && make("p", make("b", "What it can cost: "), cost),
     make("p clause", engine.site && chapter ? link(clause, `${engine.site}${chapter}.html#${clause}`) : clause,
       ": ", prose(rule)));
@@ -203,10 +206,11 @@ function guide({ question, text, progress, back, answers, beside, what_if, follo
   ];
 }
 
-function showSteps({ labels, at, breaking, noted }) {
+function showSteps({ labels, at, breaking, noted, flags }) {
   const rows = $("steps").children;
   labels.forEach((label, step) => {
-    const flag = breaking.includes(step) ? " ✗ breaks an invariant" : noted.includes(step) ? " ≠ not as the case says" : "";
+    const flag = flags[step] ? ` ${flags[step]}` :
+      breaking.includes(step) ? " ✗ breaks an invariant" : noted.includes(step) ? " ≠ not as the case says" : "";
     if (rows[step]?.textContent !== `${step}${label}${flag}`) {
       const words = [make("small", String(step)), make("span", label, flag && make("b", flag))];
       fill(rows[step] ?? $("steps").appendChild(make("li")), button(words, () => go({ at: step })));
@@ -231,7 +235,8 @@ function showChoices({ link, choices, ahead, guide, switches, beside }) {
     return button([make("kbd", String(choices.indexOf(each) + 1)), words],
       () => go({ link, take: [token] }), `choice ${isAhead ? "ahead" : ""}`);
   };
-  fill($("choices"), !choices.length && make("p", "Nothing more can happen within the limits of this scope."),
+  fill($("choices"), !choices.length && make("p",
+    shown.is_log ? "No later event is shown." : "Nothing more can happen within the limits of this scope."),
     grouped(choices, ([, , group]) => group).map(([group, some]) =>
       make(`div ${group === "Faults" ? "faults" : ""}`, make("h3", group), some.map(choice))));
   if ($("rules").dataset.of !== String(switches)) {
@@ -275,8 +280,8 @@ $("save").onclick = () => ask(() => ({ save: true }), ({ saved }) => {
 });
 $("file").onchange = () => {
   const [file] = $("file").files, reader = new FileReader();
-  reader.onload = () => go({ file: reader.result.split(",")[1] ?? "" });
-  if (file?.size > MOST_BYTES) notify([`${file.name} is longer than the 4 MiB that a case may have.`]);
+  reader.onload = () => go({ file: reader.result.split(",")[1] ?? "", name: file.name });
+  if (file?.size > MOST_BYTES) notify([`${file.name} is longer than 4 MiB: open it with \`malachi-model explore\`.`]);
   else if (file) reader.readAsDataURL(file);
   $("file").value = "";
 };

@@ -1,0 +1,76 @@
+"""The few events of a log that lead to a verdict, drawn: all that a link to a log holds."""
+
+import json
+import re
+from dataclasses import astuple, dataclass
+from functools import lru_cache
+from typing import Any, get_args, get_origin, get_type_hints
+
+from malachi_model.checker.inputs import FILE_BYTES
+from malachi_model.checker.pages.explorer.links import DAMAGED, ExplorerError, packed, unpacked
+from malachi_model.checker.pages.explorer.picture import Box
+
+
+@dataclass(frozen=True, slots=True)
+class Frame:
+    """One event, and what the log has told up to there."""
+
+    label: str
+    picture: list[Box]
+    values: dict[str, str]
+    notes: list[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Excerpt:
+    """Frames, and what `judge` says of one of them."""
+
+    title: str
+    about: str
+    frames: list[Frame]
+    """The first one is the state before the first event."""
+    at: int
+    word: str
+    """What that event is: impossible, or harm. Empty where `judge` found nothing."""
+    text: str
+    clause: str
+    contradicts: list[int]
+    report: list[str]
+
+    def packed(self) -> str:
+        """As it stands in a link."""
+        text = json.dumps(astuple(self), separators=(",", ":"))
+        if len(text) > FILE_BYTES:
+            raise ExplorerError("these events are too large to draw: use `malachi-model judge`")
+        return packed(text)
+
+
+hints_of = lru_cache(get_type_hints)
+
+
+def read(kind: Any, term: Any) -> Any:  # noqa: ANN401 - by the annotation
+    """The value of a type from its JSON. Raises ValueError."""
+    if type(term) is kind:
+        return term
+    if type(term) is list is get_origin(kind):
+        return [read(get_args(kind)[0], each) for each in term]
+    if type(term) is dict is get_origin(kind):
+        return {name: read(str, each) for name, each in term.items()}
+    if type(term) is list and kind in {Excerpt, Frame, Box}:
+        made = kind(*(read(*pair) for pair in zip(hints_of(kind).values(), term, strict=True)))
+        if kind is not Box or re.fullmatch("[a-z]+", made.kind + made.style):
+            return made
+    raise ValueError(kind)
+
+
+@lru_cache(maxsize=4)
+def excerpt_in(word: str) -> Excerpt:
+    """The excerpt that was packed. Raises ExplorerError."""
+    damaged = ExplorerError(DAMAGED.format("its events cannot be read"))
+    try:
+        found: Excerpt = read(Excerpt, json.loads(unpacked(word)))
+    except (ValueError, RecursionError):
+        raise damaged from None
+    if not all(0 <= each < len(found.frames) for each in (found.at, *found.contradicts)):
+        raise damaged
+    return found

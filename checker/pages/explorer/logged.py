@@ -1,0 +1,253 @@
+"""What the events of a log have told of some ranges, and its picture.
+
+Only what an event says is drawn, also where it cannot be true. The reference runs nothing here, so
+a log may begin in the middle, and what is not logged is never drawn as empty or missing.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from itertools import groupby
+
+from malachi_model.checker.judge.logs import events
+from malachi_model.checker.judge.logs.events import KIND_OF, STORE_KINDS, Event, Line, Withheld
+from malachi_model.checker.judge.logs.stamps import RangeStamp, Stamp, frontend_of, read_stamp
+from malachi_model.checker.judge.logs.stores import copy_after
+from malachi_model.checker.pages.explorer.cluster import Cluster, value_of
+from malachi_model.checker.pages.explorer.picture import Box, Detail, Drawing
+from malachi_model.checker.protocol.codecs import key_text
+from malachi_model.checker.protocol.terms import Term, count
+from malachi_model.spec import commands
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, State
+
+SEGMENTS, RECORDS = 3, 5
+"""So many of the last segments of a range are drawn, and so many records of a copy."""
+REMEMBERED = 1024
+"""Of so many segments the copies are kept."""
+
+
+class LogNames(Detail):
+    """Names as `judge` prints them."""
+
+    def range(self, range_id: RangeId) -> str:
+        """`t.0`."""
+        return key_text(range_id)
+
+    def segment(self, segment_id: SegmentId) -> str:
+        """`t.0.1`."""
+        return key_text(segment_id)
+
+
+NAMES = LogNames(has_topics=False, has_ranges=True, has_replicas=True)
+
+
+@dataclass(slots=True)
+class Stored:
+    """What a store has said of its copy."""
+
+    first: int
+    """The lowest offset that its events have named."""
+    end: int = 0
+    latch: int | None = None
+    records: dict[int, Record] = field(default_factory=dict)
+
+
+def stamps_of(line: Line) -> tuple[Stamp, Stamp]:
+    """The state before and after a call; empty without stamps. Raises MalformedError."""
+    before = read_stamp(line.get("before", {}), "before")
+    return before, read_stamp(line["after"], "after", before) if "after" in line else before
+
+
+def latest(ids: Iterable[SegmentId]) -> Iterator[SegmentId]:
+    """The last few of each range."""
+    for _, some in groupby(sorted(ids), lambda each: each.range_id):
+        yield from list(some)[-SEGMENTS:]
+
+
+class Logged:
+    """Takes events in the order of the log. The `named` segments are always drawn."""
+
+    def __init__(
+        self, ranges: Collection[RangeId], named: Collection[SegmentId], kinds: Collection[str]
+    ) -> None:
+        self.ranges, self.named = ranges, named
+        self._has_commands = "command" in kinds
+        self._indexes: dict[str, int] = {}
+        self._listed: dict[SegmentId, Segment | str] = {}
+        """Words for a segment whose registration is not in the log."""
+        self._retired: set[RangeId] = set()
+        self._copies: dict[SegmentId, dict[str, Stored | None]] = {}
+        self._held: dict[str, dict[RangeId, RangeStamp]] = {}
+        self._incarnations: dict[str, Term] = {}
+
+    def take(self, event: Event) -> None:
+        """Note what an event says. Raises MalformedError."""
+        line, kind = event.fields, KIND_OF[event.place.name]
+        if kind == "command":
+            self._take_entry(event)
+        elif kind in STORE_KINDS:
+            self._take_stored(event)
+        else:
+            self.hold(event, stamps_of(line)[1])
+            for each in () if self._has_commands else events.effects_in(line):
+                if each.get("kind") == "command":
+                    self._apply(each.get("request"), each.get("reply"))
+
+    def hold(self, event: Event, stamp: Stamp) -> None:
+        """Note the state of the frontend that logged an event."""
+        node, incarnation = event.place.node, event.fields.get("incarnation")
+        if event.place.name == "open" or self._incarnations.get(node) != incarnation:
+            self._held.pop(node, None)
+        self._incarnations[node] = incarnation
+        own = {each: one for each, one in stamp.ranges.items() if each in self.ranges}
+        self._held.setdefault(node, {}).update(own)
+
+    def _take_entry(self, event: Event) -> None:
+        line = event.fields
+        vnode, index = str(line.get("vnode")), count(line.get("index"), "index")
+        last = self._indexes.get(vnode, 0)
+        self._indexes[vnode] = max(last, index)
+        if event.place.name == "command" and index > last:  # replicas may repeat an entry
+            self._apply(line.get("command"), line.get("reply"))
+        elif event.place.name == "snapshot" and index >= last:
+            for range_id, one in read_stamp(line.get("state"), "state").ranges.items():
+                if range_id in self.ranges:
+                    others = (pair for pair in self._listed.items() if pair[0][0] != range_id)
+                    self._listed = dict([*others, *one.segments])
+                    self._retired.update([range_id] * is_retired(one))
+
+    def _apply(self, command: Term, reply: Term) -> None:
+        if reply != "ok" and not (isinstance(reply, dict) and "ok" in reply):
+            return
+        listed = self._listed
+        match events.command_of(command, "command"):
+            case commands.RegisterSegment(range_id, one, replicas, start):
+                listed[one] = Segment(range_id, replicas, start)
+            case commands.SealSegment(one, length) if isinstance(old := listed.get(one), Segment):
+                listed[one] = replace(old, state=State.SEALED, length=length)
+            case commands.SealSegment(one, length):
+                listed[one] = f"sealed with length {length}"
+            case commands.SetSegmentReplicas(one, to) if isinstance(
+                old := listed.get(one), Segment
+            ):
+                listed[one] = replace(old, replica_set=to)
+            case commands.DeleteSegment(one):
+                listed.pop(one, None)
+            case commands.SplitRange(range_id):
+                self._retired.add(range_id)
+            case commands.MergeRanges(first, second):
+                self._retired |= {first, second}
+            case commands.DeleteTopic(topic):
+                self._listed = {e: one for e, one in listed.items() if e.range_id.topic != topic}
+                self._retired = {each for each in self._retired if each.topic != topic}
+            case _:
+                pass
+
+    def _take_stored(self, event: Event) -> None:
+        line, node = event.fields, event.place.node
+        segment_id = events.segment_of(line.get("segment"), "segment")
+        if event.place.name == "drop":
+            self._copies.setdefault(segment_id, {})[node] = None
+        elif said := copy_after(event, segment_id):
+            held = self._copies.setdefault(segment_id, {})
+            copy = held[node] = held.get(node) or Stored(said.end)
+            copy.end, copy.latch = said.end, said.end if said.is_fenced else copy.latch
+            if event.place.name == "append" and not said.is_fenced:
+                first = said.end - count(line.get("count"), "count")
+                new = enumerate(events.records_of(line.get("records", []), "records"), first)
+                copy.first = min(copy.first, first)
+                copy.records = dict([*copy.records.items(), *new][-RECORDS:])
+        if len(self._copies) > REMEMBERED + len(self.named):
+            del self._copies[next(each for each in self._copies if each not in self.named)]
+
+    def segments(self) -> set[SegmentId]:
+        """The segments that are worth drawing now."""
+        views = (dict(one.segments) for held in self._held.values() for one in held.values())
+        known: list[Iterable[SegmentId]] = [self._listed, self._copies, *views]
+        return {*self.named, *(each for some in known for each in latest(some))}
+
+    def picture(self, frontends: Iterable[str], shown: set[SegmentId]) -> list[Box]:
+        """The picture of some frontends and segments."""
+        plane = [
+            listing(each, self._listed, shown, "no segment is known", each in self._retired)
+            for each in sorted(self.ranges)
+        ]
+        stored = [self._segment(each) for each in sorted(shown & self._copies.keys())]
+        source = "its logged commands" if self._has_commands else "what frontends were answered"
+        nothing = [Box("nothing", text="no store has logged anything of this")]
+        return [
+            Box("plane", "Control plane", f"by {source}", plane),
+            Box("lanes", boxes=[self._lane(each, shown) for each in frontends]),
+            Box("brokers", "Brokers", "by their last answers", stored or nothing),
+        ]
+
+    def _lane(self, node: str, shown: set[SegmentId]) -> Box:
+        boxes = [Box("nothing", text="its state is not logged up to here")]
+        if held := dict(sorted(self._held.get(node, {}).items())):
+            view = [
+                listing(each, dict(one.segments), shown, "no segment", is_retired(one))
+                for each, one in held.items()
+            ]
+            front = frontend_of(Stamp(held, {}, None))
+            ids = ", ".join(map(key_text, sorted(front.sequences.items())))
+            boxes = [Box("view", "view", "", view), *Drawing(Cluster(), NAMES).memory(front)]
+            boxes.append(Box("fact", "next segment", ids or "none"))
+        own = Box("frontend", f"Frontend {node}", "by its last stamps", boxes)
+        return Box("lane", boxes=[Box("wire"), own, Box("wire")])
+
+    def _segment(self, segment_id: SegmentId) -> Box:
+        listed = self._listed.get(segment_id)
+        rows = [
+            Box("copy", node, boxes=row(copy, listed if isinstance(listed, Segment) else None))
+            for node, copy in sorted(self._copies[segment_id].items())
+        ]
+        return Box("segment", f"segment {key_text(segment_id)}", boxes=rows)
+
+
+def is_retired(stamp: RangeStamp) -> bool:
+    """Whether a stamp shows its range as split or merged."""
+    return stamp.block is not None and stamp.block.state is State.SEALED
+
+
+def listing(
+    range_id: RangeId,
+    listed: dict[SegmentId, Segment | str],
+    shown: set[SegmentId],
+    nothing: str,
+    is_over: bool,
+) -> Box:
+    """A range with some of its segments."""
+    boxes = [
+        Box("listed", key_text(each), one, style=State.SEALED.value)
+        if isinstance(one, str)
+        else Box("listed", key_text(each), NAMES.listed(one), style=one.state.value)
+        for each in sorted(shown)
+        if each.range_id == range_id and (one := listed.get(each))
+    ]
+    if any(each.range_id == range_id and each not in shown for each in listed):
+        boxes.insert(0, Box("nothing", text="…"))
+    boxes = boxes or [Box("nothing", text=nothing)]
+    return Box("range", key_text(range_id), "retired" * is_over, boxes)
+
+
+def row(copy: Stored | None, listed: Segment | None) -> list[Box]:
+    """The last records of a copy, with latch and edge."""
+    if copy is None:
+        return [Box("nothing", text="removed or cut")]
+    first = copy.first if listed is None else min(copy.first, listed.start_offset)
+    edge = None if listed is None else edge_of(listed)
+    marks = {"edge": edge, "latch": copy.latch}
+    placed = [(at, Box(kind, kind, str(at))) for kind, at in marks.items() if at is not None]
+    for offset in range(max(first, copy.end - RECORDS), copy.end):
+        cell, record = Box("record", str(offset), "record"), copy.records.get(offset)
+        if record is not None:
+            value = record.value
+            shown = value.decode().encode() if isinstance(value, Withheld) else value
+            cell.text = f"“{value_of(shown)}”" if shown else cell.text
+        if edge is not None and offset >= edge:
+            cell.style, cell.note = "beyond", "cut off"
+        placed.append((offset, cell))
+    boxes = [box for _, box in sorted(placed, key=lambda each: each[0])]
+    if first >= copy.end:
+        return [Box("nothing", text=f"ends at {copy.end}"), *boxes]
+    return [Box("nothing", text="…")] * (first < copy.end - RECORDS) + boxes
