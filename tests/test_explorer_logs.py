@@ -169,3 +169,37 @@ def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_pat
     assert (found.verb, found.clause) == ("fails in the implementation", "ROL-17")
     assert "allowed: nothing" in found.sentence
     assert look(screen.link, at=screen.at - 1, take=("f1-refreshes",)).flags == {}
+
+
+def test_an_answer_that_a_call_has_taken_is_no_longer_on_its_way():
+    case = """format = "malachi-case/1"
+    name = "heard by a call"
+    [[steps]]
+    frontend = "f1"
+    call = "open"
+    args = {brokers = ["b1"]}
+    [[steps]]
+    frontend = "f1"
+    call = "authority_command"
+    args = {command = ["create_topic", "t", 2]}
+    [[steps]]
+    frontend = "f1"
+    call = "refresh"
+    [[steps]]
+    frontend = "f1"
+    call = "produce_plan"
+    args = {topic = "t", records = [{key = "k", value = "v"}]}
+    keep = "plan"
+    [[steps]]
+    deliver = "plan"
+    [[steps]]
+    frontend = "f1"
+    call = "adopt_offsets"
+    args = {range = ["t", 0], segment = [["t", 0], 0], last = 0}
+    [plane]
+    mode = "raft"
+    """
+
+    pictures = [picture(look(Link(case=packed(case)), at=at)) for at in (5, 6)]
+
+    assert ["answer to batch" in each for each in pictures] == [True, False]

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, cast
 
-from malachi_model.checker.cases.calls import STAGES, Run
+from malachi_model.checker.cases.calls import STAGES, Message, Run
 from malachi_model.checker.cases.files import inline
 from malachi_model.checker.cases.history import History, moment
 from malachi_model.checker.cases.judging import known_laws
@@ -27,12 +27,15 @@ from malachi_model.checker.world import invariants
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Latch
 from malachi_model.reference.vnodes import merged
-from malachi_model.spec.replies import Appended, Planned, Produced
+from malachi_model.spec.replies import Appended, Planned, Produced, Sealed
 from malachi_model.spec.vocabulary import Page, Roll, State
 
 NEXT = "next"
 """The token of the case's next step."""
 CASE = "The case"
+HEARING = {"adopt_offsets": (Appended, "last"), "forget_sealed": (Sealed, "end_offset")}
+"""The calls that take the answer to a batch, with that answer and the argument that holds it."""
+Heard = Mapping[tuple[str, int], object]
 Offer = tuple[Choice, AnyStep]
 
 
@@ -44,6 +47,8 @@ class Snapshot:
     cluster: Cluster
     shown: dict[str, Term]
     messages: list[Offer]
+    heard: Heard
+    """By message, the answer that a call has handed to its frontend, in place of a step `hear`."""
 
 
 class CallStage:
@@ -62,7 +67,7 @@ class CallStage:
         self.first = Visit(cast("Any", self._run.state()))
         self._at: Visit | None = self.first
         """Where the machine stands."""
-        self._kept = {self.first: self._snapshot(None)}
+        self._kept = {self.first: self._snapshot(None, {})}
         self._done = {self.first: 0}
         """How many steps of the case lie behind each state."""
 
@@ -95,7 +100,7 @@ class CallStage:
             f"Not as the case says: {each.text()}" for each in run.departures if each.step == number
         )
         visit = Visit(cast("Any", run.state()), token, "", phrase(step, made), broken, notes)
-        self._kept[visit] = self._snapshot(step)
+        self._kept[visit] = self._snapshot(step, self._heard(path[-1], step, made))
         if made is not None:
             self._kept[visit].shown.update({"last call": made.terms, "its answer": made.shown})
         self._done[visit] = self._due(path) + 1 if token == NEXT else self._done[path[-1]]
@@ -135,7 +140,25 @@ class CallStage:
                 if call.call != "refresh" or self.case.plane.mode != "memory":
                     yield Choice(slug(f"{name} {words}"), f"{name} {words}", group), call
 
-    def _snapshot(self, step: AnyStep | None) -> Snapshot:
+    def _heard(self, before: Visit, step: AnyStep, made: Called | None) -> Heard:
+        """The answers that are no longer on their way after a step."""
+        heard = self._kept[before].heard
+        if made is None or not isinstance(step, CallStep) or step.call not in HEARING:
+            return heard
+        kind, argument = HEARING[step.call]
+        told = step.frontend, made.args["segment"], kind(made.args[argument])
+        for name, item, one in self._on_their_way(heard):
+            if (one.frontend, one.body.segment_id, one.answer) == told:
+                return {**heard, (name, item): one.answer}
+        return heard
+
+    def _on_their_way(self, heard: Heard) -> Iterator[tuple[str, int, Message]]:
+        for name, several in self._run.messages.kept.items():
+            for item, one in enumerate(several):
+                if STAGES[one.stage] and ((name, item), one.answer) not in heard.items():
+                    yield name, item, one
+
+    def _snapshot(self, step: AnyStep | None, heard: Heard) -> Snapshot:
         run = self._run
         now = moment(run.caller.machine, "" if step is None else run.caller_of(step))
         history = History() if step is None else run.history(step)
@@ -150,17 +173,15 @@ class CallStage:
             cluster.cursors += [("consumer", range_id, cursor) for cursor in sorted(cursors)]
         if history.delivered:
             cluster.facts[CONSUMERS]["was given"] = values_of(e.record for e in history.delivered)
-        for name, several in run.messages.kept.items():
-            for item, one in enumerate(several):
-                title = f"{name}[{item}]" if item else name
-                if STAGES[one.stage]:
-                    cluster.messages.append(message_of(one.frontend, title, one.body, one.answer))
-                groups = {"deliver": BROKERS, "hear": f"Frontend {one.frontend}", "lose": FAULTS}
-                for verb in STAGES[one.stage]:
-                    fate = MessageStep(verb, name, item)
-                    token = slug(f"{verb} {title}")
-                    offers.append((Choice(token, announced(fate), groups[verb]), fate))
-        return Snapshot(step, cluster, run.shown(), offers)
+        for name, item, one in self._on_their_way(heard):
+            title = f"{name}[{item}]" if item else name
+            cluster.messages.append(message_of(one.frontend, title, one.body, one.answer))
+            groups = {"deliver": BROKERS, "hear": f"Frontend {one.frontend}", "lose": FAULTS}
+            for verb in STAGES[one.stage]:
+                fate = MessageStep(verb, name, item)
+                token = slug(f"{verb} {title}")
+                offers.append((Choice(token, announced(fate), groups[verb]), fate))
+        return Snapshot(step, cluster, run.shown(), offers, heard)
 
 
 def is_recorded(path: Path) -> bool:

@@ -74,7 +74,7 @@ class Logged:
         self._has_commands = "command" in kinds
         self._indexes: dict[str, int] = {}
         self._listed: dict[SegmentId, Segment | str] = {}
-        """Words for a segment whose registration is not in the log."""
+        """Words for a segment that is deleted, or whose registration is not in the log."""
         self._retired: set[RangeId] = set()
         self._copies: dict[SegmentId, dict[str, Stored | None]] = {}
         self._held: dict[str, dict[RangeId, RangeStamp]] = {}
@@ -116,7 +116,7 @@ class Logged:
                     self._listed = dict([*others, *one.segments])
                     self._retired.update([range_id] * is_retired(one))
 
-    def _apply(self, command: Term, reply: Term) -> None:
+    def _apply(self, command: Term, reply: Term) -> None:  # noqa: C901 - a case a command
         if reply != "ok" and not (isinstance(reply, dict) and "ok" in reply):
             return
         listed = self._listed
@@ -131,6 +131,8 @@ class Logged:
                 old := listed.get(one), Segment
             ):
                 listed[one] = replace(old, replica_set=to)
+            case commands.DeleteSegment(one) if one in self.named:
+                listed[one] = "deleted"
             case commands.DeleteSegment(one):
                 listed.pop(one, None)
             case commands.SplitRange(range_id):
@@ -250,4 +252,5 @@ def row(copy: Stored | None, listed: Segment | None) -> list[Box]:
     boxes = [box for _, box in sorted(placed, key=lambda each: each[0])]
     if first >= copy.end:
         return [Box("nothing", text=f"ends at {copy.end}"), *boxes]
-    return [Box("nothing", text="…")] * (first < copy.end - RECORDS) + boxes
+    may_hold_more = first < copy.end - RECORDS or (listed is None and first > 0)
+    return [Box("nothing", text="…")] * may_hold_more + boxes

@@ -207,7 +207,7 @@ def screen_of_log(link: Link, request: Request) -> Screen:
     elif at < log.at:
         verdict, found = f"Ahead: step {log.at} {verb}", []
     elif log.word == "harm":
-        verdict = "No judged event is impossible: the protocol can do this harm by itself"
+        verdict = "No judged event is impossible: the protocol can do such harm by itself"
     else:
         verdict = "The log is refused"
     choices = [Choice(NEXT, label, "The log") for label in labels[at + 1 : at + 2]]

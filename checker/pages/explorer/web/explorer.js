@@ -142,7 +142,7 @@ function show(screen) {
   showSteps(screen); // last, as it measures the page
   if (!focused.isConnected || region === "past") {
     const near = { past: $("steps").querySelector("[aria-current]"), guide: $("guide") }[region];
-    (near ?? $("next-title")).focus({ preventScroll: true });
+    (near ?? $(screen.is_log ? "now" : "next-title")).focus({ preventScroll: true });
     // On a phone the choices stand below the picture, and their effect is above.
     const top = screen.guide && !screen.beside ? $("guide") : $("state");
     if (!screen.searched && top.getBoundingClientRect().top < 0) top.scrollIntoView();
@@ -235,8 +235,7 @@ function showChoices({ link, choices, ahead, guide, switches, beside }) {
     return button([make("kbd", String(choices.indexOf(each) + 1)), words],
       () => go({ link, take: [token] }), `choice ${isAhead ? "ahead" : ""}`);
   };
-  fill($("choices"), !choices.length && make("p",
-    shown.is_log ? "No later event is shown." : "Nothing more can happen within the limits of this scope."),
+  fill($("choices"), !choices.length && make("p", "Nothing more can happen within the limits of this scope."),
     grouped(choices, ([, , group]) => group).map(([group, some]) =>
       make(`div ${group === "Faults" ? "faults" : ""}`, make("h3", group), some.map(choice))));
   if ($("rules").dataset.of !== String(switches)) {
