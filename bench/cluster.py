@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import chain, islice
+from itertools import chain, islice, product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -164,6 +164,26 @@ def alarms(events: int, first: int, workers: int) -> None:
             break
     print(f"{seen:,} events in {runs:,} runs: {wrong} with a false alarm")
     sys.exit(bool(wrong))
+
+
+def loss_in(seed: int) -> tuple[bool, bool, int]:
+    """Whether segments expire in a correct run, whether clients miss a record, the exit code."""
+    run = run_of(seed)
+    expires = any(each.name == "expire" for each in run.schedule.actions)
+    return expires, any(each.kind == "lost" for each in run.harm), judged(log_of(run)).exit()
+
+
+@main.command()
+@number("--seeds", 500)
+@number("--first", 2001)
+@workers_option
+def losses(seeds: int, first: int, workers: int) -> None:
+    """How `judge` ends on the log alone, where correct frontends lose a record and where not."""
+    found = Counter(one for _, one in side_by_side(loss_in, range(first, first + seeds), workers))
+    print("retention  a record is missed   exit 0  exit 1  exit 3")
+    for expires, is_lost in product((False, True), repeat=2):
+        row = "".join(f"{found[expires, is_lost, code]:>8}" for code in (0, 1, 3))
+        print(f"{'yes' if expires else 'no':<11}{'yes' if is_lost else 'no':<19}{row}")
 
 
 @main.command()

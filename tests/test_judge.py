@@ -205,11 +205,11 @@ def test_a_snapshot_lets_a_log_begin_in_the_middle():
     assert clauses(log(snapshot, SEALED)) == ["RNG-19"]
 
 
-def test_an_acknowledged_record_above_the_edge_is_harm_and_fails_a_strict_run():
+def test_an_acknowledged_record_above_the_edge_is_harm_and_fails_unless_that_is_allowed():
     report = log(*OPENED, append(3, {"ok": 2}), adopted(2), fence(2, node="follower"), SEALED)
 
     assert ([each.clause for each in report.harm], report.impossible) == (["ROL-35"], [])
-    assert (report.exit([]), report.exit([], is_strict=True)) == (Exit.OK, Exit.BROKEN)
+    assert (report.exit([]), report.exit([], allows_harm=True)) == (Exit.BROKEN, Exit.OK)
 
 
 def test_small_windows_lose_verdicts_and_raise_no_alarm(monkeypatch):

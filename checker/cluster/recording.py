@@ -13,6 +13,7 @@ from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.judge.logs import stamps
 from malachi_model.checker.judge.logs.effects import POLICY
 from malachi_model.checker.judge.logs.events import FORMAT, KINDS, Line
+from malachi_model.checker.judge.logs.frontends import PRODUCES
 from malachi_model.checker.protocol import environment
 from malachi_model.checker.protocol.calls import CALLS
 from malachi_model.checker.protocol.environment import CommandAnswer, Installed
@@ -49,6 +50,7 @@ def log_of(
         for name, node in (name_of(step),)
         if name in names
     ]
+    options = dict(placing_options(run))
     numbers: Counter[tuple[str, int]] = Counter()
     for time, step in sorted(timed, key=lambda pair: pair[0]):
         name, node = name_of(step)
@@ -57,10 +59,29 @@ def log_of(
         event: Line = {"event": name, "node": node, "time": time, "n": numbers[life]}
         event |= fields_of(step)
         if isinstance(step, Called) and has_stamps:
-            event |= stamps_of(step, event)
+            event |= stamps_of(step, event) | options.get(id(step), {})
         is_own = hashing.position_fun is not BLANK.options.position_fun
         yield with_hashes(event, hashing.position_fun) if is_own else event
     yield {"footer": {"events": len(timed)}}
+
+
+def placing_options(run: Run) -> Iterator[tuple[int, Line]]:
+    """For each produce that registers a segment, by identity: the options that it was given."""
+    given: dict[str, dict[str, Any]] = {}
+    for step in (each for each in run.steps if isinstance(each, Called)):
+        held = given.get(step.node)
+        if step.op == "open":
+            given[step.node] = dict(step.args)
+        elif held and step.op == "set_brokers":
+            held["brokers"] = step.args["brokers"]
+        elif held and step.op == "set_broker_attributes":
+            held["broker_attributes"] = step.args["attributes"]
+        elif (
+            held
+            and step.op in PRODUCES
+            and any(isinstance(each.answer, CommandAnswer) for each in step.effects)
+        ):
+            yield id(step), {"options": write_args(ARGUMENTS["open"], held)}
 
 
 def name_of(step: Step) -> tuple[str, str]:

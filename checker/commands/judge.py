@@ -1,6 +1,7 @@
 """`malachi-model judge`: the event log of a running cluster, held to the specification."""
 
 from collections.abc import Iterator
+from functools import partial
 from importlib.resources import files
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from malachi_model.checker.judge import history, verdict
 from malachi_model.checker.judge.logs.judging import WAITING, Judge, judge_events
 from malachi_model.checker.judge.logs.lines import STANDARD_INPUT, events_of
 from malachi_model.checker.judge.logs.mapping import PACKAGE, read_mapping
-from malachi_model.checker.judge.logs.report import KEPT, LAWS, Report
+from malachi_model.checker.judge.logs.report import KEPT, LAWS, Report, Violation
 from malachi_model.checker.judge.logs.tracing import Traced, Tracer
 from malachi_model.checker.judge.records import Anomaly
 from malachi_model.checker.output import say, write_json
@@ -38,7 +39,9 @@ from malachi_model.checker.protocol.terms import printable
     metavar="LAW",
     help="For exit code 0 only this law has to be judged whole; may be repeated.",
 )
-@click.option("--strict", is_flag=True, help="Fail also on harm that the protocol itself allows.")
+@click.option(
+    "--allow-harm", is_flag=True, help="Do not fail on lost records where no event is impossible."
+)
 @click.option("--recorder", is_flag=True, help="Print a recorder for Malachi in Elixir instead.")
 @format_option
 def judge(
@@ -47,7 +50,7 @@ def judge(
     clients: Path | None,
     is_all: bool,
     require: tuple[str, ...],
-    strict: bool,
+    allow_harm: bool,
     recorder: bool,
     form: Format,
 ) -> Exit:
@@ -67,6 +70,8 @@ def judge(
     events = events_of(paths, report, read_mapping(mapping) if mapping else None)
     # In a file, a later line may show an earlier event to be impossible. A pipe is not waited for.
     beyond = WAITING if all(each != STANDARD_INPUT and each.is_file() for each in paths) else 0
+    if not beyond:
+        report.announce = partial(announce, is_all=is_all)
     try:
         with rarely_collecting():
             watched = tracer.watching(events) if anomalies else events
@@ -83,7 +88,13 @@ def judge(
     else:
         for line in (*told(clients, traced, len(anomalies)), *report.lines(KEPT if is_all else 1)):
             say(printable(line))
-    return worst([report.exit(require or LAWS, is_strict=strict), Exit(bool(anomalies))])
+    return worst([report.exit(require or None, allows_harm=allow_harm), Exit(bool(anomalies))])
+
+
+def announce(word: str, found: Violation, *, is_all: bool) -> None:
+    """Tell at once what does not end the judge: a pipe may stay open for months."""
+    if is_all or word == "harm":
+        click.echo(printable(f"{found.place}: {word}: {found.text}"), err=True)
 
 
 def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:

@@ -23,6 +23,7 @@ from malachi_model.checker.conform.ways import (
     way_of,
     ways,
 )
+from malachi_model.checker.judge.logs.events import Unshown, stand_ins
 from malachi_model.checker.protocol.calls import CALLS, Answered, Arguments
 from malachi_model.checker.protocol.environment import (
     KINDS,
@@ -87,7 +88,16 @@ class Mismatch(NamedTuple):
     clause: str = ""
 
     def __str__(self) -> str:
-        return f"{self.path} is {in_brief(self.observed)}; allowed: {in_brief(self.allowed)}"
+        return f"{self.path} is {phrase(self.observed)}; allowed: {phrase(self.allowed)}"
+
+
+def phrase(term: Term) -> str:
+    """A term in words. An error with a number has the shape of a range's id, and is none."""
+    match term:
+        case {"error": [str(word), int(number)]}:
+            return f"error {word}({number})"
+        case _:
+            return in_brief(term)
 
 
 StateCheck = Callable[[Frontend], Mismatch | None]
@@ -101,8 +111,10 @@ def reply_term(op: str, reply: object) -> Term:
 
 def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
     """Where two terms differ. Of two objects only the fields that both have are compared."""
-    if allowed == observed:
+    if allowed == observed or isinstance(allowed, Unshown) != isinstance(observed, Unshown):
         return None
+    if isinstance(observed, dict) and "hash" in observed:
+        observed = stand_ins(observed)
     if isinstance(allowed, dict) and isinstance(observed, dict) and allowed.keys() & observed:
         inside = [
             (f"{path}.{key}", allowed[key], observed[key]) for key in allowed if key in observed

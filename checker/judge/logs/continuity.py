@@ -54,7 +54,8 @@ def unexplained(last: RangeStamp, now: RangeStamp, may: Unseen, *, has_view: boo
     """The first part of a range that changed, and that no unseen call can have changed so."""
     values: Any = zip(FIELDS, last, now, strict=False)
     for part, old, new in values if last[:HELD] != now[:HELD] else ():
-        if old == new or part in may.sets:
+        is_gone = part == "counter" and new is None  # no call takes a counter away (ROL-44)
+        if old == new or (part in may.sets and not is_gone):
             continue
         is_free = old is None or (part == "counter" and last.head is None)
         if part not in may.raises or new is None or not (is_free or new > old):
@@ -86,6 +87,7 @@ class LastStamps:
             if part is not None:
                 old, new = (written_range(range_id, each)[part] for each in (known[0], now))
                 allowed = f"{old} or more" if part in may.raises else old
+                allowed = "any number" if part in may.sets else allowed
                 path = f"before the call, {part} of {key_text(range_id)}"
                 return part, Mismatch(path, allowed, new), known[1]
         return None

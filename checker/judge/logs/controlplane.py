@@ -5,8 +5,9 @@ from its first registration on, everything from a snapshot on.
 """
 
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from math import inf
 from typing import Any, NamedTuple
 
 from malachi_model.checker.cases.clauses import COMMANDS
@@ -20,6 +21,7 @@ from malachi_model.checker.judge.logs.events import (
 )
 from malachi_model.checker.judge.logs.report import Report, Violation
 from malachi_model.checker.judge.logs.stamps import Listed, read_stamp, view_of
+from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.recorded import answer
 from malachi_model.checker.protocol.terms import Term, count, field
 from malachi_model.checker.wording import in_brief
@@ -30,7 +32,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Refusal
 from malachi_model.spec.truth import edge_of
-from malachi_model.spec.vocabulary import Position, Range, RangeId, SegmentId
+from malachi_model.spec.vocabulary import Position, Range, RangeId, Segment, SegmentId
 
 VERSIONS = 4096
 """So many commands back the state of a vnode is known."""
@@ -64,21 +66,43 @@ class CommandLog:
     def __init__(self, report: Report) -> None:
         self._report = report
         self.index = 0
+        self.time = -inf
+        """When the last entry was logged."""
         self.versions: OrderedDict[int, Version] = OrderedDict()
         self._metadata = Metadata()
         self._is_whole = True
         """Whether all is known. Else the topics in the metadata are, and its other segments."""
         self._tops: Map[RangeId, tuple[SegmentId, ...]] = Map()
 
-    def restore(self, event: Event) -> None:
-        """Go on from a snapshot, unless the replay is as far already."""
+    def restore(self, event: Event) -> Mapping[SegmentId, Segment]:
+        """Go on from a snapshot, and answer its segments; or compare it with the replay."""
         index = count(field(event.fields, "index", ""), "index")
-        if index < self.index or (index == self.index and self._is_whole):
-            return
         stamp = read_stamp(field(event.fields, "state", ""), "state")
-        self.index, self._metadata, self._is_whole = index, vnodes.merged(view_of(stamp)), True
+        shown = vnodes.merged(view_of(stamp))
+        if index < self.index or (index == self.index and self._is_whole and self.versions):
+            self._compare_snapshot(event, index, shown)
+            return {}
+        self.index, self._metadata, self._is_whole = index, shown, True
         self._tops = Map({each: tops_of(one.segments) for each, one in stamp.ranges.items()})
         self._keep(event.place, None)
+        return shown.segments
+
+    def _compare_snapshot(self, event: Event, index: int, shown: Metadata) -> None:
+        """A snapshot lists the segments that the commands before it have left."""
+        known = self.versions.get(index)
+        if known is None or known.metadata is None:
+            return
+        self._report.tally["commands", ""] += 1
+        for each in sorted({*known.metadata.segments, *shown.segments}):
+            due, listed = (described(one.segments.get(each)) for one in (known.metadata, shown))
+            if due != listed:
+                text, about = str(Mismatch(f"segment {key_text(each)}", due, listed)), {each}
+                self._report.refuse(
+                    Violation(
+                        event.place, "commands", "RNG-43", text, (known.place,), frozenset(about)
+                    )
+                )
+                return
 
     def take(self, event: Event) -> tuple[Command, CommandReply] | None:
         """Judge an entry. Answers its command and reply, unless the entry was seen before."""
@@ -215,9 +239,17 @@ class CommandLog:
 
     def _keep(self, place: Place, entry: Term) -> None:
         known = self._metadata if self._is_whole else None
+        self.time = place.time
         self.versions[self.index] = Version(place, entry, known, self._tops)
         if len(self.versions) > VERSIONS:
             self.versions.popitem(last=False)
+
+
+def described(one: Segment | None) -> Term:
+    """What a snapshot shows of a segment."""
+    if one is None:
+        return "not listed"
+    return {"start": one.start_offset, "length": one.length, "replicas": list(one.replica_set)}
 
 
 def is_about(entry: Any, command: Command) -> bool:  # noqa: ANN401 # a command and its reply

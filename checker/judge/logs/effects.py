@@ -13,9 +13,16 @@ from malachi_model.checker.judge.logs.events import (
     command_reply_of,
     effects_in,
     records_of,
+    remembered,
     segment_of,
 )
-from malachi_model.checker.judge.logs.stamps import EMPTY, Stamp, read_stamp, view_of
+from malachi_model.checker.judge.logs.stamps import (
+    EMPTY,
+    UNKNOWN_OPTIONS,
+    Stamp,
+    read_stamp,
+    view_of,
+)
 from malachi_model.checker.protocol import recorded
 from malachi_model.checker.protocol.environment import (
     CommandAnswer,
@@ -26,7 +33,7 @@ from malachi_model.checker.protocol.environment import (
     ReplicateEffect,
 )
 from malachi_model.checker.protocol.forms import form_of
-from malachi_model.checker.protocol.terms import field, fields, text, whole, wrong
+from malachi_model.checker.protocol.terms import Term, field, fields, text, whole, wrong
 from malachi_model.reference.frontend import Options
 from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.replies import Failed, Records, Sealed, Unexpected
@@ -83,6 +90,13 @@ def effect_of(term: Line) -> tuple[Effect, object]:
     if isinstance(reply, dict) and "ok" in reply:
         return ReadEffect(*parts), Records(records_of(reply["ok"], "effects.reply"))
     return ReadEffect(*parts), recorded.ANSWERS["read"](reply, "effects.reply")
+
+
+@remembered
+def options_of(term: Term, name: str) -> Options:
+    """The options that a produce says it had, written as the arguments of `open`."""
+    given = arguments_in("open", fields(term, name))
+    return replace(UNKNOWN_OPTIONS, **given)
 
 
 def placing_as_seen(options: Options, seen: Observed) -> Options:

@@ -66,6 +66,13 @@ STORE_KINDS: Mapping[str, tuple[str, ...]] = {
 }
 KINDS = {"command": ("command", "snapshot"), **STORE_KINDS, **FRONTEND_KINDS}
 KIND_OF = {name: kind for kind, names in KINDS.items() for name in names}
+ROLES: Mapping[str, tuple[str, ...]] = {
+    "frontend": tuple(FRONTEND_KINDS),
+    "store": tuple(STORE_KINDS),
+    "log replica": ("command",),
+}
+"""What a node can be, with the kinds that it then logs. One node may be all three."""
+ROLE_OF = {kind: role for role, kinds in ROLES.items() for kind in kinds}
 RECOMMENDED = ("roll", "read", "produce", "refresh", "seal", "recover")
 """What to log first, the most valuable in front."""
 MODES: tuple[Mode, ...] = ("raft", "authoritative")
@@ -173,6 +180,18 @@ def remembered(read: Reader[Value]) -> Reader[Value]:
     return recall
 
 
+class Unshown(str):
+    """Stands for a key or a value that the log leaves out."""
+
+    __slots__ = ()
+
+
+def stand_ins(record: Line) -> Line:
+    """The key and the value of a record that is logged by its hash and size."""
+    key, value = f"hash {record.get('hash')}", f"{record.get('size')} bytes"
+    return {"key": Unshown(key), "value": Unshown(value), **record}
+
+
 class Withheld(bytes):
     """A key or a value that the log does not show: it gives the hash, or the size."""
 
@@ -214,12 +233,12 @@ def record_of(term: Term, name: str) -> Record:
         plain: Record = form_of(Record).decode(shown, name)
         return plain
     record: Record = form_of(Record).decode({"key": None, "value": "", **shown}, name)
-    key = None if record.key is None else record.key.decode()
+    key, value = map(stand_ins(given).get, ("key", "value"))
     bare = replace(record, key=Withheld(key, 0, count(given["hash"], f"{name}.hash")), value=b"")
     size = count(terms.field(given, "size", name), f"{name}.size")
     if not encoded_size(bare) <= size < 1 << 62:
         raise wrong(f"{name}.size", f"an encoded size, from {encoded_size(bare)}", size)
-    return replace(bare, value=Withheld(record.value.decode(), size - encoded_size(bare)))
+    return replace(bare, value=Withheld(value, size - encoded_size(bare)))
 
 
 def records_of(term: Term, name: str) -> tuple[Record, ...]:

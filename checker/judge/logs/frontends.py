@@ -7,7 +7,7 @@ have led to, which is known while every call since `open` is logged.
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from malachi_model.checker.conform.outcomes import clause_of_call, clause_of_state
 from malachi_model.checker.conform.ways import planned_after
@@ -18,12 +18,20 @@ from malachi_model.checker.judge.logs.calls import (
     Observed,
     documented,
     judge_call,
+    reply_term,
     with_guesses,
 )
 from malachi_model.checker.judge.logs.continuity import RANGES, SETS, LastStamps, unseen
 from malachi_model.checker.judge.logs.controlplane import Version
-from malachi_model.checker.judge.logs.effects import placing_as_seen, rolling_as_seen
-from malachi_model.checker.judge.logs.events import KIND_OF, Event, Place, named_by, remembered
+from malachi_model.checker.judge.logs.effects import options_of, placing_as_seen, rolling_as_seen
+from malachi_model.checker.judge.logs.events import (
+    KIND_OF,
+    Event,
+    Place,
+    command_of,
+    named_by,
+    remembered,
+)
 from malachi_model.checker.judge.logs.report import Report, Violation
 from malachi_model.checker.judge.logs.stamps import FIELDS, HELD, UNKNOWN_OPTIONS, Selection, Stamp
 from malachi_model.checker.protocol.calls import CALLS
@@ -33,12 +41,11 @@ from malachi_model.checker.protocol.terms import Term
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options, is_end_known
 from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.commands import Command
 from malachi_model.spec.freedoms import LEAST, is_documented
 from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Ok
 from malachi_model.spec.vocabulary import RangeId, VnodeId
-
-if TYPE_CHECKING:
-    from malachi_model.spec.commands import Command
 
 STATES = 64
 """In so many possible states a frontend without stamps is followed at most."""
@@ -78,7 +85,7 @@ class FrontendLog:
         self._last = LastStamps()
         self._options: Options | None = None
         self._journal: tuple[Command, ...] | None = None
-        """The commands in its journal, where they are known."""
+        """The commands in its journal, where they are known. Unlogged calls add others."""
         self._learned: set[RangeId] = set()
         self._states: list[Frontend] = []
         """The whole states in which it may be, while it is followed without stamps."""
@@ -115,13 +122,16 @@ class FrontendLog:
         if broken := self._last.compare(before, may):
             clause = clause_of_state("", f"state.{FIELDS.get(broken[0], 'view')}", seen.mode)
             self._refuse(event, "continuity", broken[1]._replace(clause=clause), (broken[2],))
-        if "journal" in may.sets or len(self._journal or ()) != before.journal:
+        held, is_open = len(self._journal or ()), "journal" in may.sets
+        if not before.journal or "refresh" not in event.header.kinds:
             self._journal = () if before.journal == 0 else None
+        elif held > before.journal or (held < before.journal and not is_open):
+            self._journal = None
         outcome = self._run_stamped(event, seen, front, (before, after), read)
         if op in INSTALLS:
             self._count_view(read)
         if isinstance(outcome, list):
-            self._report.tally[KIND_OF[op], ""] += 1
+            self._report.tally[KIND_OF[op], lack_of_reply(seen)] += 1
             self._follow(event, seen, outcome[0])
             if op in TELLING and not self._learned >= before.ranges.keys():
                 self._learn(seen, replace(front, options=outcome[0].options), before)
@@ -149,10 +159,12 @@ class FrontendLog:
         if one is not None and one not in before.ranges:
             return "a stamp lacks a range or a topic that its call concerns"
         if op in PRODUCES:
-            known = self._options or rolling_as_seen(
+            told = event.fields.get("options")
+            options = self._options or (None if told is None else options_of(told, "options"))
+            known = options or rolling_as_seen(
                 UNKNOWN_OPTIONS, event.header.segment_max_bytes, before, after
             )
-            is_known = self._options is not None and is_placement_known(event, seen, front)
+            is_known = options is not None and is_placement_known(event, seen, front)
             front = stamps.frontend_of(before, known if is_known else placing_as_seen(known, seen))
         elif op in INSTALLS:
             ring = event.header.ring
@@ -161,8 +173,8 @@ class FrontendLog:
             view = stamps.view_of(after, ring) if read is None else sliced(ring, read, both)
             seen = seen._replace(args={**seen.args, "view": view})
         elif op == "take_journal" and before.journal:
-            if self._journal is None:
-                return taken(front, seen, before, after)
+            if self._journal is None or len(self._journal) < before.journal:
+                return taken(front, seen, before, after, self._journal or ())
             front = replace(front, journal=self._journal)
         elif KIND_OF[op] == "start" and self._options:
             front = replace(front, options=self._options)
@@ -202,7 +214,7 @@ class FrontendLog:
         if isinstance(outcome, str):
             self.pass_over(event, outcome)
             return
-        self._report.tally[kind, ""] += 1
+        self._report.tally[kind, lack_of_reply(seen)] += 1
         if isinstance(outcome, Mismatch):
             self._refuse(event, kind, outcome, self._changed)
             self.forget()
@@ -259,11 +271,18 @@ def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
     return is_told and not event.header.is_placement_own
 
 
-def taken(front: Frontend, seen: Observed, before: Stamp, after: Stamp) -> Outcome:
-    """Judge a journal that is taken, where only its length is known."""
+def taken(
+    front: Frontend, seen: Observed, before: Stamp, after: Stamp, known: tuple[Command, ...]
+) -> Outcome:
+    """Judge a journal that is taken, where only its length and some of its commands are known."""
     clause = clause_of_call(seen.op)
     if isinstance(seen.reply, list) and len(seen.reply) != before.journal:
         return Mismatch("the number of commands", before.journal, len(seen.reply), clause)
+    if isinstance(seen.reply, list):
+        given = (command_of(each, "reply") for each in seen.reply)
+        if not all(each in given for each in known):
+            due = {"in this order, among others,": reply_term(seen.op, known)}
+            return Mismatch("reply", due, seen.reply, clause)
     if after != before._replace(journal=0):
         allowed = stamps.written(before._replace(journal=0))
         return Mismatch("the stamp after the call", allowed, stamps.written(after), clause)
@@ -306,7 +325,13 @@ def lack_of_event(event: Event, seen: Observed, front: Frontend) -> str:
         case {"error": ["insufficient_domains", *_]} if front.options.min_domains is None:
             return "the options of the frontend are not known"
         case _:
-            return "an event has no reply" if seen.reply == UNSAID and seen.op in PRODUCES else ""
+            return lack_of_reply(seen) if seen.op in PRODUCES else ""
+
+
+def lack_of_reply(seen: Observed) -> str:
+    """Only a call that always answers `ok` is judged whole without its reply."""
+    is_lacking = seen.reply == UNSAID and CALLS[seen.op].reply is not Ok
+    return "an event has no reply" if is_lacking else ""
 
 
 def state_mismatch(

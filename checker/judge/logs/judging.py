@@ -21,16 +21,17 @@ from malachi_model.checker.judge.logs.events import (
     command_reply_of,
     effects_in,
     named_by,
+    segment_of,
 )
 from malachi_model.checker.judge.logs.frontends import INSTALLS, FrontendLog, Read
 from malachi_model.checker.judge.logs.report import Report, Violation
 from malachi_model.checker.judge.logs.segments import Segments
 from malachi_model.checker.judge.logs.stores import Store
-from malachi_model.checker.protocol.environment import CommandEffect, ReplicateEffect
+from malachi_model.checker.protocol.environment import CommandEffect, ReadEffect, ReplicateEffect
 from malachi_model.checker.protocol.recorded import ARGUMENTS
 from malachi_model.checker.protocol.terms import MalformedError, count, field, text, wrong
 from malachi_model.reference import vnodes
-from malachi_model.spec.replies import Appended, Failed, Sealed, Unexpected
+from malachi_model.spec.replies import Appended, Eof, Failed, Sealed, Unexpected
 from malachi_model.spec.vocabulary import VnodeId
 
 WAITING = 10_000
@@ -87,16 +88,16 @@ class Judge:
         else:
             vnode = VnodeId(text(field(line, "vnode", ""), "vnode"))
         if vnode not in ring.vnodes:
-            raise wrong("vnode", "among the header's vnodes", vnode)
+            raise wrong("vnode", "among the header's `vnodes`: list it there", vnode)
         log = self._logs.get(vnode) or self._logs.setdefault(vnode, CommandLog(self.report))
-        last = log.index
+        last, since = log.index, log.time
         found = None
         if event.place.name == "snapshot":
-            log.restore(event)
+            self.segments.restored(event, log.restore(event))
         else:
             found = log.take(event)
         if log.index > last and (not found or line.get("previous", log.index - 1) != last):
-            self.segments.commands_since = max(self.segments.commands_since, event.until)
+            self.segments.miss_commands(since, event.place.time)
         if found:
             self.segments.applied(event, *found)
 
@@ -110,6 +111,8 @@ class Judge:
             store.lose(event)
         if copy := store.take(event):
             self.segments.answered(event, copy)
+        elif event.place.name == "drop":
+            self.segments.dropped(event, segment_of(event.fields["segment"], "segment"))
 
     def _queue(self, event: Event) -> None:
         node, line = event.place.node, event.fields
@@ -153,6 +156,8 @@ class Judge:
             return
         seen = observed_in(event)
         frontend.take(event, seen, self._read_by(event, seen) if op in INSTALLS else None)
+        if op == "read_consume":
+            self.segments.consumers.paged(event, seen)
         if seen.effects:
             self._compare_replies(event)
         if seen.effects or "segment" in seen.args or "roll" in seen.args:
@@ -197,11 +202,13 @@ class Judge:
             if isinstance(effect, CommandEffect):
                 segments.asked(event, effect.command, got.reply)
             elif isinstance(effect, ReplicateEffect) and isinstance(got, Appended):
-                segments.claim(event, effect.segment, "stored", got.last + 1)
+                segments.acknowledge(event, effect.segment, got.last, len(effect.records))
             elif isinstance(effect, ReplicateEffect) and isinstance(got, Sealed):
                 segments.claim(event, effect.segment, "refused", got.end_offset)
+            elif isinstance(effect, ReadEffect) and isinstance(got, Eof):
+                segments.found_nothing(event, effect)
         if seen.op == "adopt_offsets":
-            segments.claim(event, args["segment"], "stored", args["last"] + 1)
+            segments.acknowledge(event, args["segment"], args["last"])
         elif seen.op == "forget_sealed":
             segments.claim(event, args["segment"], "refused", args["end_offset"])
         elif KIND_OF[seen.op] == "seal":

@@ -1,6 +1,7 @@
 """From the lines of files to events. What is skipped, damaged or missing is told."""
 
 import heapq
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -12,9 +13,8 @@ from malachi_model.checker.inputs import UnreadableError, read_lines
 from malachi_model.checker.judge.formats import OURS, PACKED
 from malachi_model.checker.judge.logs.events import (
     FORMAT,
-    FRONTEND_KINDS,
     KIND_OF,
-    STORE_KINDS,
+    ROLE_OF,
     Event,
     Header,
     Line,
@@ -30,11 +30,10 @@ from malachi_model.checker.wording import unknown
 STANDARD_INPUT = Path("-")
 NODES = 4096
 """Of so many nodes the number of the last event is kept."""
-ROLES = {
-    name: "frontend" if kind in FRONTEND_KINDS else "store" if kind in STORE_KINDS else "log"
-    for name, kind in KIND_OF.items()
-}
+ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
 """One node may be a frontend, a store and a replica of the log. Each counts its own events."""
+OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
+"""How an object of JSON begins, also one that is cut off. Terms of Elixir begin otherwise."""
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
 
 
@@ -43,7 +42,7 @@ class Numbering:
 
     def __init__(self, report: Report) -> None:
         self._report = report
-        self._last: dict[tuple[str, str], tuple[object, int | None, int]] = {}
+        self._last: dict[tuple[str, str], tuple[object, int | None, int, Header]] = {}
         self.damaged = 0
         """How many lines could not be read. Each may have been an event of any node."""
 
@@ -54,12 +53,20 @@ class Numbering:
             incarnation, number = line.get("incarnation"), line.get("n")
             role = place.node, ROLES[place.name]
             known = self._last.pop(role, None)
-            before, last, damaged = known or (incarnation, 0, 0)
+            before, last, damaged, header = known or (incarnation, 0, 0, event.header)
+            if known is None or header is not event.header:
+                self._report.meet(role[1], place, event.header)
             if before != incarnation or (number == 1 and incarnation is None):
                 # A node that started again may have lost its last lines.
                 is_lost = known is not None or number not in {1, None}
             elif number is None or last is None:
                 is_lost = damaged != self.damaged
+                if header is not event.header:
+                    is_lost = True
+                    said = (
+                        f"{place} goes on behind another header; without `n`, lines may be missing"
+                    )
+                    self._report.flawed("seam", Exit.UNDETERMINED, said)
             elif known and number <= last:
                 said = f"{place} is skipped: it is event {number} of its node, behind {last}"
                 self._report.flawed("repeated", Exit.UNDETERMINED, said)
@@ -68,7 +75,7 @@ class Numbering:
             elif (is_lost := number > last + 1) and known:
                 said = f"{place} is event {number} of its node, behind {last}: lines are missing"
                 self._report.flawed("gap", Exit.UNDETERMINED, said)
-            self._last[role] = incarnation, number, self.damaged
+            self._last[role] = incarnation, number, self.damaged, event.header
             if len(self._last) > NODES:
                 del self._last[next(iter(self._last))]
             yield event._replace(is_behind_gap=True) if is_lost else event
@@ -87,8 +94,9 @@ class LogFile:
         self._header = replace(mapping.header) if mapping and mapping.header else None
         self._count = 0
         """How many events came since the last footer."""
+        self._has_footer = False
         if self._header:
-            report.kinds |= self._header.kinds
+            report.begin(self._header)
 
     def events(self, lines: Iterable[tuple[int, bytes]]) -> Iterator[Event]:
         """The events of numbered lines. Raises CommandError for a file of another format."""
@@ -104,20 +112,20 @@ class LogFile:
         if self._header is None:
             said = f"{self._name} holds no event of {FORMAT}; --mapping reads other logs"
             self._report.flawed("empty", Exit.USAGE, said)
-        elif not self._header.is_ended:
+        elif self._count or not self._has_footer:
             said = "the log ends without a footer: it was cut off, or is still being written"
             self._flawed("open", Exit.UNDETERMINED, number, said)
 
     def _objects(self, number: int, raw: bytes) -> list[Line]:
-        """What a line holds. A logger may have put something in front of the object."""
-        at = raw.find(b"{")
+        """What a line holds. A logger may have put something around the object."""
         try:
-            found = orjson.loads(raw[at:]) if at >= 0 else None
-        except orjson.JSONDecodeError as error:
-            self._refuse_packed(number, raw)
-            if at == 0 or b'"event"' in raw or raw[at:].startswith(b'{"'):
+            found = orjson.loads(raw) if raw.startswith(b"{") else object_in(raw)
+        except orjson.JSONDecodeError:
+            try:
+                found = object_in(raw)
+            except orjson.JSONDecodeError as error:
+                self._refuse_packed(number, raw)
                 raise MalformedError(why_unread(raw, error)) from None
-            found = None
         if found is None:
             self._refuse_packed(number, raw)
         if self._mapping is None:
@@ -138,14 +146,17 @@ class LogFile:
         if str(line.get("format")).startswith("malachi-"):
             self._begin(number, line)
         elif isinstance(line.get("footer"), dict) and self._header is not None:
-            counted, self._count = self._count, 0
+            counted, self._count, self._has_footer = self._count, 0, True
             if (due := line["footer"].get("events", counted)) != counted:
                 said = f"the footer counts {due} events, and there are {counted}"
+                said += "; without `n`, lost or repeated lines can make an event look impossible"
                 self._flawed("footer", Exit.USAGE, number, said)
             self._header.is_ended = due == counted
         elif isinstance(name, str) and "node" in line:
             said = unknown("event", name, KIND_OF, "malachi-model schema events")
             self._flawed("unknown", Exit.UNDETERMINED, number, f"skipped, as {said}")
+        elif "resourceLogs" in line:
+            self._flawed("otlp", Exit.USAGE, number, "this is OpenTelemetry: add --mapping otlp")
         else:
             self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
         return None
@@ -157,19 +168,22 @@ class LogFile:
         if self._count:
             said = "another recording begins, and the one before it has no footer"
             self._flawed("open", Exit.UNDETERMINED, number, said)
-        self._count = 0
+        self._count, self._has_footer = 0, False
         try:
             self._header = header_of(line)
         except MalformedError as error:
             raise CommandError(f"{self._name}:{number}: {error}") from None
-        self._report.kinds |= self._header.kinds
+        self._report.begin(self._header)
 
     def _event(self, number: int, name: str, line: Line) -> Event:
         if self._header is None:
             said = "no header stands before the first event, so no kind counts as complete"
+            said += "; join rotated files in their order: `cat OLD NEW | malachi-model judge -`"
             self._flawed("header", Exit.UNDETERMINED, number, said)
             self._header = Header()
         self._count += 1
+        if None in line.values():  # an optional field that is null is not there
+            line = {key: each for key, each in line.items() if each is not None or key == "reply"}
         node, time = line.get("node"), line.get("time")
         if type(node) is not str or type(time) is not int or type(line.get("n", 0)) is not int:
             count(line.get("n", 0), "n")
@@ -186,8 +200,22 @@ class LogFile:
         self._report.flawed(sort, code, f"{self._name}:{number}: {said}")
 
 
+def object_in(raw: bytes) -> Line | None:
+    """The object among the text of a line. Raises JSONDecodeError where one is damaged."""
+    begun = OBJECT.search(raw)
+    if b'"event":' in raw[: begun.start() if begun else None]:
+        raise MalformedError("the beginning of this line is missing; it is taken for a lost event")
+    if begun is None:
+        return None
+    end = raw.rfind(b"}") + 1
+    found: Line = orjson.loads(raw[begun.start() : None if b"{" in raw[end:] else end])
+    return found
+
+
 def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
     """Why a line is no JSON."""
+    if raw.strip() == b"{" or re.match(rb"\[\s*\{", raw):
+        return "not one object a line: `jq -c .` rewrites objects so, and `jq -c '.[]'` a list"
     if not raw.endswith(b"\n"):
         return "the log was cut off in the middle of this line"
     try:

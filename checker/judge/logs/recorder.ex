@@ -66,7 +66,8 @@ defmodule Malachi.Recorder do
   def init(options) do
     Process.flag(:trap_exit, true)
     file = File.open!(Keyword.fetch!(options, :path), [:append, :binary, :raw])
-    header = Map.new(Keyword.take(options, [:kinds, :skew_ms, :vnodes, :segment_max_bytes]))
+    told = [:kinds, :skew_ms, :vnodes, :segment_max_bytes, :placement]
+    header = Map.new(Keyword.take(options, told))
 
     :ok =
       :telemetry.attach_many(__MODULE__, Map.keys(@table), &__MODULE__.handle_event/4, options)
@@ -130,6 +131,9 @@ defmodule Malachi.Recorder.Call do
     stream_history: ~w(range cursor max),
     read_history: ~w(range)
   }
+
+  @options ~w(brokers replication_factor segment_max_bytes spread_by broker_attributes min_domains
+              placement_policy)a
 
   @doc "The functions that can be recorded."
   def functions, do: Map.keys(@arguments)
@@ -197,6 +201,18 @@ defmodule Malachi.Recorder.Call do
     |> Map.put(:event, String.trim_trailing("#{function}", "?"))
     |> Term.of(options)
     |> Map.update!(:args, &Map.new/1)
+    |> Map.merge(placing(data))
+  end
+
+  # A produce that registers a segment tells the options by which it placed that. The judge can
+  # rank only brokers whose names are text.
+  defp placing(%{function: function, effects: effects, before: broker}) do
+    registers? = Enum.any?(effects, &(&1.kind == :command))
+    named? = Enum.all?(broker.brokers, &is_binary/1)
+
+    if function in [:produce, :produce_plan] and registers? and named?,
+      do: %{options: Map.take(broker, @options)},
+      else: %{}
   end
 
   defp argument("segments", listed),

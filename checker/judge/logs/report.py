@@ -2,12 +2,12 @@
 
 from bisect import insort
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from malachi_model.checker.exits import Exit, worst
-from malachi_model.checker.judge.logs.events import FRONTEND_KINDS, Place
+from malachi_model.checker.judge.logs.events import FRONTEND_KINDS, ROLE_OF, ROLES, Header, Place
 from malachi_model.checker.wording import counted
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import RangeId, SegmentId
@@ -15,6 +15,7 @@ from malachi_model.spec.vocabulary import RangeId, SegmentId
 KEPT = 1000
 """So many impossible events are kept, and as much harm. The others are counted."""
 TOLD = 10
+IDLE = "no event puts it to the test"
 
 
 class Law(NamedTuple):
@@ -38,6 +39,12 @@ LAWS: Mapping[str, Law] = {
     "lengths": Law("a sealed length is what a fence answered", ("command", "fence")),
     "durability": Law("acknowledged records are in the log", ("command", "produce")),
 }
+
+
+def roles_of(law: str) -> set[str]:
+    """The roles of the nodes whose events a law compares."""
+    roles = {ROLE_OF[kind] for kind in LAWS[law].kinds}
+    return roles | {"frontend"} if law in {"continuity", "replies"} else roles
 
 
 class Violation(NamedTuple):
@@ -91,6 +98,27 @@ class Report:
     """The kinds that some header calls complete."""
     flaws: dict[str, tuple[Exit, str]] = field(default_factory=dict)
     """What is wrong with the log itself: the first of each sort."""
+    nodes: dict[str, set[str]] = field(default_factory=dict)
+    """The nodes that have events, by role."""
+    lacking: dict[str, str] = field(default_factory=dict)
+    """For a kind, a file whose nodes have such events and need not log them all."""
+    margin: float = 0
+    """By how much two clocks differ at most."""
+    announce: Callable[[str, Violation], None] | None = None
+    """Is told of each impossible event and each harm at once."""
+
+    def begin(self, header: Header) -> None:
+        """Note what a header promises."""
+        self.kinds |= header.kinds
+        self.margin = max(self.margin, 2 * (header.skew or 0))
+
+    def meet(self, role: str, place: Place, header: Header) -> None:
+        """Note the first event of a node behind a header."""
+        if len(self.nodes.setdefault(role, set())) < KEPT:
+            self.nodes[role].add(place.node)
+        # Of the replicated log, one whole replica is enough.
+        for kind in set(ROLES[role]) - header.kinds - {"command"}:
+            self.lacking.setdefault(kind, place.file)
 
     def refuse(self, found: Violation) -> None:
         """Note an impossible event."""
@@ -104,6 +132,8 @@ class Report:
         self.counts[sort] += 1
         insort(kept, found, key=lambda each: each.place)
         del kept[KEPT:]
+        if self.announce:
+            self.announce(sort, found)
 
     def flawed(self, sort: str, code: Exit, text: str) -> None:
         """Note a flaw of the log."""
@@ -125,18 +155,21 @@ class Report:
             reason = reasons.most_common(1)[0][0] if reasons else ""
             if missing := [kind for kind in law.kinds if kind not in self.kinds]:
                 reason = f"the header's kinds lack {', '.join(missing)}"
-            elif (
-                not total
-                and name in {"continuity", "replies"}
-                and not self.kinds & FRONTEND_KINDS.keys()
-            ):
-                reason = "no frontend is logged"
-            yield Share(name, judged, total, reason)
+            elif kind := next((each for each in law.kinds if each in self.lacking), None):
+                reason = f"the kinds of {self.lacking[kind]} lack {kind}"
+            elif absent := sorted(roles_of(name) - self.nodes.keys()):
+                reason = f"no {absent[0]} is logged"
+            yield Share(name, judged, total, reason if reason or total else IDLE)
 
-    def exit(self, required: Collection[str] = LAWS, *, is_strict: bool = False) -> Exit:
-        """The exit code. It is 0 only where the required laws were judged whole."""
+    def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
+        """The exit code. It is 0 only where the required laws were judged whole.
+
+        By default those are all that had an occasion: a night may pass without a heal.
+        """
+        if required is None:
+            required = [each.law for each in self.shares() if each.reason != IDLE]
         codes = [code for code, _ in self.flaws.values()]
-        if self.impossible or (self.harm and is_strict):
+        if self.impossible or (self.harm and not allows_harm):
             codes.append(Exit.BROKEN)
         if not self.events:
             return Exit.USAGE if Exit.USAGE in codes else Exit.NOTHING
@@ -156,17 +189,21 @@ class Report:
                 " itself: see `malachi-model findings`."
             )
         yield from self.notes()
-        partial = [each for each in self.shares() if each.reason]
+        partial = [each for each in self.shares() if each.reason not in {"", IDLE}]
+        idle = [each.law for each in self.shares() if each.reason == IDLE]
         if partial and self.events and not self.impossible:
             yield "The log says too little for these laws:"
             for law, judged, total, reason in partial:
                 share = f"{100 * judged // total}% of {total:,}" if total else "nothing"
                 yield f"  {law:<11} {share} judged: {reason}"
+        if self.events and not self.impossible:
+            yield from [f"No event puts these laws to the test: {', '.join(idle)}"] if idle else ()
+            yield "Logged: " + ", ".join(listing(*each) for each in sorted(self.nodes.items()))
         said = f"{counted(self.events, 'event')}: {self.counts['impossible'] or 'none'} impossible"
         if self.harm:
             said += f"; harm in {counted(self.counts['harm'], 'segment')}"
         if self.events and not self.impossible:
-            said += f"; {len(LAWS) - len(partial)} of {len(LAWS)} laws judged whole"
+            said += f"; {len(LAWS) - len(partial) - len(idle)} of {len(LAWS)} laws judged whole"
         yield said
 
     def content(self) -> dict[str, object]:
@@ -178,3 +215,9 @@ class Report:
             "laws": [{**each._asdict(), "sentence": LAWS[each.law][0]} for each in self.shares()],
             "notes": self.notes(),
         }
+
+
+def listing(role: str, nodes: set[str]) -> str:
+    """The nodes of a role, so that a reader sees whose file was forgotten."""
+    names = sorted(nodes)[:TOLD] + ["..."] * (len(nodes) > TOLD)
+    return f"{counted(len(nodes), role)} ({', '.join(names)})"

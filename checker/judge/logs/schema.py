@@ -42,12 +42,17 @@ RECORD = one_of(
 )
 
 
-def of_call(name: str) -> Schema:
-    """The fields of a frontend's event."""
+def arguments_of(name: str) -> Schema:
+    """The arguments of a call."""
     arguments = ARGUMENTS[name].values()
     needed = {each.said_as: each.form.used() for each in arguments if each.is_needed}
     others = {each.said_as: each.form.used() for each in arguments if not each.is_needed}
-    return {**ref("call"), "properties": {"args": line(needed, **others)}}
+    return line(needed, **others)
+
+
+def of_call(name: str) -> Schema:
+    """The fields of a frontend's event."""
+    return {**ref("call"), "properties": {"args": arguments_of(name)}}
 
 
 def events_schema() -> Schema:
@@ -76,6 +81,7 @@ def events_schema() -> Schema:
         reply=REPLY,
         effects=array(EFFECT),
         index=said("Up to which entry a view was read.", one_of(COUNT, by_name(COUNT))),
+        options=said("Of a produce: the frontend's options.", arguments_of("open")),
         before=ref("stamp"),
         after=ref("stamp"),
     )

@@ -7,23 +7,29 @@ was registered until after the claim, with room for the skew of the clocks.
 
 from collections import OrderedDict, deque
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from itertools import chain
 from math import inf
 from typing import Literal, NamedTuple
 
+from malachi_model.checker.exits import Exit
+from malachi_model.checker.judge.logs.consumers import Consumers, Top
 from malachi_model.checker.judge.logs.events import Event, Header, Place
+from malachi_model.checker.judge.logs.facts import Facts, Loss, lasting_losses, open_losses
 from malachi_model.checker.judge.logs.report import Report, Violation
-from malachi_model.checker.judge.logs.stores import Copy, Store
+from malachi_model.checker.judge.logs.stores import GROWING, Copy, Store
 from malachi_model.checker.protocol.codecs import key_text
+from malachi_model.checker.protocol.environment import ReadEffect
 from malachi_model.spec import commands
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, Ok, Refusal, SegmentExists
-from malachi_model.spec.vocabulary import SegmentId
+from malachi_model.spec.vocabulary import Segment, SegmentId
 
 SEGMENTS = 8192
 """Of so many segments the facts are kept: those that were named last."""
 CLAIMS = 20_000
-"""So many claims wait at most."""
+"""So many claims wait at most, and so many batches are compared with later ones."""
+GAPS = 64
+"""So many gaps in the replicated log are told apart. Older ones count as one."""
 LAG = 60_000
 """For so many milliseconds a claim waits for a node that has not logged its part."""
 Sort = Literal["stored", "refused", "fenced", "length"]
@@ -34,30 +40,6 @@ NEEDS: Mapping[Sort, tuple[str, str, str]] = {
     "length": ("lengths", "fence", "ROL-3"),
 }
 """By sort of claim: its law, the kind of event that supports it, and its clause."""
-
-
-@dataclass(slots=True)
-class Facts:
-    """What the log says of one segment id."""
-
-    latest: float = -inf
-    opened: float = inf
-    """When a registration first succeeded."""
-    starts: set[int] = field(default_factory=set)
-    """The starts that frontends asked for. One whose request was refused may believe it."""
-    replicas: set[str] = field(default_factory=set)
-    latches: dict[int, Place] = field(default_factory=dict)
-    stored: tuple[int, Place] | None = None
-    """The highest end that an append reached."""
-    acknowledged: tuple[int, Place] | None = None
-    registered: tuple[int, Place] | None = None
-    """Its start in the control plane."""
-    refused: Place | None = None
-    sealed: tuple[int, Place] | None = None
-    """Its edge."""
-    deleted: Place | None = None
-    is_reused: bool = False
-    """Whether the id may stand for another segment than the one that was seen to be registered."""
 
 
 class Claim(NamedTuple):
@@ -77,12 +59,36 @@ class Segments:
     def __init__(self, report: Report, stores: Mapping[str, Store]) -> None:
         self._report = report
         self._stores = stores
+        self.consumers = Consumers(report)
         self._facts: OrderedDict[SegmentId, Facts] = OrderedDict()
         self._claims: deque[Claim] = deque()
         self._forgotten = -inf
         """Up to which time facts were given up."""
-        self.commands_since = self.commands_until = -inf
-        """Between which times no command is missing."""
+        self._gaps: list[tuple[float, float]] = []
+        """The times between which commands are missing."""
+        self._last_entry: Event | None = None
+        self._batches: OrderedDict[tuple[SegmentId, int], dict[str, Place]] = OrderedDict()
+        """By a batch's last offset, where it was first appended and first acknowledged."""
+        self._suspects: set[SegmentId] = set()
+        """Segments with a loss, until the replicated log has come as far."""
+
+    def miss_commands(self, since: float, until: float) -> None:
+        """The commands between two times are not in the log."""
+        self._gaps.append((since, until))
+        if len(self._gaps) > GAPS:
+            begins, ends = zip(*self._gaps[:2], strict=True)
+            self._gaps[:2] = [(min(begins), max(ends))]
+
+    def _has_gap(self, since: float, until: float = inf) -> bool:
+        return any(begin < until and since < end for begin, end in self._gaps)
+
+    def restored(self, event: Event, listed: Mapping[SegmentId, Segment]) -> None:
+        """Learn the active segments of a snapshot."""
+        for one, segment in listed.items():
+            if segment.length is None and not (facts := self.of(one, event.until)).registered:
+                facts.registered = segment.start_offset, event.place
+                facts.listed = segment.replica_set
+                facts.starts.add(segment.start_offset)
 
     def of(self, segment_id: SegmentId, time: float) -> Facts:
         """The facts of a segment that an event names."""
@@ -102,6 +108,8 @@ class Segments:
         if isinstance(command, commands.RegisterSegment | commands.SetSegmentReplicas):
             facts = self.of(command.segment_id, event.until)
             facts.replicas.update(command.replica_set)
+            if event.place.name == "command" and isinstance(reply, Ok):
+                facts.listed = command.replica_set
             if isinstance(command, commands.RegisterSegment):
                 facts.starts.add(command.start_offset)
                 if isinstance(reply, Ok):
@@ -110,7 +118,7 @@ class Segments:
     def applied(self, event: Event, command: Command, reply: CommandReply) -> None:
         """Learn from an entry of the replicated log."""
         self.asked(event, command, reply)
-        self.commands_until = event.until
+        self._last_entry = event
         match command, reply:
             case commands.RegisterSegment(segment_id=one, start_offset=start), Ok():
                 facts = self.of(one, event.until)
@@ -130,23 +138,100 @@ class Segments:
                 self.claim(event, one, "length", length)
             case commands.DeleteSegment(one), Ok():
                 self.of(one, event.until).deleted = event.place
+            case commands.DeleteTopic(topic), Ok():
+                self._delete_topic(event, topic)
             case _:
                 pass
+        for one in sorted(self._suspects):
+            self._suspect(one, self._facts[one])
+
+    def _delete_topic(self, event: Event, topic: str) -> None:
+        self.consumers.end(topic)
+        for one, facts in self._facts.items():
+            if one.range_id.topic == topic:
+                facts.deleted = facts.deleted or event.place
+
+    def dropped(self, event: Event, segment_id: SegmentId) -> None:
+        """A store has removed or cut its copy."""
+        if segment_id in self._facts and event.header.kinds >= GROWING:
+            self.of(segment_id, event.until).dropped[event.place.node] = event.place
 
     def answered(self, event: Event, copy: Copy) -> None:
         """Learn from what a store answered."""
-        facts = self.of(copy.segment_id, event.until)
+        facts, place = self.of(copy.segment_id, event.until), event.place
+        is_taken = place.name == "append" and not copy.is_fenced
+        if is_taken:
+            self._pair(facts, (copy.segment_id, copy.end - 1), "appended", place)
+        if is_taken and facts.acknowledged:
+            first, (end, told) = copy.end - event.fields["count"], facts.acknowledged
+            is_again = first < min(end, facts.ends.get(place.node, first))
+            if is_again and not facts.rewound and told.time + self._report.margin < place.time:
+                why = f"whose store goes back to offset {first} afterwards"
+                facts.rewound = Loss(end - 1, told, why, place)
+                self._suspect(copy.segment_id, facts)
+        facts.ends[place.node] = copy.end
+        facts.dropped.pop(place.node, None)
         if copy.is_fenced:
             facts.latches.setdefault(copy.end, copy.place)
         elif facts.stored is None or facts.stored[0] < copy.end:
             facts.stored = copy.end, copy.place
         self.settle()
 
+    def acknowledge(self, event: Event, segment_id: SegmentId, last: int, count: int = 1) -> None:
+        """A frontend has heard that a batch of at least so many records is stored."""
+        facts, place = self.of(segment_id, event.until), event.place
+        if facts.acknowledged is None or facts.acknowledged[0] <= last:
+            facts.acknowledged = last + 1, place
+        if facts.lowest is None or last - count + 1 < facts.lowest[0]:
+            facts.lowest = last - count + 1, place
+        other = self._pair(facts, (segment_id, last), "acknowledged", place)
+        # One frontend may be handed the same answer twice.
+        is_new = other.node != place.node or (place.name == "produce" and other.time != place.time)
+        if is_new and not facts.overwritten and other.time > self._forgotten:
+            earlier, later = sorted((other, place))
+            facts.overwritten = Loss(last, earlier, "and once more for another batch", later)
+        self.consumers.acknowledged(segment_id.range_id, Top(last, place, facts))
+        self.claim(event, segment_id, "stored", last + 1)
+
+    def found_nothing(self, event: Event, read: ReadEffect) -> None:
+        """A store has answered `eof`. One that has just become the primary may still catch up."""
+        facts = self._facts.get(read.segment)
+        if not facts or not facts.acknowledged or facts.deleted or facts.suspicion:
+            return
+        end, told = facts.acknowledged
+        is_due = read.offset < end and told.time + self._report.margin < event.place.time
+        if is_due and read.primary in facts.listed[:1]:
+            why = f"whose primary answers eof for {read.offset} at {event.place}"
+            facts.suspicion = Loss(end - 1, told, why, event.place)
+
+    def _pair(self, facts: Facts, batch: tuple[SegmentId, int], part: str, place: Place) -> Place:
+        """Join an append with its acknowledgement. Answers the first event of this part."""
+        known = self._batches.setdefault(batch, {})
+        first = known.setdefault(part, place)
+        if part == "appended" and (first.time, first.node) != (place.time, place.node):
+            known["again"] = place
+        if "again" in known and "acknowledged" in known:
+            why = f"which stores two batches there, the second at {known['again']}"
+            facts.suspicion = facts.suspicion or Loss(batch[1], known["acknowledged"], why, place)
+        if (
+            "appended" in known
+            and "acknowledged" in known
+            and not (facts.newest and facts.newest[0] > known["appended"])
+        ):
+            if known["appended"].time <= known["acknowledged"].time + self._report.margin:
+                facts.newest = known["appended"], batch[1], known["acknowledged"]
+        elif len(self._batches) > CLAIMS:
+            self._batches.popitem(last=False)
+        return first
+
     def claim(self, event: Event, segment_id: SegmentId, sort: Sort, number: int) -> None:
         """Take the word of a node that a store answered so."""
         facts = self.of(segment_id, event.until)
-        if sort == "stored" and (facts.acknowledged is None or facts.acknowledged[0] < number):
-            facts.acknowledged = number, event.place
+        if sort in {"stored", "length"}:
+            self._suspect(segment_id, facts)
+        if is_supported(sort, number, facts):
+            self._report.tally[NEEDS[sort][0], ""] += 1
+            return
         self._claims.append(Claim(event.place, event.until, event.header, segment_id, sort, number))
         self.settle()
 
@@ -156,7 +241,7 @@ class Segments:
             claim = self._claims[0]
             facts = self._facts.get(claim.segment_id) or Facts()
             reason = ""
-            if not is_supported(claim, facts):
+            if not is_supported(claim.sort, claim.number, facts):
                 reason = self._doubt(claim, facts)
                 is_due = is_last or len(self._claims) > CLAIMS
                 if not is_due and self._may_hear_more(claim, reason):
@@ -178,14 +263,15 @@ class Segments:
     def _doubt(self, claim: Claim, facts: Facts) -> str:
         """Why the answer may be missing from the log; nothing where it would have to be there."""
         kind = NEEDS[claim.sort][1]
-        if claim.header.skew is None:
+        stores = [self._stores.get(each) for each in sorted(facts.replicas)]
+        if claim.header.skew is None or any(one and one.last.header.skew is None for one in stores):
             return "the header gives no skew_ms"
-        begun = facts.opened - 2 * claim.header.skew
+        begun = facts.opened - self._report.margin
         if not self._forgotten < begun < claim.until or facts.is_reused:
             return "the log does not show how the segment began"
-        if claim.sort == "length" and begun <= self.commands_since:
+        if claim.sort == "length" and self._has_gap(begun - 1):
             return "commands are missing"
-        for store in map(self._stores.get, facts.replicas):
+        for store in stores:
             if store is None or kind not in store.last.header.kinds:
                 return f"not every replica logs the kind {kind}"
             if store.since >= begun or not is_past(store, claim):
@@ -195,35 +281,77 @@ class Segments:
     def end(self) -> None:
         """No event follows."""
         self.settle(is_last=True)
+        self.consumers.end()
         for pair in self._facts.items():
             self._close(*pair)
 
+    def _suspect(self, segment_id: SegmentId, facts: Facts) -> None:
+        """Report a lasting loss as soon as no missing command can explain it."""
+        self._suspects.discard(segment_id)
+        margin, last = self._report.margin, self._last_entry
+        loss = next(lasting_losses(facts, margin), None)
+        if loss is None or facts.is_told or facts.deleted or self._unknown(facts, loss):
+            return
+        if last and last.place.time > max(loss.acknowledged, loss.cause).time + margin:
+            self._tell(segment_id, facts, loss)
+        else:
+            self._suspects.add(segment_id)
+
+    def _unknown(self, facts: Facts, loss: Loss | None) -> str:
+        """Why the log does not decide whether records of a segment are lost."""
+        if facts.is_reused or not (facts.registered or loss):
+            return "the log does not show exactly one registration of the segment"
+        since = facts.registered[1].time if facts.registered else -inf
+        is_final = facts.deleted or (facts.sealed and not facts.dropped)
+        if self._has_gap(since, facts.latest + self._report.margin if is_final else inf):
+            return "commands are missing"
+        if loss and self._last_entry and loss in open_losses(facts):
+            last, place = self._last_entry, max(loss.acknowledged, loss.cause)
+            is_over = last.header.is_ended and last.place.file == place.file
+            if not is_over and last.until <= place.time + self._report.margin:
+                return "the replicated log ends before that"
+        return ""
+
     def _close(self, segment_id: SegmentId, facts: Facts) -> None:
-        """[ROL-35] Look for acknowledged records that are not in the log."""
+        """Give the verdict on the acknowledged records of a segment."""
+        self._suspects.discard(segment_id)
         if facts.acknowledged is None:
             return
-        (end, place), cause, where = facts.acknowledged, None, ""
-        is_unlisted = facts.refused and not facts.registered and not facts.deleted
-        if facts.is_reused or not (facts.registered or is_unlisted):
-            self._report.tally["durability", "the log shows no one beginning of the segment"] += 1
+        loss = next(chain(lasting_losses(facts, self._report.margin), open_losses(facts)), None)
+        reason = "" if facts.is_told else self._unknown(facts, loss)
+        if not loss and not reason and (sign := facts.suspicion):
+            expiry = facts.deleted.time - self._report.margin if facts.deleted else inf
+            if sign.cause.time < expiry:
+                loss, reason = sign, "only a client history shows what readers get"
+        self._report.tally["durability", reason] += 1
+        if loss is None or facts.is_told or facts.is_reused:
             return
-        self._report.tally["durability", ""] += 1
-        if facts.sealed and facts.sealed[0] < end:
-            cause, where = facts.sealed[1], f"which is sealed at {facts.sealed[0]}"
-        elif is_unlisted and self.commands_since == -inf and self.commands_until > place.time:
-            cause, where = facts.refused, "whose registration was refused"
-        if cause is not None:
-            text = f"offset {end - 1} is acknowledged in segment {key_text(segment_id)}, {where}"
-            about = frozenset({segment_id})
-            self._report.harmed(Violation(place, "durability", "ROL-35", text, (cause,), about))
+        if reason:
+            said = f"{loss.acknowledged}: {text_of(segment_id, loss)}; undecided, as {reason}"
+            self._report.flawed("loss", Exit.OK, said)
+        else:
+            self._tell(segment_id, facts, loss)
+
+    def _tell(self, segment_id: SegmentId, facts: Facts, loss: Loss) -> None:
+        facts.is_told = True
+        text, about = text_of(segment_id, loss), frozenset({segment_id})
+        self._report.harmed(
+            Violation(loss.acknowledged, "durability", "ROL-35", text, (loss.cause,), about)
+        )
 
 
-def is_supported(claim: Claim, facts: Facts) -> bool:
+def text_of(segment_id: SegmentId, loss: Loss) -> str:
+    """A loss in words."""
+    return f"offset {loss.offset} is acknowledged in segment {key_text(segment_id)}, {loss.why}"
+
+
+def is_supported(sort: Sort, number: int, facts: Facts) -> bool:
     """Whether a store has answered what is claimed."""
-    if claim.sort == "stored":
-        return facts.stored is not None and claim.number <= facts.stored[0]
-    starts = facts.starts if claim.sort == "length" else (0,)
-    return any(start + claim.number in facts.latches for start in starts)
+    if sort == "stored":
+        return facts.stored is not None and number <= facts.stored[0]
+    if sort == "length":
+        return any(start + number in facts.latches for start in facts.starts)
+    return number in facts.latches
 
 
 def is_past(store: Store, claim: Claim) -> bool:
@@ -231,9 +359,8 @@ def is_past(store: Store, claim: Claim) -> bool:
     last = store.last
     if last.header.is_ended and last.header is claim.header:
         return True
-    return (last.header.until if last.header.is_ended else last.place.time) > claim.until + 2 * (
-        claim.header.skew or 0
-    )
+    until = last.header.until if last.header.is_ended else last.place.time
+    return until > claim.until + (claim.header.skew or 0) + (last.header.skew or 0)
 
 
 def refuted(claim: Claim, facts: Facts) -> Violation:

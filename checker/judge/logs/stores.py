@@ -3,11 +3,12 @@
 from collections import OrderedDict
 from typing import NamedTuple
 
+from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.calls import Mismatch
 from malachi_model.checker.judge.logs.events import Event, Place, segment_of
 from malachi_model.checker.judge.logs.report import Report, Violation
 from malachi_model.checker.protocol import recorded
-from malachi_model.checker.protocol.terms import count, field, whole, wrong
+from malachi_model.checker.protocol.terms import MalformedError, count, field, whole
 from malachi_model.reference import store
 from malachi_model.reference.store import Latch, Log
 from malachi_model.spec.replies import Appended, Sealed
@@ -29,6 +30,8 @@ class Copy(NamedTuple):
     place: Place
     size: int | None = None
     """The bytes that a fence answered."""
+    failed: frozenset[str] = frozenset()
+    """The kinds of requests that have failed since. They may have been done all the same."""
 
 
 def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
@@ -38,6 +41,7 @@ def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
         return Copy(segment_id, whole(field(line, "end", ""), "end"), False, place)
     match place.name, field(line, "reply", ""):
         case "append", {"ok": int(last)}:
+            count(field(line, "count", ""), "count")
             return Copy(segment_id, last + 1, False, place)
         case "append", {"error": ["sealed", int(end)]}:
             return Copy(segment_id, end, True, place)
@@ -46,7 +50,8 @@ def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
         case _, {"error": _}:
             return None
         case _:
-            raise wrong("reply", f"an answer to {place.name}", line["reply"])
+            due = '{"ok": LAST}' if place.name == "append" else '{"ok": [END, BYTES]}'
+            raise MalformedError(f"reply is no error, and not {due} in whole numbers of 64 bits")
 
 
 class Store:
@@ -55,13 +60,15 @@ class Store:
     def __init__(self, report: Report, first: Event) -> None:
         self._report = report
         self._copies: OrderedDict[SegmentId, Copy] = OrderedDict()
+        self._unsure: set[SegmentId] = set()
+        """The copies that lost events may have changed."""
         self.last = first
         self.since = first.place.time if first.header.since is None else first.header.since
         """From when on none of its events is lost."""
 
     def lose(self, event: Event) -> None:
         """Events are missing, up to this one."""
-        self._copies.clear()
+        self._unsure = set(self._copies)
         self.since = event.until
 
     def take(self, event: Event) -> Copy | None:
@@ -73,10 +80,16 @@ class Store:
         before = self._copies.pop(segment_id, None)
         after = None if event.place.name == "drop" else copy_after(event, segment_id)
         if after is None:
+            if before is not None and event.place.name != "drop":
+                self._copies[segment_id] = before._replace(
+                    failed=before.failed | {event.place.name}
+                )
             return None
         if before is not None:
             self._judge(event, before, after)
         is_same = before is not None and before[:3] == after[:3] and after.size is None
+        is_same = is_same and segment_id not in self._unsure
+        self._unsure.discard(segment_id)
         self._copies[segment_id] = before if before and is_same else after
         if len(self._copies) > COPIES:
             self._copies.popitem(last=False)
@@ -86,17 +99,25 @@ class Store:
         if not event.header.kinds & {"append", "fence"}:
             self._report.tally["stores", "a copy may have been removed unseen"] += 1
             return
+        is_unsure = after.segment_id in self._unsure
+        logged = frozenset() if is_unsure else event.header.kinds - before.failed
+        found = departure(event, logged, before, after)
+        if found and is_unsure:
+            said = f"{event.place}: {found}. Since {before.place} the store has lost data"
+            self._report.flawed("store", Exit.UNDETERMINED, f"{said}, or a `drop` is not logged")
+            self._report.tally["stores", "a copy may have been removed unseen"] += 1
+            return
         self._report.tally["stores", ""] += 1
-        if found := departure(event, before, after):
+        if found:
             about = frozenset({after.segment_id})
             self._report.refuse(
                 Violation(event.place, "stores", found.clause, str(found), (before.place,), about)
             )
 
 
-def departure(event: Event, before: Copy, after: Copy) -> Mismatch | None:
+def departure(event: Event, kinds: frozenset[str], before: Copy, after: Copy) -> Mismatch | None:
     """Run the reference on the possible copy that is nearest to what the event says."""
-    kinds, name = event.header.kinds, event.place.name
+    name = event.place.name
     if name == "copy":
         if after.end == before.end or (after.end > before.end and not before.is_fenced):
             return None

@@ -21,10 +21,10 @@ from malachi_model.checker.judge.logs.events import (
     record_of,
     segment_of,
 )
+from malachi_model.checker.judge.logs.facts import Facts
 from malachi_model.checker.judge.logs.frontends import before_of
 from malachi_model.checker.judge.logs.judging import Judge
 from malachi_model.checker.judge.logs.report import Violation
-from malachi_model.checker.judge.logs.segments import Facts
 from malachi_model.checker.judge.logs.stamps import read_stamp
 from malachi_model.checker.judge.records import Anomaly
 from malachi_model.checker.protocol.codecs import key_text
@@ -212,12 +212,17 @@ def mechanisms(trail: Trail) -> Iterator[Cause]:
             yield facts.deleted, "that segment was deleted here, before the record came"
         if facts.sealed and facts.sealed[0] <= at.offset:
             yield facts.sealed[1], f"that segment is sealed here at {facts.sealed[0]}"
+        elif facts.sealed and facts.sealed[1] < at.place:
+            yield facts.sealed[1], "that segment was sealed here, before the record came"
         if facts.refused and not facts.registered:
             yield facts.refused, "the registration of that segment is refused here"
     deleted = at.facts.deleted if at is not None and kind == "lost" else None
     yield from sorted(
         [*trail.passed, *([(deleted, "that segment is deleted here")] if deleted else [])]
     )
+    if at is not None and kind == "lost" and at.place.name == "append":
+        for primary in {*at.facts.listed[:1]} - {at.place.node}:
+            yield at.place, f"this store is not {primary}, the primary that readers ask"
     stored = {each[1:3]: each.place for each in trail.positions if each.is_certain}
     if kind == "duplicated" and len(stored) > 1:
         yield max(stored.values()), "this event stores it once more"

@@ -1,0 +1,198 @@
+"""A log that lost records is no pass, and a correct one passes in the spellings of real loggers."""
+
+import json
+
+import pytest
+
+from malachi_model.checker.cluster.recording import log_of, with_hashes
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.exits import Exit
+from malachi_model.checker.judge.logs.events import FORMAT, KINDS, RECOMMENDED
+from malachi_model.checker.judge.logs.judging import Judge, judge_events
+from malachi_model.checker.judge.logs.lines import events_in
+from malachi_model.checker.judge.logs.report import Report
+from malachi_model.reference.hashing import position_of
+from tests.cluster_logs import judged, run_of, thinned
+from tests.more_brokers import FAULTY_BROKERS
+from tests.test_judge import (
+    DROP,
+    OPENED,
+    S0,
+    S1,
+    SEALED,
+    adopted,
+    append,
+    clauses,
+    entry,
+    fence,
+    log,
+)
+from tests.test_judge_input import correct, lines_of, text_of
+
+WRITTEN = (*OPENED, append(2, {"ok": 1}), adopted(1))
+CLOSED = (*WRITTEN, fence(2), SEALED)
+EXPIRED = (*CLOSED, entry(4, "delete_segment", S0))
+TIMEOUT, FOOTER = {"error": "timeout"}, {"footer": {}}
+ASKED = {"primary": "b", "segment": S0, "offset": 1, "max": 1}
+EOF = {
+    "event": "read",
+    "node": "f",
+    "args": {"range": S0[0], "offset": 1, "max": 1},
+    "effects": [{"kind": "read", "request": ASKED, "reply": "eof"}],
+}
+RANGE = dict.fromkeys(("counter", "sequence", "head", "roll", "fence")) | {
+    "range": S0[0],
+    "unrecovered": False,
+    "block": [0, 2, 2, "active", []],
+    "segments": [[0, 0, None, ["b"]]],
+}
+SNAPSHOT = {"event": "snapshot", "node": "log", "index": 2, "state": {"ranges": [RANGE]}}
+CHILD = RANGE | {"range": ["t", 1], "block": [0, 1, 2, "active", [0]], "segments": []}
+IN_S1 = {"args": {"range": S0[0], "segment": S1, "last": 0}}
+
+
+def leaving(offset):
+    args = {"range": ["t", 1], "cursor": [0, offset], "max": 1}
+    page = {"reply": {"ok": [[], [1, 0], []]}, "effects": [], "before": {"ranges": [CHILD]}}
+    return {"event": "read_consume", "node": "g", "args": args, **page}
+
+
+@pytest.mark.parametrize(
+    ("events", "code", "said"),
+    [
+        ([*WRITTEN, append(1, {"ok": 0}, incarnation=2)], 1, "store goes back to offset 0"),
+        ([*WRITTEN, append(2, {"ok": 1}, node="c"), adopted(1) | {"node": "g"}], 1, "once more"),
+        ([*WRITTEN, DROP], 1, "have all dropped it"),
+        ([OPENED[0], entry(2, "register_segment", S0[0], S0, ["b"], 5), *WRITTEN[2:]], 1, "at 5"),
+        ([*CLOSED, append(1, {"ok": 0}, node="c"), adopted(0)], 1, "sealed before that batch"),
+        ([SNAPSHOT, adopted(2), SEALED, fence(2)], 1, "which is sealed at 2"),
+        ([*WRITTEN, EOF], 3, "primary answers eof"),
+        ([*WRITTEN, append(2, {"ok": 1}, node="c"), adopted(1)], 3, "two batches"),
+        ([*WRITTEN, entry(9, "delete_segment", S1)], 3, "commands are missing"),
+        ([*CLOSED, leaving(1)], 3, "leaves t.0 at offset 1"),
+        (
+            [*EXPIRED, entry(5, "register_segment", S0[0], S1, ["c"], 0), adopted(0) | IN_S1],
+            3,
+            "t.0 goes back to offset 0",
+        ),
+        ([*CLOSED, leaving(2), adopted(1)], 0, "none impossible"),
+        ([*EXPIRED, DROP, EOF, leaving(0)], 0, "none impossible"),
+        ([*WRITTEN, append(1, {"ok": 2}), fence(2, node="c"), SEALED, DROP], 0, "none impossible"),
+        (
+            [*CLOSED, entry(4, "set_segment_replicas", S0, ["c"]), DROP, append(1, {"ok": 0})],
+            0,
+            "none impossible",
+        ),
+    ],
+)
+def test_acknowledged_records_are_followed_through_the_log(events, code, said):
+    report = log(*events, kinds=KINDS)
+
+    printed = "\n".join(report.lines())
+    assert (report.exit(["durability"]), said in printed) == (code, True), printed
+    assert not report.impossible
+
+
+@pytest.mark.parametrize(
+    ("events", "broken"),
+    [
+        ([fence(2), append(1, TIMEOUT), append(1, {"ok": 2})], ["ROL-2"]),
+        ([append(2, {"ok": 1}), append(1, TIMEOUT), append(1, {"ok": 0})], ["ROL-31"]),
+        ([append(2, {"ok": 1}), append(1, TIMEOUT), append(1, {"ok": 3})], []),
+        ([append(2, {"ok": 1}), fence(2, reply=TIMEOUT), append(1, {"error": ["sealed", 2]})], []),
+        ([*OPENED, SNAPSHOT], []),
+        ([*OPENED, SNAPSHOT | {"state": {}}], ["RNG-43"]),
+    ],
+)
+def test_a_failed_request_or_a_snapshot_hides_nothing(events, broken):
+    assert clauses(log(*events, kinds=KINDS)) == broken
+
+
+def test_a_store_that_forgets_its_fence_in_a_restart_is_no_pass():
+    report = log(fence(2), append(1, {"ok": 2}, incarnation=2))
+
+    assert report.exit(["stores"]) == Exit.UNDETERMINED
+    assert "the store has lost data" in report.notes()[0]
+
+
+def timed(events, **header):
+    lines = [{"time": 100 * at, **each} for at, each in enumerate(events, 1)]
+    return [{"format": FORMAT, "kinds": list(KINDS), "skew_ms": 10, **header}, *lines]
+
+
+def test_a_loss_is_announced_before_the_log_ends():
+    heard = []
+    judge = Judge(Report(announce=lambda word, _: heard.append(word)))
+    text = text_of(timed([*OPENED, adopted(2), SEALED, SEALED | {"index": 4}]))
+
+    for event in events_in(text.splitlines(), judge.report):
+        judge.take(event)
+
+    assert heard == ["harm"]
+
+
+@pytest.mark.parametrize(("skew", "code"), [(10, Exit.BROKEN), (5000, Exit.UNDETERMINED)])
+def test_each_file_has_its_own_skew(tmp_path, skew, code):
+    store = timed([append(2, {"ok": 1}, time=900)], skew_ms=skew, since=-20_000)
+    (tmp_path / "log").write_bytes(text_of(timed([*OPENED, SEALED])))
+    (tmp_path / "store").write_bytes(text_of(store))
+
+    assert run(["judge", *map(str, tmp_path.iterdir())]) == code
+
+
+def without(term, *names):
+    if isinstance(term, dict):
+        return {key: without(each, *names) for key, each in term.items() if key not in names}
+    return [without(each, *names) for each in term] if isinstance(term, list) else term
+
+
+def test_what_a_header_promises_and_the_log_lacks_is_no_pass():
+    header, *events, _ = lines = lines_of(correct())
+    unread = judged([header, *thinned(lines, KINDS.keys() - {"read"})[1:]])
+    mute = [each | {"reply": "(absent)"} if "args" in each else each for each in lines]
+    thin = thinned([header, *(each for each in events if each["node"] == "f2")], ["read"])
+    others = [header, *(each for each in events if each["node"] != "f2"), FOOTER]
+    seam = without([header, *events[:20], FOOTER, header, *events[40:], FOOTER], "n")
+
+    assert unread.exit(["read"]) == log(*OPENED, kinds=KINDS).exit() == Exit.UNDETERMINED
+    assert "No event puts these laws to the test: read" in unread.lines()
+    assert {judged(each).exit() for each in (mute, others + thin, seam)} == {Exit.UNDETERMINED}
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        b"\x1b[22m12:00 mfa={M,f,1} [info] %s\x1b[0m\n",
+        b'%s\n{:error, :timeout}\n[info] split {"t", 0} %%{"a" => 1}\n',
+    ],
+)
+def test_what_an_elixir_logger_writes_around_events_is_no_damage(form):
+    lines = [{"until": None, "after": None, **each} for each in lines_of(correct())]
+    text, report = b"".join(form % json.dumps(each).encode() for each in lines), Report()
+
+    judge_events(events_in(text.splitlines(keepends=True), report), Judge(report))
+
+    assert (report.exit(), report.events) == (Exit.OK, len(lines) - 2)
+
+
+def test_records_without_content_are_compared_by_hash_and_size():
+    lines = without(with_hashes(lines_of(correct()), position_of), "key", "value")
+    plan = next(each for each in lines if each.get("event") == "produce_plan")
+    record = plan["reply"]["ok"][1][0]["records"][0]
+    del record["offset"]
+
+    assert judged(lines).exit() == Exit.OK
+    record["hash"] += 1
+    assert judged(lines).impossible[0].law == "produce"
+
+
+@pytest.mark.parametrize(
+    ("name", "law"), [("N07", "refresh"), ("N11", "continuity"), ("N15", "produce")]
+)
+def test_the_recommended_kinds_show_journals_counters_and_placements(name, law):
+    (broker,) = (each for each in FAULTY_BROKERS if each.name == name)
+    runs = (run_of(seed, broker, actions=20, frontends=1) for seed in range(50))
+
+    report = judged(log_of(next(each for each in runs if each.departure), RECOMMENDED))
+
+    assert report.impossible[0].law == law
