@@ -196,3 +196,12 @@ def test_the_recommended_kinds_show_journals_counters_and_placements(name, law):
     report = judged(log_of(next(each for each in runs if each.departure), RECOMMENDED))
 
     assert report.impossible[0].law == law
+
+
+def test_a_segment_may_have_had_another_start_before_the_log_began():
+    begun = entry(8, "delete_segment", S1), adopted(7), OPENED[1] | {"index": 9}
+
+    report = log(*begun, fence(8), SEALED | {"index": 10})
+
+    assert (report.impossible, report.harm, report.exit(["lengths"])) == ([], [], Exit.UNDETERMINED)
+    assert "is said to end at 2; allowed: 8; undecided" in report.notes()[0]

@@ -32,6 +32,7 @@ GAPS = 64
 """So many gaps in the replicated log are told apart. Older ones count as one."""
 LAG = 60_000
 """For so many milliseconds a claim waits for a node that has not logged its part."""
+OTHER_START = "a command that the log lacks may have named another start"
 Sort = Literal["stored", "refused", "fenced", "length"]
 NEEDS: Mapping[Sort, tuple[str, str, str]] = {
     "stored": ("answers", "append", "PRD-34"),
@@ -248,6 +249,9 @@ class Segments:
                     return
                 if not reason:
                     self._report.refuse(refuted(claim, facts))
+                elif reason == OTHER_START:
+                    said = f"{claim.place}: {refuted(claim, facts).text}; undecided, as {reason}"
+                    self._report.flawed("length", Exit.OK, said)
             self._report.tally[NEEDS[claim.sort][0], reason] += 1
             self._claims.popleft()
 
@@ -276,7 +280,8 @@ class Segments:
                 return f"not every replica logs the kind {kind}"
             if store.since >= begun or not is_past(store, claim):
                 return "the log of a replica does not cover that time"
-        return ""
+        # A frontend may count from the start that it asked for in vain, however long ago (F6).
+        return OTHER_START if claim.sort == "length" and self._gaps else ""
 
     def end(self) -> None:
         """No event follows."""
@@ -302,6 +307,8 @@ class Segments:
         if facts.is_reused or not (facts.registered or loss):
             return "the log does not show exactly one registration of the segment"
         since = facts.registered[1].time if facts.registered else -inf
+        if loss and loss.acknowledged.time < since:
+            since = -inf  # that may have been in an earlier segment with this id
         is_final = facts.deleted or (facts.sealed and not facts.dropped)
         if self._has_gap(since, facts.latest + self._report.margin if is_final else inf):
             return "commands are missing"
