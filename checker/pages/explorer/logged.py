@@ -22,6 +22,7 @@ from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, S
 
 SEGMENTS, RECORDS = 3, 5
 """So many of the last segments of a range are drawn, and so many records of a copy."""
+PARTIAL = "a stamp may leave out segments"
 REMEMBERED = 1024
 """Of so many segments the copies are kept."""
 
@@ -164,7 +165,7 @@ class Logged:
 
     def segments(self) -> set[SegmentId]:
         """The segments that are worth drawing now."""
-        views = (dict(one.segments) for held in self._held.values() for one in held.values())
+        views = (dict(one.segments[-1:]) for held in self._held.values() for one in held.values())
         known: list[Iterable[SegmentId]] = [self._listed, self._copies, *views]
         return {*self.named, *(each for some in known for each in latest(some))}
 
@@ -192,7 +193,10 @@ class Logged:
             ]
             front = frontend_of(Stamp(held, {}, None))
             ids = ", ".join(map(key_text, sorted(front.sequences.items())))
-            boxes = [Box("view", "view", "", view), *Drawing(Cluster(), NAMES).memory(front)]
+            boxes = [
+                Box("view", "view", "", view, note=PARTIAL),
+                *Drawing(Cluster(), NAMES).memory(front),
+            ]
             boxes.append(Box("fact", "next segment", ids or "none"))
         own = Box("frontend", f"Frontend {node}", "by its last stamps", boxes)
         return Box("lane", boxes=[Box("wire"), own, Box("wire")])
@@ -219,15 +223,16 @@ def listing(
     is_over: bool,
 ) -> Box:
     """A range with some of its segments."""
-    boxes = [
-        Box("listed", key_text(each), one, style=State.SEALED.value)
-        if isinstance(one, str)
-        else Box("listed", key_text(each), NAMES.listed(one), style=one.state.value)
-        for each in sorted(shown)
-        if each.range_id == range_id and (one := listed.get(each))
-    ]
-    if any(each.range_id == range_id and each not in shown for each in listed):
-        boxes.insert(0, Box("nothing", text="…"))
+    boxes: list[Box] = []
+    ids = sorted(each for each in listed if each.range_id == range_id)
+    for is_shown, some in groupby(ids, shown.__contains__):
+        boxes += [] if is_shown else [Box("nothing", text="…")]
+        for each in some if is_shown else ():
+            one = listed[each]
+            text, state = (
+                (one, State.SEALED) if isinstance(one, str) else (NAMES.listed(one), one.state)
+            )
+            boxes.append(Box("listed", key_text(each), text, style=state.value))
     boxes = boxes or [Box("nothing", text=nothing)]
     return Box("range", key_text(range_id), "retired" * is_over, boxes)
 
