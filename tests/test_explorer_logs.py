@@ -91,7 +91,7 @@ def test_the_log_of_a_faulty_frontend_opens_where_judge_refuses_it(kinds, has_st
 def test_a_long_log_keeps_the_contradicted_event_and_drops_other_ranges():
     high = 1 << 62
     between = (stored("fence", {"ok": [n, 0]}, [["tu"[n % 2], 0], n]) for n in range(1, 3001))
-    late = stored("append", {"ok": high}, count=1)
+    late = stored("append", {"ok": high}, count=1, records=[{"hash": 1, "size": 99}])
 
     screen = opened([HEADER, stored("fence", {"ok": [high, 0]}), *between, late])
 
@@ -117,8 +117,8 @@ def test_a_log_in_another_spelling_opens_alike_from_the_command_and_the_page(tmp
 
 def test_the_files_of_a_log_are_merged_and_mapped(tmp_path):
     a, b, mapping = (tmp_path / each for each in ("a", "b", "mapping.toml"))
-    a.write_text(text_of([{"e": stored("append", {"ok": 3}, count=1, time=4000)}]))
-    b.write_text(text_of([{"e": stored("fence", {"ok": [3, 0]})}]))
+    a.write_text(text_of([{"e": stored("append", {"ok": 3}, count=1, time=4000, n=2)}]))
+    b.write_text(text_of([{"e": stored("fence", {"ok": [3, 0]}, n=1)}]))
     mapping.write_text(
         'format = "malachi-mapping/1"\nheader.kinds = ["fence"]\n[[events]]\nfrom = "$e"'
     )

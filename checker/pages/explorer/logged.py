@@ -9,7 +9,14 @@ from dataclasses import dataclass, field, replace
 from itertools import groupby
 
 from malachi_model.checker.judge.logs import events
-from malachi_model.checker.judge.logs.events import KIND_OF, STORE_KINDS, Event, Line, Withheld
+from malachi_model.checker.judge.logs.events import (
+    KIND_OF,
+    STORE_KINDS,
+    Event,
+    Line,
+    Unshown,
+    Withheld,
+)
 from malachi_model.checker.judge.logs.stamps import RangeStamp, Stamp, frontend_of, read_stamp
 from malachi_model.checker.judge.logs.stores import copy_after
 from malachi_model.checker.pages.explorer.cluster import Cluster, value_of
@@ -247,7 +254,7 @@ def row(copy: Stored | None, listed: Segment | None) -> list[Box]:
     placed = [(at, Box(kind, kind, str(at))) for kind, at in marks.items() if at is not None]
     for offset in range(max(first, copy.end - RECORDS), copy.end):
         cell, record = Box("record", str(offset), "record"), copy.records.get(offset)
-        if record is not None:
+        if record is not None and not isinstance(record.value.decode(errors="replace"), Unshown):
             value = record.value
             shown = value.decode().encode() if isinstance(value, Withheld) else value
             cell.text = f"“{value_of(shown)}”" if shown else cell.text
