@@ -18,6 +18,8 @@ from malachi_model.checker.compare.versions import Pair, Version
 
 CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
 RECORDED = ("spec/", "reference/", "checker/world/")
+STEPS = "checker/world/clients/steps.py"
+"""Its functions answer a whole step of a script, so they differ whatever the cause."""
 
 
 @dataclass(slots=True)
@@ -87,7 +89,7 @@ def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Ca
     if len(pair.overlays) == 1 and not pair.sources.paths:
         return cause_of_overlay(pair.new if pair.new.overlay else pair.old)
     values = Passed()
-    for call in new:
+    for call in (each for each in new if each.path != STEPS):
         # Twins may differ among themselves: their effects are functions, which are not compared.
         twins = (each for each in old if is_twin(values, each, call))
         if places := min(
