@@ -158,3 +158,7 @@ def test_an_interrupt_keeps_the_scopes_that_finished_out_of_order(monkeypatch, c
     said = capsys.readouterr()
     assert re.search(r"^b +16 states.*\na: not searched$", said.out, re.MULTILINE)
     assert said.err == "malachi-model: interrupted before a\n"
+
+
+def test_the_audit_has_no_complaint_about_real_scopes():
+    assert run(["check", "overlap", "read-overrun", "client-forgotten", "--audit"]) == 0
