@@ -59,3 +59,8 @@ def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
     assert (cause["name"], report["assumed"]) == ("refused-command", {"F35": "A6"})
     assert f"cause: {cause['title']}" in said
     assert "malachi-model assumptions A6" in said
+
+
+def test_a_corrected_finding_names_the_defect_that_it_became(capsys):
+    assert run(["findings", "F13"]) == 2
+    assert "malachi-model defects D150" in capsys.readouterr().err

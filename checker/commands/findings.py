@@ -20,6 +20,7 @@ from malachi_model.checker.pages.recorded import (
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world.assumptions import ASSUMPTIONS, assumption_named
 from malachi_model.checker.world.causes import ASSUMED, CAUSES
+from malachi_model.checker.world.defects import CORRECTED
 from malachi_model.checker.world.findings import (
     FINDINGS,
     Closed,
@@ -70,6 +71,9 @@ def findings(
             said = "--places tells all places, and takes no FINDING, --remedies or --out"
             raise CommandError(said)
         return show_places(form)
+    for name in sorted(CORRECTED.keys() & map(str.upper, names)):
+        said = f"{name} was a fault of the reference, and is corrected"
+        raise CommandError(f"{said}: `malachi-model defects {CORRECTED[name]}` shows its run")
     chosen = named("finding", names, FINDINGS, finding_named)
     if are_closed:
         if folder is not None:
