@@ -73,6 +73,14 @@ def test_the_recorder_logs_the_recommended_kinds_so_that_all_are_judged(played):
     assert '"value"' not in path.read_text("utf-8")
 
 
+def test_the_recorder_tells_the_options_by_which_a_segment_was_placed(played):
+    header, *events = lines_of(played[0] / "frontends.jsonl")
+    placing = next(each for each in events if "options" in each)
+    placing["options"]["brokers"] = ["elsewhere"]
+
+    assert judged([header, placing]).impossible[0].law == "produce"
+
+
 def test_the_recorder_turns_telemetry_into_events_by_its_table(played):
     report = judged(lines_of(played[0] / "stores.jsonl"))
 

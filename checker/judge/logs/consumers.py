@@ -66,7 +66,7 @@ class Consumers:
         elif began and began[1].time > top.place.time + self._report.margin:
             source.top = new
             self._warn(
-                f"{began[1]}: {key_text(range_id)} goes back to offset {began[0]}, though"
+                f"{new.place}: {key_text(range_id)} goes back to offset {new.offset}, though"
                 f" {top.offset} is acknowledged at {top.place}"
             )
         compare(source, source.left)

@@ -205,10 +205,10 @@ defmodule Malachi.Recorder.Call do
   end
 
   # A produce that registers a segment tells the options by which it placed that. The judge can
-  # rank only brokers whose names are text.
+  # rank only brokers whose names are atoms.
   defp placing(%{function: function, effects: effects, before: broker}) do
     registers? = Enum.any?(effects, &(&1.kind == :command))
-    named? = Enum.all?(broker.brokers, &is_binary/1)
+    named? = Enum.all?(broker.brokers, &is_atom/1)
 
     if function in [:produce, :produce_plan] and registers? and named?,
       do: %{options: Map.take(broker, @options)},
