@@ -10,6 +10,7 @@ import jsonschema
 import pytest
 
 from malachi_model.checker.cluster.campaign import Campaign, Damage
+from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.members import Local, Remote
 from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.runs import ACTIONS, play
@@ -25,8 +26,9 @@ from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.session import KEY
 from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.exits import Exit
-from malachi_model.reference import rolling
+from malachi_model.reference import controlplane, rolling
 from malachi_model.reference.frontend import Options
+from malachi_model.spec.vocabulary import RangeId, Segment, State
 from tests.cluster_logs import judged, run_of
 from tests.more_brokers import ONE_TOO_FAR
 
@@ -53,6 +55,18 @@ def test_a_seed_gives_the_same_bytes_in_another_process(tmp_path, capsys):
 
     assert capsys.readouterr().out == there
     assert (tmp_path / "a").read_bytes() == (tmp_path / "b").read_bytes()
+
+
+def test_steering_does_not_depend_on_the_order_of_a_map():
+    head, scores = Segment(RangeId("t", 0), ("b",), 0), set()
+    listed = [(0, replace(head, state=State.SEALED, length=0)), (1, head)]
+    for order in (listed, listed[::-1]):
+        coverage = Coverage()
+        with coverage.taken():
+            controlplane.active_segment(controlplane.Metadata(segments=dict(order)), head.range_id)
+        scores.add(coverage.score)
+
+    assert len(scores) == 1
 
 
 def test_a_departure_is_shrunk_and_its_case_fails_that_broker_alone(tmp_path, capsys):

@@ -39,6 +39,15 @@ class Branch(NamedTuple):
         return f"{self.file}:{self.line} {self.function}: {self.way}"
 
 
+def search_in(node: ast.AST) -> ast.If | None:
+    """The `if` of a loop that does nothing but end at the first entry that fits."""
+    match node:
+        case ast.For(body=[ast.If(body=[*_, ast.Return() | ast.Break()], orelse=[]) as found]):
+            return found
+        case _:
+            return None
+
+
 def put_probes(function: ast.FunctionDef, file: str, lines: list[str], found: list[Branch]) -> None:
     """Let each branch of a function begin with a probe, and list it."""
 
@@ -50,10 +59,13 @@ def put_probes(function: ast.FunctionDef, file: str, lines: list[str], found: li
         comment = " ".join(lines[line : body[0].lineno - 1]) if way != "else" else ""
         body.insert(0, ast.Expr(probe(line, way, comment)))
 
+    # Whether a search passes over an entry depends on the order of a map, and so on the process.
+    searches = set(map(search_in, ast.walk(function)))
     for node in list(ast.walk(function)):
         if isinstance(node, ast.If):
             enter(node.body, node.lineno, "if")
-            enter(node.orelse, node.lineno, "else")
+            if node not in searches:
+                enter(node.orelse, node.lineno, "else")
         elif isinstance(node, ast.match_case):
             enter(node.body, node.pattern.lineno, "case")
         elif isinstance(node, ast.IfExp):
