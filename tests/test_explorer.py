@@ -341,8 +341,7 @@ def test_outcomes_with_the_same_words_are_told_apart_and_never_saved_as_each_oth
     for each in lost:
         asked = {"link": screen.link, "take": [each.token], "save": True}
         reply = json.loads(answer(json.dumps(asked)))
-        if "keep this run as a link" not in reply.get("error", ""):
-            assert calls.run_case(parse(reply["screen"]["saved"])).verdict == "as expected"
+        assert calls.run_case(parse(reply["screen"]["saved"])).verdict == "as expected"
 
 
 def test_what_a_script_lets_go_wrong_stands_with_the_faults():

@@ -162,7 +162,19 @@ class Actor:
     def _ways(self, values: tuple[Hashable, ...], *, is_fault: bool) -> list[Played]:
         own = values[: 1 + len(SHARED)]
         plain = _play(self, own, None)
-        return [_play(self, own, at + 1) for at in range(plain.chances)] if is_fault else [plain]
+        if not is_fault:
+            return [plain]
+        return list(_told_apart([_play(self, own, at + 1) for at in range(plain.chances)]))
+
+
+def _told_apart(ways: list[Played]) -> Iterator[Played]:
+    """Number the outcomes that read the same: a case names an outcome by its label alone."""
+    seen = Counter[str]()
+    for way in ways:
+        label = way.outcome.label
+        seen[label] += 1
+        numbered = label if seen[label] == 1 else f"{label} (way {seen[label]})"
+        yield way._replace(outcome=Outcome(numbered, way.outcome.values))
 
 
 @Remembering
