@@ -24,7 +24,7 @@ check: $(READY) ## search the default scopes: the main job
 	$(BIN)/malachi-model check
 
 test: $(READY) ## run the tests on two cores
-	$(BIN)/python -m pytest --numprocesses 2
+	$(BIN)/python -m pytest --numprocesses 2 --dist worksteal
 
 lint: $(READY) ## ruff, mypy, codespell
 	$(BIN)/ruff check .

@@ -3,6 +3,7 @@
 And `as_in_the_foreground`, for tests that interrupt a program of ours.
 """
 
+import gc
 import os
 import signal
 from collections.abc import Iterator
@@ -34,3 +35,9 @@ def as_in_the_foreground() -> Iterator[None]:
 def pytest_collection_modifyitems(config, items):
     rank = rank_by_changes(config.rootpath)
     items.sort(key=lambda item: rank(item.path))
+
+
+def pytest_collection_finish():
+    # Modules and collected tests live to the end: the collector need not walk them again and again.
+    gc.freeze()
+    gc.set_threshold(50_000)

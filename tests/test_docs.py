@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands import manual
+from malachi_model.checker.search.compiled.machinecode import COMPILING
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = sorted((ROOT / "docs").glob("*.md"))
@@ -32,7 +33,8 @@ def typed(block: str) -> list[tuple[str, str]]:
 
 
 def is_shown(shown: str, printed: str) -> bool:
-    """Whether a page shows what was printed."""
+    """Whether a page shows what was printed, but for the note of a first run."""
+    printed = "".join(line for line in printed.splitlines(keepends=True) if COMPILING not in line)
     pattern = ".*".join(map(re.escape, shown.strip().split("...")))
     return re.fullmatch(pattern, printed.strip(), re.DOTALL) is not None
 
