@@ -203,7 +203,19 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 FLOORS = ("spec", "reference", "checker", "tests")
 REACHES = ("malachi_model.reference", "tests.oracles", "oracles", "malachi_model.checker.cases")
 """What a test file speaks of that could notice a mutant."""
-OTHERS = ("test_mutants", "test_search", "test_commands", "test_replay_", "test_laws", "test_house")
+OTHERS = (
+    "test_mutants",
+    "test_search",
+    "test_commands",
+    "test_replay_",
+    "test_laws",
+    "test_house",
+    "test_cluster",
+    "test_explorer",
+    "test_judge",
+    "test_harm",
+    "test_modes",
+)
 """How files begin whose tests are about the checker: what searches notice, scopes notice sooner."""
 CHUNK = 40
 """So many tests are probed at a time."""
