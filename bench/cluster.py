@@ -24,6 +24,7 @@ from malachi_model.checker.cluster.campaign import Campaign, Damage
 from malachi_model.checker.cluster.members import Local
 from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.schedule import Shape
+from malachi_model.checker.cluster.trace import Run
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.judge.logs.events import KINDS, RECOMMENDED
@@ -32,10 +33,13 @@ from malachi_model.checker.judge.logs.lines import events_of
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.processes import side_by_side
 from malachi_model.checker.protocol.terms import write_line
-from tests.cluster_logs import endless_log, judged, log_with_holes, run_of, thinned
+from tests.cluster_logs import endless_log, judged, outside_the_log, run_of, run_with_holes, thinned
 
 LOGGED = {"all": KINDS, "six": RECOMMENDED, "three": RECOMMENDED[:3], "bare": KINDS}
-"""Which kinds are logged; `bare` is without stamps."""
+LOGGED |= {"six-": RECOMMENDED, "three-": RECOMMENDED[:3]}
+"""Which kinds are logged; `bare` is without stamps, and `-` without counts of unlogged calls."""
+FATES = ("none", "missed", "destroyed", "duplicate")
+"""Clients miss a record; only the stores show its loss; it is lost, and a duplicate survives."""
 COLUMNS = ("differ", "departs", *LOGGED, "earliest")
 
 
@@ -111,7 +115,8 @@ def detected(brokers: Sequence[FaultyBroker], seed: int) -> Counter[tuple[str, s
         found[broker.name, "differ"] += 1
         found[broker.name, "departs"] += run.departure is not None
         for name, kinds in LOGGED.items():
-            wrong = judged(thinned(lines, kinds, has_stamps=name != "bare")).impossible
+            thin = thinned(lines, kinds, has_stamps=name != "bare", has_counts="-" not in name)
+            wrong = judged(thin).impossible
             found[broker.name, name] += bool(wrong)
             if wrong and name == "all" and run.departure:
                 # A log may differ within a freedom first; `cluster` knows the first departure.
@@ -142,10 +147,20 @@ def detection(brokers: Sequence[FaultyBroker], seeds: int, first: int, workers: 
     )
 
 
+def loss_of(run: Run) -> str:
+    """The worst fate of a record."""
+    if any(each.kind == "lost" for each in run.harm):
+        return "missed"
+    misplaced, destroyed = outside_the_log(run)
+    return "destroyed" if destroyed else "duplicate" if misplaced else "none"
+
+
 def alarms_in(seed: int) -> tuple[int, str]:
-    """How many events the log of a correct run has, and the first false alarm."""
-    report = judged(log_with_holes(seed))
+    """How many events the log of a correct run has, and the first false alarm or claim of harm."""
+    run, lines = run_with_holes(seed)
+    report = judged(lines)
     is_wrong = report.impossible or "malformed" in report.flaws
+    is_wrong = is_wrong or (bool(report.harm) and loss_of(run) == "none")
     return report.events, "\n".join(report.lines(1)) if is_wrong else ""
 
 
@@ -166,11 +181,11 @@ def alarms(events: int, first: int, workers: int) -> None:
     sys.exit(bool(wrong))
 
 
-def loss_in(seed: int) -> tuple[bool, bool, int]:
-    """Whether segments expire in a correct run, whether clients miss a record, the exit code."""
+def loss_in(seed: int) -> tuple[bool, str, int]:
+    """Whether segments expire in a correct run, what is lost, and the exit code."""
     run = run_of(seed)
     expires = any(each.name == "expire" for each in run.schedule.actions)
-    return expires, any(each.kind == "lost" for each in run.harm), judged(log_of(run)).exit()
+    return expires, loss_of(run), judged(log_of(run)).exit()
 
 
 @main.command()
@@ -180,10 +195,10 @@ def loss_in(seed: int) -> tuple[bool, bool, int]:
 def losses(seeds: int, first: int, workers: int) -> None:
     """How `judge` ends on the log alone, where correct frontends lose a record and where not."""
     found = Counter(one for _, one in side_by_side(loss_in, range(first, first + seeds), workers))
-    print("retention  a record is missed   exit 0  exit 1  exit 3")
-    for expires, is_lost in product((False, True), repeat=2):
-        row = "".join(f"{found[expires, is_lost, code]:>8}" for code in (0, 1, 3))
-        print(f"{'yes' if expires else 'no':<11}{'yes' if is_lost else 'no':<19}{row}")
+    print("retention  lost records         exit 0  exit 1  exit 3")
+    for expires, fate in product((False, True), FATES):
+        row = "".join(f"{found[expires, fate, code]:>8}" for code in (0, 1, 3))
+        print(f"{'yes' if expires else 'no':<11}{fate:<19}{row}")
 
 
 @main.command()

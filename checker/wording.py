@@ -68,7 +68,7 @@ def _phrase(term: object) -> str:
         case {"ok": value, **rest} if not rest:
             said = f"ok, {_phrase(value)}"
         case {"error": value, **rest} if not rest:
-            said = f"error {_phrase(value)}"
+            said = f"error {_reason(value)}"
         case Mapping():
             parts = ((name, _inner(each)) for name, each in term.items() if each is not None)
             said = ", ".join(f"{name.replace('_', ' ')} {part}" for name, part in parts if part)
@@ -77,6 +77,15 @@ def _phrase(term: object) -> str:
         case _:
             said = "nothing" if term == "(absent)" else str(term)
     return said
+
+
+def _reason(term: object) -> str:
+    """An error with a number has the shape of a range's id, and is none."""
+    match term:
+        case [str(word), int(number)]:
+            return f"{word}({number})"
+        case _:
+            return _phrase(term)
 
 
 def _inner(term: object) -> str:

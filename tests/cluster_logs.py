@@ -3,21 +3,30 @@
 from collections import Counter
 from dataclasses import replace
 from itertools import count
+from math import inf
 from random import Random
 
 from malachi_model.checker.cluster import callers
 from malachi_model.checker.cluster.harness import Cluster
 from malachi_model.checker.cluster.members import BROKERS, Local
-from malachi_model.checker.cluster.recording import log_of
+from malachi_model.checker.cluster.recording import Unlogged, log_of
 from malachi_model.checker.cluster.runs import ACTIONS, at_each, begin, play
 from malachi_model.checker.cluster.schedule import Dice, Settings, Shape, drawn, schedule_of
+from malachi_model.checker.cluster.trace import Called, Entry, Stored
 from malachi_model.checker.judge.logs.events import KINDS
 from malachi_model.checker.judge.logs.judging import Judge, judge_events
 from malachi_model.checker.judge.logs.lines import events_in
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.protocol.terms import write_line
 from malachi_model.reference import store
-from malachi_model.spec.commands import CreateTopic, DeleteSegment, RegisterSegment, SealSegment
+from malachi_model.spec.commands import (
+    CreateTopic,
+    DeleteSegment,
+    RegisterSegment,
+    SealSegment,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.replies import Appended, Ok
 from malachi_model.spec.vocabulary import RangeId, Record, SegmentId
 
 HIGH = 2**63 - 2**32
@@ -45,18 +54,68 @@ def numbered(events):
         yield event | {"n": numbers[life]}
 
 
-def thinned(lines, kinds, *, has_stamps=True):
-    """A whole log with only some kinds, and perhaps without stamps."""
+def thinned(lines, kinds, *, has_stamps=True, has_counts=True):
+    """A whole log with only some kinds, and perhaps without stamps or counts of the others."""
     names = {name for kind in kinds for name in KINDS[kind]}
-    events = list(numbered(each for each in lines if each.get("event") in names))
+    events, unlogged = [], Unlogged(kinds if has_counts else KINDS)
+    for each in lines:
+        life = each.get("node"), each.get("incarnation")
+        if each.get("event") in names:
+            events.append(each | unlogged.field(life) if "before" in each else each)
+        else:
+            unlogged.count(life, each.get("event"))
+    events = list(numbered(events))
     for each in () if has_stamps else events:
         each.pop("before", None)
         each.pop("after", None)
     return [lines[0] | {"kinds": list(kinds)}, *events, {"footer": {"events": len(events)}}]
 
 
-def log_with_holes(seed):
-    """The log of a correct run: clocks are off, and kinds, stamps, lines or an end are missing."""
+def outside_the_log(run):
+    """The values that are not where a frontend heard them to be, and those that are nowhere.
+
+    A client history misses such a loss where a skip for expired records happens to cover it. This
+    follows values through the simulated stores, and shares nothing with the judge.
+    """
+    told, listed, copies, kept = list(run.acknowledged), {}, {}, set()
+
+    def close(one):
+        start, edge, primary = listed.pop(one)
+        log = copies.get((one, primary))
+        kept.update(
+            (one, r.offset, r.value)
+            for r in (log.records if log else ())
+            if start <= r.offset < edge
+        )
+
+    for step in run.steps:
+        match step:
+            case Called(op="produce"):
+                taken = [each[:2] for each in step.effects if isinstance(each.answer, Appended)]
+                told += [(batch.segment, got.last, batch.records) for batch, got in taken]
+            case Stored():
+                copies[step.segment_id, step.broker] = step.log
+            case Entry(command=RegisterSegment(_, one, replicas, start), reply=Ok()):
+                listed[one] = [start, inf, replicas[0]]
+            case Entry(command=SealSegment(one, length), reply=Ok()):
+                listed[one][1] = listed[one][0] + length
+            case Entry(command=SetSegmentReplicas(one, (primary, *_)), reply=Ok()):
+                listed[one][2] = primary
+            case Entry(command=DeleteSegment(one), reply=Ok()):
+                close(one)
+    for one in list(listed):
+        close(one)
+    misplaced = {
+        record.value
+        for one, last, records in told
+        for offset, record in enumerate(records, last + 1 - len(records))
+        if (one, offset, record.value) not in kept
+    }
+    return misplaced, misplaced - {value for *_, value in kept}
+
+
+def run_with_holes(seed):
+    """A correct run and its log: clocks are off, and kinds, stamps or lines are missing."""
     random = Random(seed)
     run = run_of(
         seed,
@@ -78,7 +137,9 @@ def log_with_holes(seed):
     if random.random() < 0.15:
         order = {node: random.random() for node in sorted({each["node"] for each in events})}
         events.sort(key=lambda each: order[each["node"]])
-    return [header, *events, *([footer] if len(events) == whole else [])]
+    for each in events if random.random() < 0.3 else ():
+        each.pop("unlogged", None)
+    return run, [header, *events, *([footer] if len(events) == whole else [])]
 
 
 def endless_log(segments):
@@ -113,6 +174,6 @@ def go_on(cluster, seed, segments):
         cluster.copies.pop(one, None)
     _, *events, _ = log_of(run)
     cluster.world = replace(cluster.world, told=None)
-    for kept in (run.steps, run.history, run.served):
+    for kept in (run.steps, run.history, run.served, run.acknowledged):
         kept.clear()
     return events

@@ -69,7 +69,8 @@ def test_the_recorder_logs_the_recommended_kinds_so_that_all_are_judged(played):
     shares = {each.law: each for each in report.shares()}
     for law in (*RECOMMENDED, "continuity"):
         assert shares[law].judged == shares[law].of > 0, shares[law]
-    assert report.flaws.keys() <= {"open"}  # the adapter may be ended before its footer
+    # The adapter may be ended before its footer, and its runs reuse the same offsets.
+    assert report.flaws.keys() <= {"open", "passed"}
     assert '"value"' not in path.read_text("utf-8")
 
 
@@ -79,6 +80,13 @@ def test_the_recorder_tells_the_options_by_which_a_segment_was_placed(played):
     placing["options"]["brokers"] = ["elsewhere"]
 
     assert judged([header, placing]).impossible[0].law == "produce"
+
+
+def test_the_recorder_counts_the_calls_that_it_does_not_log(played):
+    events = [each for each in lines_of(played[0] / "frontends.jsonl") if "event" in each]
+
+    assert events[0]["unlogged"] == {"heal": 0}
+    assert any(each["unlogged"]["heal"] for each in events)
 
 
 def test_the_recorder_turns_telemetry_into_events_by_its_table(played):

@@ -19,7 +19,7 @@ from malachi_model.checker.judge.logs.lines import events_in
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.protocol.terms import write_line
 from malachi_model.reference.frontend import Frontend
-from tests.cluster_logs import HIGH, endless_log, judged, log_with_holes, run_of, thinned
+from tests.cluster_logs import HIGH, endless_log, judged, run_of, run_with_holes, thinned
 from tests.production import careful
 
 S0, S1 = [["t", 0], 0], [["t", 0], 1]
@@ -74,7 +74,7 @@ def test_the_whole_log_of_a_correct_run_is_judged_whole(has_stamps):
 
 @pytest.mark.parametrize("seed", range(6))
 def test_a_log_with_holes_raises_no_false_alarm(seed):
-    report = judged(log_with_holes(seed))
+    report = judged(run_with_holes(seed)[1])
 
     assert not report.impossible
     assert "malformed" not in report.flaws

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from malachi_model.checker.cluster.recording import log_of, with_hashes
+from malachi_model.checker.cluster.runs import history_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.events import FORMAT, KINDS, RECOMMENDED
@@ -49,6 +50,14 @@ RANGE = dict.fromkeys(("counter", "sequence", "head", "roll", "fence")) | {
 SNAPSHOT = {"event": "snapshot", "node": "log", "index": 2, "state": {"ranges": [RANGE]}}
 CHILD = RANGE | {"range": ["t", 1], "block": [0, 1, 2, "active", [0]], "segments": []}
 IN_S1 = {"args": {"range": S0[0], "segment": S1, "last": 0}}
+OTHER_KEYS = {"before": {"ranges": [CHILD | {"block": [1, 2, 2, "active", [0]]}]}}
+
+
+def page(offset, value):
+    got = {"ok": [{"key": "k", "value": value, "offset": offset}]}
+    effects = [{"kind": "read", "request": ASKED | {"offset": offset}, "reply": got}]
+    args = {"range": S0[0], "cursor": [0, offset], "max": 1}
+    return {"event": "read_consume", "node": "g", "args": args, "effects": effects}
 
 
 def leaving(offset):
@@ -76,7 +85,21 @@ def leaving(offset):
             "t.0 goes back to offset 0",
         ),
         ([*CLOSED, leaving(2), adopted(1)], 0, "none impossible"),
-        ([*EXPIRED, DROP, EOF, leaving(0)], 0, "none impossible"),
+        ([*EXPIRED, DROP, EOF, leaving(2)], 0, "none impossible"),
+        ([*EXPIRED, DROP, leaving(0)], 3, "leaves t.0 at offset 0 without a skip"),
+        ([*EXPIRED, DROP, append(2, {"ok": 1}), adopted(1)], 3, "two batches"),
+        ([*OPENED, fence(2), SEALED, EOF], 3, "primary answers eof"),
+        ([*WRITTEN, page(1, "v"), page(1, "v")], 0, "none impossible"),
+        ([*WRITTEN, page(1, "v"), page(1, "w")], 3, "holds another record"),
+        ([*WRITTEN, page(2, "v"), fence(2), SEALED], 3, "is read, and the seal is at 2"),
+        ([*EXPIRED, DROP, append(1, {"ok": 0}), page(0, "w")], 3, "batches behind the seal"),
+        ([*CLOSED, leaving(2), leaving(2) | {"node": "h", **OTHER_KEYS}], 3, "has other keys"),
+        ([OPENED[0], entry(2, "register_segment", S0[0], S0, ["b"], 1), *WRITTEN[2:]], 3, "from 0"),
+        (
+            [append(3, {"ok": 2}), OPENED[1], adopted(2), fence(2, node="c"), SEALED],
+            3,
+            "undecided, as commands are missing",
+        ),
         ([*WRITTEN, append(1, {"ok": 2}), fence(2, node="c"), SEALED, DROP], 0, "none impossible"),
         (
             [*CLOSED, entry(4, "set_segment_replicas", S0, ["c"]), DROP, append(1, {"ok": 0})],
@@ -205,3 +228,33 @@ def test_a_segment_may_have_had_another_start_before_the_log_began():
 
     assert (report.impossible, report.harm, report.exit(["lengths"])) == ([], [], Exit.UNDETERMINED)
     assert "is said to end at 2; allowed: 8; undecided" in report.notes()[0]
+
+
+def test_a_wrong_length_is_decided_in_a_range_that_began_behind_the_gap():
+    late = [each | {"index": each["index"] + 7} for each in (*OPENED, SEALED)]
+
+    assert clauses(log(*late, fence(8))) == ["ROL-3"]
+
+
+@pytest.mark.parametrize(("time", "broken"), [(1000, []), (700_000, ["ROL-3"])])
+def test_a_wrong_length_is_decided_long_behind_the_gap(time, broken):
+    later = (
+        entry(4, "register_segment", S0[0], S1, ["b"], 2),
+        fence(8, segment=S1),
+        entry(5, "seal_segment", S1, 1, 9, 0),
+    )
+
+    report = log(OPENED[1], fence(2), SEALED, *(each | {"time": time} for each in later))
+
+    assert clauses(report) == broken
+
+
+def test_a_history_decides_what_the_log_leaves_open(tmp_path, capsys):
+    events, clients = tmp_path / "events", tmp_path / "clients"
+    for seed, code in ((2064, Exit.OK), (2099, Exit.BROKEN), (2010, Exit.BROKEN)):
+        played = run_of(seed)
+        events.write_bytes(text_of(log_of(played)))
+        clients.write_bytes(text_of(history_of(played)))
+
+        assert run(["judge", str(events), "--history", str(clients)]) == code
+        assert "cause: unknown" not in capsys.readouterr().out

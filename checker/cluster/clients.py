@@ -160,6 +160,7 @@ def sent(
     what = f"the batch {values_of(one.records)}"
     reply = yield from cluster.request(dice, what, arrive, arrive_again)
     if isinstance(reply, Appended):
+        cluster.run.acknowledged.append((one.segment_id, reply.last, one.records))
         call("adopt_offsets", last=reply.last)
     if not isinstance(reply, Sealed):
         return isinstance(reply, Appended)

@@ -11,6 +11,7 @@ from malachi_model.checker.cluster.harness import POLICIES, written_reply
 from malachi_model.checker.cluster.trace import Called, Entry, Exchanged, Run, Step, Stored
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.judge.logs import stamps
+from malachi_model.checker.judge.logs.continuity import COUNTED, SETS
 from malachi_model.checker.judge.logs.effects import POLICY
 from malachi_model.checker.judge.logs.events import FORMAT, KINDS, Line
 from malachi_model.checker.judge.logs.frontends import PRODUCES
@@ -23,7 +24,25 @@ from malachi_model.reference.frontend import PositionFun
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import InsufficientDomains
 from malachi_model.spec.vocabulary import Record
+
+
+class Unlogged:
+    """Counts the calls that a log leaves out, for each incarnation of a frontend."""
+
+    def __init__(self, logged: Collection[str]) -> None:
+        self._kinds = [each for each in SETS if each not in logged]
+        self._counts: Counter[tuple[object, str | None]] = Counter()
+
+    def count(self, life: object, name: str) -> None:
+        """An event is left out."""
+        self._counts[life, COUNTED.get(name)] += 1
+
+    def field(self, life: object) -> Line:
+        """What the next event says of them."""
+        counts = {each: self._counts[life, each] for each in self._kinds}
+        return {"unlogged": counts} if counts else {}
 
 
 def log_of(
@@ -48,25 +67,29 @@ def log_of(
         (step.time + crc32(f"{run.schedule.seed} {node}".encode()) % (2 * skew + 1) - skew, step)
         for step in run.steps
         for name, node in (name_of(step),)
-        if name in names
+        if name in names or name in COUNTED
     ]
     options = dict(placing_options(run))
     numbers: Counter[tuple[str, int]] = Counter()
+    unlogged = Unlogged(kinds)
     for time, step in sorted(timed, key=lambda pair: pair[0]):
         name, node = name_of(step)
         life = node, getattr(step, "incarnation", 0)
+        if name not in names:
+            unlogged.count(life, name)
+            continue
         numbers[life] += 1
         event: Line = {"event": name, "node": node, "time": time, "n": numbers[life]}
         event |= fields_of(step)
         if isinstance(step, Called) and has_stamps:
-            event |= stamps_of(step, event) | options.get(id(step), {})
+            event |= stamps_of(step, event) | options.get(id(step), {}) | unlogged.field(life)
         is_own = hashing.position_fun is not BLANK.options.position_fun
         yield with_hashes(event, hashing.position_fun) if is_own else event
-    yield {"footer": {"events": len(timed)}}
+    yield {"footer": {"events": numbers.total()}}
 
 
 def placing_options(run: Run) -> Iterator[tuple[int, Line]]:
-    """For each produce that registers a segment, by identity: the options that it was given."""
+    """For each produce that places a segment, by identity: the options that it was given."""
     given: dict[str, dict[str, Any]] = {}
     for step in (each for each in run.steps if isinstance(each, Called)):
         held = given.get(step.node)
@@ -79,7 +102,10 @@ def placing_options(run: Run) -> Iterator[tuple[int, Line]]:
         elif (
             held
             and step.op in PRODUCES
-            and any(isinstance(each.answer, CommandAnswer) for each in step.effects)
+            and (
+                isinstance(step.reply, InsufficientDomains)
+                or any(isinstance(each.answer, CommandAnswer) for each in step.effects)
+            )
         ):
             yield id(step), {"options": write_args(ARGUMENTS["open"], held)}
 

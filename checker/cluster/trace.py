@@ -128,6 +128,8 @@ class Run:
     history: list[dict[str, Any]] = field(default_factory=list)
     """The events of malachi-history/1."""
     served: dict[tuple[int, str], Served] = field(default_factory=dict)
+    acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)
+    """The planned batches that a frontend heard to be stored, each with its last offset."""
     departure: Departure | None = None
     harm: list[Harm] = field(default_factory=list)
     unjudged: set[str] = field(default_factory=set)

@@ -110,6 +110,8 @@ def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:
     elif found.unread:
         said = f"{path}: no reading to the end shows {found.unread:,} of the acknowledged records"
         report.flawed("history", Exit.UNDETERMINED, said)
+    else:
+        report.has_history = bool(found.delivered)
     return found.anomalies
 
 

@@ -37,7 +37,8 @@ defmodule Recorded do
     applied(3, {:seal_segment, id, 2, 80, 0}, :ok)
     Recorder.stop()
     kinds = ~w(produce roll seal refresh recover read)
-    {:ok, _} = Recorder.start_link(path: "#{folder}/frontends.jsonl", kinds: kinds)
+    path = "#{folder}/frontends.jsonl"
+    {:ok, _} = Recorder.start_link(path: path, kinds: kinds, counted: ~w(heal))
   end
 
   defp applied(index, command, reply),
@@ -50,6 +51,7 @@ defmodule Recorded do
   def called(module, function, args) do
     node = Process.get(:frontend)
     if function == :open, do: Process.put({:life, node}, System.unique_integer())
+    if function in [:apply_heal, :apply_heal_reply], do: Recorder.count("heal", node: node)
 
     if node && module == Malachi.Broker && function in Recorder.Call.functions(),
       do: Recorder.call(function, args, node: node, incarnation: Process.get({:life, node})),

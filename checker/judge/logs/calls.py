@@ -88,16 +88,7 @@ class Mismatch(NamedTuple):
     clause: str = ""
 
     def __str__(self) -> str:
-        return f"{self.path} is {phrase(self.observed)}; allowed: {phrase(self.allowed)}"
-
-
-def phrase(term: Term) -> str:
-    """A term in words. An error with a number has the shape of a range's id, and is none."""
-    match term:
-        case {"error": [str(word), int(number)]}:
-            return f"error {word}({number})"
-        case _:
-            return in_brief(term)
+        return f"{self.path} is {in_brief(self.observed)}; allowed: {in_brief(self.allowed)}"
 
 
 StateCheck = Callable[[Frontend], Mismatch | None]

@@ -1,4 +1,4 @@
-"""Acknowledged records that are in the log, and that a consumer may pass without being told.
+"""Records that were acknowledged or read, and that a consumer may miss without being told.
 
 Whether it misses one depends on the keys and on where consumers stand, which a client history
 shows. So what is found here is no harm, and no pass either.
@@ -9,23 +9,24 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.calls import Observed
 from malachi_model.checker.judge.logs.events import Event, Place
 from malachi_model.checker.judge.logs.facts import Facts
 from malachi_model.checker.judge.logs.frontends import before_of
-from malachi_model.checker.judge.logs.report import Report
+from malachi_model.checker.judge.logs.report import Report, Sign
 from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.environment import ReadEffect
 from malachi_model.spec.replies import Records
-from malachi_model.spec.vocabulary import Cursor, RangeId
+from malachi_model.spec.vocabulary import Cursor, RangeId, Record
 
 RANGES = 8192
 """So many ranges are followed."""
+RECORDS = 20_000
+"""So many records that were read are compared with later reads."""
 
 
 class Top(NamedTuple):
-    """The highest acknowledged offset of a range."""
+    """The highest offset of a range that was acknowledged or read."""
 
     offset: int
     place: Place
@@ -37,10 +38,11 @@ class Source:
     """A range as consumers read it."""
 
     top: Top | None = None
+    read: Top | None = None
+    block: tuple[object, Place] | None = None
+    """Its keys and ancestors, as a frontend knew them."""
     left: tuple[float, Place] | None = None
     """The lowest offset at which a consumer of a descendant has left it."""
-    passed: tuple[float, Place, Top] | None = None
-    """The first consumer that left it too early."""
 
 
 class Consumers:
@@ -49,6 +51,7 @@ class Consumers:
     def __init__(self, report: Report) -> None:
         self._report = report
         self._sources: OrderedDict[RangeId, Source] = OrderedDict()
+        self._read: OrderedDict[tuple[RangeId, int], tuple[int, Place]] = OrderedDict()
 
     def _of(self, range_id: RangeId) -> Source:
         if range_id not in self._sources:
@@ -66,10 +69,48 @@ class Consumers:
         elif began and began[1].time > top.place.time + self._report.margin:
             source.top = new
             self._warn(
-                f"{new.place}: {key_text(range_id)} goes back to offset {new.offset}, though"
-                f" {top.offset} is acknowledged at {top.place}"
+                new.place,
+                range_id,
+                f"{key_text(range_id)} goes back to offset {new.offset}, though"
+                f" {top.offset} is acknowledged at {top.place}",
             )
-        compare(source, source.left)
+
+    def delivered(self, range_id: RangeId, records: tuple[Record, ...], new: Top) -> None:
+        """Note what a store has handed to a consumer's page."""
+        source = self._of(range_id)
+        if source.read is None or source.read.offset < new.offset:
+            source.read = new
+        for record in records:
+            at, content = (range_id, record.offset or 0), hash((record.key, record.value))
+            known = self._read.setdefault(at, (content, new.place))
+            if known[0] != content:
+                self._read[at] = content, new.place
+                self._warn(
+                    new.place,
+                    range_id,
+                    f"offset {at[1]} of {key_text(range_id)} holds another record"
+                    f" than at {known[1]}",
+                )
+        while len(self._read) > RECORDS:
+            self._read.popitem(last=False)
+
+    def routed(self, event: Event) -> None:
+        """Note the keys and ancestors of the ranges in a produce or a page. Views may disagree."""
+        if "before" not in event.fields:
+            return
+        for range_id, one in before_of(event.fields["before"], "before")[0].ranges.items():
+            if one.block and one.block.parents:
+                source = self._of(range_id)
+                block = one.block.key_start, one.block.key_end, one.block.parents
+                if source.block is None or source.block[0] != block:
+                    if source.block:
+                        self._warn(
+                            event.place,
+                            range_id,
+                            f"{key_text(range_id)} has other keys or ancestors"
+                            f" than at {source.block[1]}",
+                        )
+                    source.block = block, event.place
 
     def paged(self, event: Event, seen: Observed) -> None:
         """Note where a page of `read_consume` leaves ancestors."""
@@ -84,43 +125,37 @@ class Consumers:
                 return
         is_shown = "effects" in event.fields
         for each in stamp.block.parents[first:last] if is_shown and stamp and stamp.block else ():
-            source, left = self._of(each), (max([offset, *ends_in(each, seen, skips)]), event.place)
+            source, left = self._of(each), (reached(offset, each, seen, skips), event.place)
             source.left, offset = min(source.left or left, left), 0
-            compare(source, left)
 
     def end(self, topic: str | None = None) -> None:
         """No event follows, at all or for a topic that is deleted."""
         for each in [one for one in self._sources if topic in {None, one.topic}]:
             self._close(each, self._sources.pop(each))
+        for at in [one for one in self._read if one[0].topic == topic]:
+            del self._read[at]
 
     def _close(self, range_id: RangeId, source: Source) -> None:
-        if source.passed is None:
-            return
-        offset, place, top = source.passed
-        gone = top.facts.deleted
-        if top.facts.registered and not (gone and gone.time <= place.time + self._report.margin):
-            self._warn(
-                f"{place}: a consumer leaves {key_text(range_id)} at offset {offset} without a"
-                f" skip, though {top.offset} is acknowledged at {top.place}"
-            )
+        """[RDG-20] A consumer has to be told of what it passes, also of what has expired."""
+        for top, verb in ((source.top, "acknowledged"), (source.read, "read")):
+            if top and source.left and source.left[0] <= top.offset:
+                offset, place = source.left
+                self._warn(
+                    place,
+                    range_id,
+                    f"a consumer leaves {key_text(range_id)} at offset {offset} without a"
+                    f" skip, though {top.offset} is {verb} at {top.place}",
+                )
+                return
 
-    def _warn(self, text: str) -> None:
-        said = f"{text}. Consumers may have missed records; --history decides that"
-        self._report.flawed("passed", Exit.OK, said)
-        self._report.tally["durability", "a consumer may have passed records"] += 1
-
-
-def compare(source: Source, left: tuple[float, Place] | None) -> None:
-    """Keep a consumer that has left a source below its top, unless that had expired."""
-    top = source.top
-    if left and top and left[0] <= top.offset and not source.passed and not top.facts.deleted:
-        source.passed = *left, top
+    def _warn(self, place: Place, range_id: RangeId, text: str) -> None:
+        self._report.doubt("passed", Sign(place, range_id, text))
 
 
-def ends_in(source: RangeId, seen: Observed, skips: list[object]) -> list[float]:
-    """Up to where a page has read a source, or has told that it skips it."""
-    ends: list[float] = [
-        (got.records[-1].offset or 0) + 1
+def reached(offset: float, source: RangeId, seen: Observed, skips: list[object]) -> float:
+    """The first offset of a source, from this one on, that a page neither reads nor skips."""
+    stretches: list[tuple[int, float]] = [
+        (got.records[0].offset or 0, (got.records[-1].offset or 0) + 1)
         for effect, got in seen.effects
         if isinstance(effect, ReadEffect) and effect.segment.range_id == source
         if isinstance(got, Records) and got.records
@@ -128,7 +163,9 @@ def ends_in(source: RangeId, seen: Observed, skips: list[object]) -> list[float]
     for skip in skips:
         match skip:
             case {"source_range_id": [source.topic, source.seq], "from": int(at), "offsets": many}:
-                ends.append(at + many if isinstance(many, int) else inf)
+                stretches.append((at, at + many if isinstance(many, int) else inf))
             case _:
                 pass
-    return ends
+    for start, end in sorted(stretches):
+        offset = max(offset, end) if start <= offset else offset
+    return offset

@@ -1,109 +1,374 @@
-"""What lies between two stamps of one frontend: nothing, or calls of kinds that are not logged."""
+"""What lies between two stamps of one frontend: nothing, or calls of kinds that are not logged.
+
+The arguments and answers of those calls are unknown. Tables say which parts each kind can change,
+and how. Where the stamps give away all that a call depends on, the reference is run on it.
+"""
 
 from collections import OrderedDict
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import cache
-from typing import TYPE_CHECKING, Any, NamedTuple
+from math import inf
+from typing import Any, NamedTuple
 
-from malachi_model.checker.judge.logs.calls import Mismatch
-from malachi_model.checker.judge.logs.events import Place
-from malachi_model.checker.judge.logs.stamps import FIELDS, HELD, RangeStamp, Stamp, written_range
+from malachi_model.checker.judge.logs.calls import UNSAID, Mismatch, Observed, judge_call
+from malachi_model.checker.judge.logs.events import KIND_OF, KINDS, Event, Place
+from malachi_model.checker.judge.logs.stamps import (
+    FIELDS,
+    HELD,
+    RangeStamp,
+    Stamp,
+    frontend_of,
+    held_of,
+    written_range,
+)
+from malachi_model.checker.protocol.calls import CALLS
 from malachi_model.checker.protocol.codecs import key_text
-
-if TYPE_CHECKING:
-    from malachi_model.spec.vocabulary import RangeId
+from malachi_model.checker.protocol.terms import count, fields
+from malachi_model.reference import rolling
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.replies import Ok
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    Fencing,
+    Millis,
+    RangeId,
+    Roll,
+    SegmentId,
+    State,
+)
 
 RANGES = 16_384
 """Of so many ranges a frontend's last stamp is kept."""
 SETS: Mapping[str, set[str]] = {
-    "produce": {"counter", "head", "roll", "unrecovered", "view", "journal"},
-    "roll": {"roll", "fence"},
-    "seal": {"counter", "head", "roll", "fence", "view", "journal"},
-    "refresh": {"counter", "head", "roll", "fence", "view", "journal"},
+    "produce": {"counter", "head", "roll", "view", "journal"},
+    "roll": set(),
+    "seal": {"counter", "view", "journal"},
+    "refresh": {"view", "journal"},
     "recover": {"unrecovered"},
-    "heal": {"counter", "head", "roll", "view", "journal"},
+    "heal": {"view", "journal"},
     "admin": {"view", "journal"},
 }
-"""The parts that calls of a kind may change in any way. A test holds the reference to this."""
+"""The parts that calls of a kind may change in any way. A test holds the reference to this.
+
+What the kind `roll` does to rolls and fences stands in `can_owe` and `can_await`."""
 RAISES: Mapping[str, set[str]] = {
     "produce": {"sequence"},
     "roll": {"sequence"},
+    "seal": {"sequence"},
     "recover": {"counter", "sequence"},
 }
 """The parts that they only raise. The counter is bound so only while a head is cached."""
+SEQUENCING = RAISES.keys() - {"recover"}
+"""The kinds that may raise the sequence of a range without a counter."""
+CLEARS: Mapping[str, set[str]] = {
+    "produce": {"unrecovered"},
+    "seal": {"head", "roll", "fence"},
+    "refresh": {"head", "roll", "fence"},
+    "heal": {"head", "roll"},
+}
+"""The parts that they only clear. A call that clears a head or a roll may set the counter."""
+COUNTED = {op: kind for op, kind in KIND_OF.items() if kind in SETS and not CALLS[op].is_query}
+"""The calls that the field `unlogged` counts, each with its kind."""
+REFRESH = len(KINDS["refresh"])
+"""[RFR-3] A refresh is so many calls, with nothing between them."""
+DROP = Observed("drop_stale_active_segments", {}, (), UNSAID, "raft")
+ALL = frozenset(SETS)
+Counts = Mapping[str, float]
+Broken = tuple[str, Mismatch, Place]
+"""A part of a stamp, what is wrong with it, and the event that it contradicts."""
 
 
 class Unseen(NamedTuple):
     """What may happen to a frontend without an event."""
 
+    kinds: frozenset[str]
     sets: frozenset[str]
     raises: frozenset[str]
+    clears: frozenset[str]
 
 
 @cache
 def unseen(kinds: frozenset[str]) -> Unseen:
     """What the kinds may do that are not among these."""
-    sets, raises = (
+    parts = (
         frozenset(part for kind, parts in table.items() if kind not in kinds for part in parts)
-        for table in (SETS, RAISES)
+        for table in (SETS, RAISES, CLEARS)
     )
-    return Unseen(sets, raises)
+    return Unseen(ALL - kinds, *parts)
+
+
+def calls_between(last: Counts, now: Counts, may: Unseen) -> Counts:
+    """How many calls of each kind lie between two events; any number where they are not counted."""
+    made = {}
+    for kind in may.kinds:
+        if number := now.get(kind, inf) - last.get(kind, -inf):
+            made[kind] = number if number > 0 else inf
+    return made
 
 
 def unexplained(last: RangeStamp, now: RangeStamp, may: Unseen, *, has_view: bool) -> str | None:
     """The first part of a range that changed, and that no unseen call can have changed so."""
-    values: Any = zip(FIELDS, last, now, strict=False)
-    for part, old, new in values if last[:HELD] != now[:HELD] else ():
-        is_gone = part == "counter" and new is None  # no call takes a counter away (ROL-44)
-        if old == new or (part in may.sets and not is_gone):
-            continue
-        is_free = old is None or (part == "counter" and last.head is None)
-        if part not in may.raises or new is None or not (is_free or new > old):
-            return str(part)
-    if not has_view or "view" in may.sets:
+    if last[:HELD] != now[:HELD]:
+        for part, old, new in zip(FIELDS, last, now, strict=False):
+            if old != new and not can_change(part, last, now, may):
+                return part
+    if not has_view or last[HELD:] == now[HELD:] or may.kinds & {"refresh", "heal"}:
         return None
-    if last.block is not now.block and last.block != now.block:
+    retired = last.block and replace(last.block, state=State.SEALED)
+    if last.block != now.block and not ("admin" in may.kinds and retired in {None, now.block}):
         return "block"
+    return None if "produce" in may.kinds or can_list(last, now, may) else "segments"
+
+
+def can_change(part: str, last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
+    """Whether unseen calls can have changed a part that a frontend holds."""
+    old, new = getattr(last, part), getattr(now, part)
+    match part:
+        case "counter":
+            return new is not None and (part in may.sets or can_count(last, now, may))
+        case "sequence":
+            is_seeded = now.counter is not None or not may.kinds.isdisjoint(SEQUENCING)
+            is_higher = new is not None and (old is None or new > old)
+            return part in may.raises and is_higher and is_seeded
+        case "head" if new:
+            is_moved = old and replace(old, replica_set=new.replica_set) == new
+            is_opened = part in may.sets and (now.sequence or 0) > new.id.seq
+            return is_opened or (is_moved and "heal" in may.kinds)
+        case "roll" if new:
+            return can_owe(old, new, may) and (now.sequence or 0) > new.segment_id.seq
+        case "fence":
+            return can_await(last, now, may)
+        case _:
+            return part in may.sets or (part in may.clears and not new)
+
+
+def can_owe(old: Roll | None, new: Roll, may: Unseen) -> bool:
+    """[ROL-13, ROL-17] An owed roll is marked when its fence is sent, and never replaced."""
+    if "roll" not in may.kinds:
+        return "roll" in may.sets and new.fence_sent_at is None
+    if old is None or "roll" in may.clears or "roll" in may.sets:
+        return True
+    return new.fence_sent_at is not None and replace(old, fence_sent_at=new.fence_sent_at) == new
+
+
+def can_await(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
+    """[ROL-17, ROL-22] A wait begins with the mark of a roll. Only `forget_fence` ends it alone."""
+    roll, fence = now.roll, now.fence
+    if "roll" not in may.kinds:
+        is_owed = roll and last.fence and roll.segment_id == last.fence.segment_id
+        return not fence and "fence" in may.clears and (not is_owed or "roll" in may.sets)
+    if fence and roll and roll.fence_sent_at is not None:
+        return fence == Fencing(roll.segment_id, roll.fence_sent_at)
+    return not fence or "roll" in may.clears or "roll" in may.sets
+
+
+def can_count(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
+    """[ROL-44] Whether the counter can have been raised, or set behind a head or a roll."""
+    closed = {last.head.id} if last.head and not now.head else set()
+    if "heal" in may.kinds and last.roll and last.roll != now.roll:
+        closed.add(last.roll.segment_id)
+    if may.kinds >= {"roll", "heal"} or (closed and "refresh" in may.kinds):
+        return True
+    listed = dict(now.segments)
+    if not closed <= listed.keys():
+        return True
+    floors = {last.counter, *(edge_of(listed[each]) for each in closed)}
+    if "counter" not in may.raises:
+        return now.counter in floors
+    is_free = last.counter is None or now.head is None
+    return is_free or any(each is not None and each <= (now.counter or 0) for each in floors)
+
+
+def can_list(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
+    """Whether seals and deletions lead from one list of segments to the other."""
     known = dict(last.segments)
-    is_same = known | dict(now.segments) == dict(now.segments) | known
-    return None if is_same and last.segments[-1:] == now.segments[-1:] else "segments"
+    for each, new in now.segments:
+        old = known.get(each, new)
+        opened = old != new and replace(new, state=State.ACTIVE, length=None)
+        if opened and not ("seal" in may.kinds and old == opened):
+            return False
+    was, top = ([each for each, _ in one.segments[-1:]] for one in (last, now))
+    return top == was or ("admin" in may.kinds and top < was)
+
+
+def segments_held(one: RangeStamp) -> list[SegmentId]:
+    """The segments of the head, the roll and the fence."""
+    owed = [each.segment_id for each in (one.roll, one.fence) if each]
+    return [one.head.id, *owed] if one.head else owed
+
+
+def difference(range_id: RangeId, part: str, due: RangeStamp, now: RangeStamp) -> Mismatch:
+    """A part of a stamp that should be as in another."""
+    allowed, observed = (written_range(range_id, each)[part] for each in (due, now))
+    return Mismatch(f"before the call, {part} of {key_text(range_id)}", allowed, observed, part)
+
+
+def unreached(range_id: RangeId, front: Frontend, now: RangeStamp, may: Unseen) -> Mismatch | None:
+    """Where further unseen calls cannot lead from a state of the reference to a stamp."""
+    due = RangeStamp._make(held_of(front, range_id) + now[HELD:])
+    if "roll" in may.kinds:
+        due = due._replace(fence=now.fence)  # it may have been sent before the reference ran
+    part = unexplained(due, now, may, has_view=False)
+    return None if part is None else difference(range_id, part, due, now)
+
+
+def after_refresh(
+    range_id: RangeId, held: RangeStamp, now: RangeStamp, may: Unseen
+) -> Mismatch | None:
+    """Run the end of a refresh on what was held, with the view of a later stamp."""
+    front = frontend_of(Stamp({range_id: RangeStamp._make(held[:HELD] + now[HELD:])}, {}, None))
+    found = judge_call([front], DROP, lambda one: unreached(range_id, one, now, may))
+    return found if isinstance(found, Mismatch) else None
+
+
+def after_seals(
+    range_id: RangeId, last: RangeStamp, now: RangeStamp, may: Unseen
+) -> Mismatch | None:
+    """Record the seals that the view has gained."""
+    front, known = frontend_of(Stamp({range_id: last}, {}, None)), dict(last.segments)
+    for each, segment in now.segments:
+        edge = edge_of(segment)
+        if edge is not None and each in known and known[each].length is None:
+            roll = Roll(range_id, each, Broker("any"), segment.start_offset)
+            front, _ = rolling.record_seal(
+                front, roll, edge, ByteSize(0), Millis(0), lambda view, _: (view, Ok())
+            )
+    return unreached(range_id, front, now, may)
+
+
+def deduced(
+    range_id: RangeId, last: RangeStamp, now: RangeStamp, made: Counts, journal: int | None
+) -> Mismatch | None:
+    """Hold a stamp to the unseen refreshes and seals that must have come before it."""
+    held = segments_held(last)
+    if not held or last == now or "produce" in made:
+        return None
+    others = unseen(ALL.difference(made) | {"refresh"})
+    if "refresh" not in made:
+        is_sealing = "seal" in made and "heal" not in made and last.segments != now.segments
+        return after_seals(range_id, last, now, others) if is_sealing else None
+    is_alone = made["refresh"] == REFRESH and "view" not in others.sets and journal is not None
+    if is_alone and dict(now.segments).keys() >= set(held):
+        return after_refresh(range_id, last, now, others)
+    # Only a refused heal can leave a stale head behind, and then the journal holds its command.
+    if last[HELD:] == now[HELD:] or not (now.head or now.roll) or ("heal" in made and journal != 0):
+        return None
+    if "roll" in made:
+        now = now._replace(roll=None)  # a sweep may ask for any segment
+    stale = after_refresh(range_id, now, now, unseen(ALL))
+    return None if stale and after_refresh(range_id, last, last, unseen(ALL)) else stale
+
+
+class Known(NamedTuple):
+    """The last stamp of a range."""
+
+    stamp: RangeStamp
+    place: Place
+    """The event that first showed the range so."""
+    views: int
+    counts: Counts
 
 
 class LastStamps:
     """The last stamp of each range of one frontend."""
 
     def __init__(self) -> None:
-        self._ranges: OrderedDict[RangeId, tuple[RangeStamp, Place, int]] = OrderedDict()
+        self._ranges: OrderedDict[RangeId, Known] = OrderedDict()
         self._views = 0
         """How many views were installed. A stamp says nothing of a later view."""
+        self._counts: Counts = {}
+        self._journal: tuple[int, Place] | None = None
+        self._sealed: tuple[float, RangeId] | None = None
+        """The number of an unseen seal, and the range that it must have been about."""
 
-    def compare(self, before: Stamp, may: Unseen) -> tuple[str, Mismatch, Place] | None:
-        """The part in which a stamp cannot follow the last ones, and the event it contradicts."""
+    def compare(self, event: Event, before: Stamp, learned: set[RangeId]) -> Broken | None:
+        """Where a stamp cannot follow the last ones. `learned` are ranges whose ends are known."""
+        may, counted = unseen(event.header.kinds), self._counts
+        if may.kinds and (told := event.fields.get("unlogged", {})) != counted:
+            given = fields(told, "unlogged").items()
+            self._counts = {kind: count(each, "unlogged") for kind, each in given}
         for range_id, now in before.ranges.items():
             known = self._ranges.get(range_id)
-            if known is None or known[0] is now:
+            if known is None or known.stamp is now:
                 continue
-            part = unexplained(known[0], now, may, has_view=known[2] == self._views)
-            if part is not None:
-                old, new = (written_range(range_id, each)[part] for each in (known[0], now))
-                allowed = f"{old} or more" if part in may.raises else old
-                allowed = "any number" if part in may.sets else allowed
-                path = f"before the call, {part} of {key_text(range_id)}"
-                return part, Mismatch(path, allowed, new), known[1]
-        return None
+            made = calls_between(known.counts, self._counts, may)
+            for found in self._departures(event, range_id, before, made, range_id in learned):
+                return found.clause, with_calls(found, made), known.place
+        if self._journal is None or before.journal is None:
+            return None
+        held, place = self._journal
+        if before.journal == held and counted is self._counts:
+            return None
+        made = calls_between(counted, self._counts, may)
+        least, most = journal_bounds(event, held, made)
+        if least <= before.journal <= most:
+            return None
+        allowed = f"{least} or more" if before.journal < least else f"{most} at most"
+        found = Mismatch("before the call, the length of the journal", allowed, before.journal)
+        return "journal", with_calls(found, made), place
+
+    def _departures(
+        self, event: Event, range_id: RangeId, before: Stamp, made: Counts, is_learned: bool
+    ) -> Iterator[Mismatch]:
+        """What is wrong with one range. Each names its part in place of a clause."""
+        known, now = self._ranges[range_id], before.ranges[range_id]
+        last, may = known.stamp, unseen(ALL.difference(made))
+        has_view = known.views == self._views
+        if not has_view or (event.header.mode != "raft" and "view" in may.sets):
+            may = may._replace(kinds=may.kinds | {"refresh"})  # another view may have come
+        if part := unexplained(last, now, may, has_view=has_view):
+            found = difference(range_id, part, last, now)
+            allowed: Any = f"{found.allowed} or more" if part in may.raises else found.allowed
+            yield found._replace(allowed=allowed)
+        if is_learned and now.unrecovered and not last.unrecovered:
+            yield difference(range_id, "unrecovered", last, now)
+        if not has_view or event.header.mode != "raft" or is_sampled_refresh(event, made):
+            return
+        yield from filter(None, [deduced(range_id, last, now, made, before.journal)])
+        if made.get("seal") == 1 and (
+            part := unexplained(last, now, unseen(ALL.difference(made) | {"seal"}), has_view=True)
+        ):
+            other, self._sealed = self._sealed, (self._counts["seal"], range_id)
+            if other and other[0] == self._sealed[0] and other[1] != range_id:
+                found = difference(range_id, part, last, now)
+                yield found._replace(path=f"{key_text(other[1])} was sealed, and {found.path}")
 
     def keep(self, after: Stamp, place: Place, *, is_new_view: bool) -> None:
-        """Remember a stamp, with the event that first showed each range so."""
+        """Remember a stamp."""
         self._views += is_new_view
+        self._journal = None if after.journal is None else (after.journal, place)
+        views, counts = self._views, self._counts
         for range_id, one in after.ranges.items():
             known = self._ranges.get(range_id)
-            if known is None or known[0] is not one or known[2] != self._views:
-                since = known[1] if known and known[0][:HELD] == one[:HELD] else place
-                self._ranges[range_id] = one, since, self._views
+            if known is None or known[0] is not one or known[2] != views or known[3] is not counts:
+                since = known.place if known and known.stamp[:HELD] == one[:HELD] else place
+                self._ranges[range_id] = Known(one, since, views, counts)
         while len(self._ranges) > RANGES:
             self._ranges.popitem(last=False)
 
     def places(self, stamp: Stamp) -> tuple[Place, ...]:
         """The events that left the ranges of a stamp as they are."""
-        known = {self._ranges[each][1] for each in stamp.ranges if each in self._ranges}
+        known = {self._ranges[each].place for each in stamp.ranges if each in self._ranges}
         return tuple(sorted(known)[-2:])
+
+
+def is_sampled_refresh(event: Event, made: Counts) -> bool:
+    """Whether an event may lie within a refresh whose other calls are not logged."""
+    return "refresh" in made and KIND_OF[event.place.name] == "refresh"
+
+
+def journal_bounds(event: Event, held: int, made: Counts) -> tuple[float, float]:
+    """[RFR-6, RFR-7] How long a journal can be behind unseen calls."""
+    is_taken = REFRESH <= made.get("refresh", 0) < inf and not is_sampled_refresh(event, made)
+    is_open = "produce" in made or "heal" in made
+    added = inf if is_open else made.get("seal", 0) + made.get("admin", 0)
+    return 0 if "refresh" in made else held, added + (0 if is_taken else held)
+
+
+def with_calls(found: Mismatch, made: Counts) -> Mismatch:
+    """Say which kinds are to be suspected."""
+    said = f"behind unlogged calls ({', '.join(sorted(made))}), " if made else ""
+    return found._replace(path=said + found.path)

@@ -73,7 +73,7 @@ ROLES: Mapping[str, tuple[str, ...]] = {
 }
 """What a node can be, with the kinds that it then logs. One node may be all three."""
 ROLE_OF = {kind: role for role, kinds in ROLES.items() for kind in kinds}
-RECOMMENDED = ("roll", "read", "produce", "refresh", "seal", "recover")
+RECOMMENDED = ("produce", "read", "seal", "roll", "refresh", "recover")
 """What to log first, the most valuable in front."""
 MODES: tuple[Mode, ...] = ("raft", "authoritative")
 KEPT = 512

@@ -18,6 +18,19 @@ class Loss(NamedTuple):
 
 
 @dataclass(slots=True)
+class Batch:
+    """The events that name one offset of a segment as the last of a batch."""
+
+    appended: Place | None = None
+    count: int = 1
+    again: Place | None = None
+    """The append of another batch."""
+    acknowledged: Place | None = None
+    latest: float = -inf
+    """When it was last acknowledged."""
+
+
+@dataclass(slots=True)
 class Facts:
     """What the log says of one segment id."""
 
@@ -41,14 +54,24 @@ class Facts:
     """The lowest offset that was acknowledged."""
     acknowledged: tuple[int, Place] | None = None
     """The highest end that was acknowledged."""
+    begun: tuple[int, Place] | None = None
+    """The lowest offset of an append that ends at an acknowledged offset."""
     overwritten: Loss | None = None
     """The first offset that was acknowledged twice."""
     newest: tuple[Place, int, Place] | None = None
     """The latest append that was acknowledged, its last offset, and the acknowledgement."""
     rewound: Loss | None = None
     """The first time that a store took a batch below what it had acknowledged."""
-    suspicion: Loss | None = None
-    """A sign of a loss that has a harmless explanation too."""
+    read: tuple[tuple[int, Place], tuple[int, Place]] | None = None
+    """The lowest and the highest offset that a consumer's page has read."""
+    unanswered: tuple[int, Place] | None = None
+    """The first offset for which the primary answered `eof` though it should hold a record."""
+    appended: dict[str, Place] = field(default_factory=dict)
+    """The last batch that each store took."""
+    rewritten: Place | None = None
+    """A page that was read from a store which took a batch behind the seal."""
+    doubled: tuple[int, Place] | None = None
+    """An offset at which a second batch was stored, which may be the acknowledged one."""
     registered: tuple[int, Place] | None = None
     """Its start in the control plane."""
     refused: Place | None = None
@@ -79,6 +102,27 @@ def lasting_losses(facts: Facts, margin: float) -> Iterator[Loss]:
     is_open = back and (not closed or back.cause.time + margin < closed.time)
     if back and is_open and back.cause.node in facts.listed:
         yield back
+
+
+def signs_of_loss(facts: Facts, margin: float) -> Iterator[tuple[Place, str]]:
+    """What may have cost consumers a record, and has a harmless explanation too."""
+    expiry = facts.deleted.time - margin if facts.deleted else inf
+    if facts.unanswered and facts.unanswered[1].time < expiry:
+        yield facts.unanswered[1], f"its primary answers eof for offset {facts.unanswered[0]}"
+    if facts.doubled:
+        yield facts.doubled[1], f"two batches are stored at acknowledged offset {facts.doubled[0]}"
+    if facts.rewritten:
+        yield facts.rewritten, "a page is read from a store that took batches behind the seal"
+    start = facts.registered[0] if facts.registered else -inf
+    if facts.begun and facts.begun[0] < start:
+        yield facts.begun[1], f"a batch is stored from {facts.begun[0]}, below the start {start}"
+    for offset, place in facts.read or ():
+        if offset < start:
+            yield place, f"offset {offset} is read, below the start {start}"
+        elif facts.sealed and facts.sealed[0] <= offset:
+            yield place, f"offset {offset} is read, and the seal is at {facts.sealed[0]}"
+        elif facts.refused and not facts.registered:
+            yield place, f"offset {offset} is read, and the registration was refused"
 
 
 def open_losses(facts: Facts) -> Iterator[Loss]:

@@ -119,8 +119,9 @@ class FrontendLog:
         line, op, may = event.fields, seen.op, unseen(event.header.kinds)
         before, front = before_of(line["before"], "before")
         after = stamps.read_stamp(line["after"], "after", before) if "after" in line else before
-        if broken := self._last.compare(before, may):
-            clause = clause_of_state("", f"state.{FIELDS.get(broken[0], 'view')}", seen.mode)
+        if broken := self._last.compare(event, before, self._learned):
+            part = {**FIELDS, "journal": "journal"}.get(broken[0], "view")
+            clause = clause_of_state("", f"state.{part}", seen.mode)
             self._refuse(event, "continuity", broken[1]._replace(clause=clause), (broken[2],))
         held, is_open = len(self._journal or ()), "journal" in may.sets
         if not before.journal or "refresh" not in event.header.kinds:

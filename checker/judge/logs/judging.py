@@ -23,21 +23,24 @@ from malachi_model.checker.judge.logs.events import (
     named_by,
     segment_of,
 )
-from malachi_model.checker.judge.logs.frontends import INSTALLS, FrontendLog, Read
+from malachi_model.checker.judge.logs.frontends import INSTALLS, FrontendLog, Read, before_of
 from malachi_model.checker.judge.logs.report import Report, Violation
 from malachi_model.checker.judge.logs.segments import Segments
+from malachi_model.checker.judge.logs.stamps import read_stamp
 from malachi_model.checker.judge.logs.stores import Store
+from malachi_model.checker.judge.logs.views import Views
 from malachi_model.checker.protocol.environment import CommandEffect, ReadEffect, ReplicateEffect
 from malachi_model.checker.protocol.recorded import ARGUMENTS
 from malachi_model.checker.protocol.terms import MalformedError, count, field, text, wrong
 from malachi_model.reference import vnodes
-from malachi_model.spec.replies import Appended, Eof, Failed, Sealed, Unexpected
+from malachi_model.spec.replies import Appended, Eof, Failed, Records, Sealed, Unexpected
 from malachi_model.spec.vocabulary import VnodeId
 
 WAITING = 10_000
 """So many events wait for entries of the replicated log at most."""
 NODES = 1024
 """So many frontends are remembered, and as many stores."""
+ROUTING = frozenset({"produce", "produce_plan", "read_consume"})
 Indexes = list[tuple[VnodeId, int]]
 
 
@@ -50,6 +53,7 @@ class Judge:
         self._stores: OrderedDict[str, Store] = OrderedDict()
         self._frontends: OrderedDict[str, FrontendLog] = OrderedDict()
         self._waiting: dict[str, deque[tuple[Event, Indexes]]] = {}
+        self._views = Views(report)
         self.segments = Segments(report, self._stores)
 
     def take(self, event: Event) -> None:
@@ -155,7 +159,14 @@ class Judge:
             frontend.pass_over(event, "an event does not give the arguments of its call")
             return
         seen = observed_in(event)
-        frontend.take(event, seen, self._read_by(event, seen) if op in INSTALLS else None)
+        read = self._read_by(event, seen) if op in INSTALLS else None
+        frontend.take(event, seen, read)
+        if op in INSTALLS and read is None and "before" in event.fields:
+            before = before_of(event.fields["before"], "before")[0]
+            after = read_stamp(event.fields.get("after", {}), "after", before)
+            self._views.installed(event, after, indexes_reached(event, seen))
+        if op in ROUTING:
+            self.segments.consumers.routed(event)
         if op == "read_consume":
             self.segments.consumers.paged(event, seen)
         if seen.effects:
@@ -165,7 +176,7 @@ class Judge:
 
     def _read_by(self, event: Event, seen: Observed) -> Read | None:
         """The versions that a call installs; none where one is not known."""
-        indexes = dict(indexes_read(event)) | dict.fromkeys(seen.args.get("unreachable", ()), 0)
+        indexes = indexes_reached(event, seen)
         read = {}
         for vnode in event.header.ring.vnodes:
             log, index = self._logs.get(vnode), indexes.get(vnode, -1)
@@ -197,7 +208,7 @@ class Judge:
 
     def _claim(self, event: Event, seen: Observed) -> None:
         """Pass on what a call says that stores answered."""
-        segments, args = self.segments, seen.args
+        segments, args, is_page = self.segments, seen.args, seen.op == "read_consume"
         for effect, got in seen.effects:
             if isinstance(effect, CommandEffect):
                 segments.asked(event, effect.command, got.reply)
@@ -207,6 +218,13 @@ class Judge:
                 segments.claim(event, effect.segment, "refused", got.end_offset)
             elif isinstance(effect, ReadEffect) and isinstance(got, Eof):
                 segments.found_nothing(event, effect)
+            elif (
+                isinstance(effect, ReadEffect)
+                and is_page
+                and isinstance(got, Records)
+                and got.records
+            ):
+                segments.found(event, effect, got.records)
         if seen.op == "adopt_offsets":
             segments.acknowledge(event, args["segment"], args["last"])
         elif seen.op == "forget_sealed":
@@ -227,6 +245,11 @@ def indexes_read(event: Event) -> Indexes:
     if len(ring.vnodes) > 1:
         raise wrong("index", "an object with the index of each vnode", index)
     return [(vnode, count(index, "index")) for vnode in ring.vnodes]
+
+
+def indexes_reached(event: Event, seen: Observed) -> dict[VnodeId, int]:
+    """The same, with 0 for a vnode that did not answer."""
+    return dict(indexes_read(event)) | dict.fromkeys(seen.args.get("unreachable", ()), 0)
 
 
 def indexes_heard(event: Event) -> Indexes:

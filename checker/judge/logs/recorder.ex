@@ -6,7 +6,8 @@ defmodule Malachi.Recorder do
 
   `kinds` are those of which this node emits every event. `values: true` writes keys and values,
   which have to be text; without it a record is its key's hash and its size. `vnodes` is a list of
-  `{name, token}`. It needs Elixir 1.14 and `:telemetry`.
+  `{name, token}`. `counted` are the kinds whose calls all go through `count/2`.
+  It needs Elixir 1.14 and `:telemetry`.
   """
 
   use GenServer
@@ -43,6 +44,21 @@ defmodule Malachi.Recorder do
     result
   end
 
+  @doc """
+  Count a call that answers a broker and is not recorded, in the process that holds the broker:
+  `count("refresh")` for each of the four calls of a refresh. `about` may give `node`.
+  """
+  def count(kind, about \\ []) do
+    key = {__MODULE__, about[:node], "#{kind}"}
+    Process.put(key, Process.get(key, 0) + 1)
+    :ok
+  end
+
+  defp unlogged(data, options) do
+    count = &{&1, Process.get({__MODULE__, data[:node], "#{&1}"}, 0)}
+    if kinds = options[:counted], do: %{unlogged: Map.new(kinds, count)}, else: %{}
+  end
+
   @doc "The telemetry handler. It runs in the process that emits, so its events keep their order."
   def handle_event(name, measurements, metadata, options) do
     data = Map.merge(measurements, metadata)
@@ -50,7 +66,7 @@ defmodule Malachi.Recorder do
     {role, event} =
       case @table[name] do
         :call ->
-          {"frontend", Call.event(data, options)}
+          {"frontend", Map.merge(Call.event(data, options), unlogged(data, options))}
 
         {event, fields} ->
           found = for {field, key} <- fields, is_map_key(data, key), do: {field, data[key]}
@@ -204,13 +220,13 @@ defmodule Malachi.Recorder.Call do
     |> Map.merge(placing(data))
   end
 
-  # A produce that registers a segment tells the options by which it placed that. The judge can
+  # A produce that registers a segment or fails tells the options of placement. The judge can
   # rank only brokers whose names are atoms.
-  defp placing(%{function: function, effects: effects, before: broker}) do
-    registers? = Enum.any?(effects, &(&1.kind == :command))
+  defp placing(%{function: function, effects: effects, before: broker, reply: reply}) do
+    places? = Enum.any?(effects, &(&1.kind == :command)) or match?({:error, _}, reply)
     named? = Enum.all?(broker.brokers, &is_atom/1)
 
-    if function in [:produce, :produce_plan] and registers? and named?,
+    if function in [:produce, :produce_plan] and places? and named?,
       do: %{options: Map.take(broker, @options)},
       else: %{}
   end

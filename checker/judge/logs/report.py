@@ -72,6 +72,14 @@ class Violation(NamedTuple):
         return {"event": self.place._asdict(), **said, "contradicts": others}
 
 
+class Sign(NamedTuple):
+    """An event by which consumers of a range may have missed a record."""
+
+    place: Place
+    range_id: RangeId
+    text: str
+
+
 class Share(NamedTuple):
     """How much of a law was judged."""
 
@@ -91,6 +99,7 @@ class Report:
     """The earliest first."""
     harm: list[Violation] = field(default_factory=list)
     """Broken promises that need no impossible event: the protocol has holes."""
+    signs: list[Sign] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     tally: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
     """How often a law applied, by the reason why it was not judged; by "" where it was."""
@@ -104,6 +113,8 @@ class Report:
     """For a kind, a file whose nodes have such events and need not log them all."""
     margin: float = 0
     """By how much two clocks differ at most."""
+    has_history: bool = False
+    """Whether a client history that was read to the end is judged beside the log."""
     announce: Callable[[str, Violation], None] | None = None
     """Is told of each impossible event and each harm at once."""
 
@@ -139,6 +150,15 @@ class Report:
         """Note a flaw of the log."""
         self.counts[sort] += 1
         self.flaws.setdefault(sort, (code, text))
+
+    def doubt(self, sort: str, sign: Sign) -> None:
+        """Note a sign that consumers missed a record. A whole client history overrules it."""
+        if len(self.signs) < KEPT:
+            self.signs.append(sign)
+        if not self.has_history:
+            said = "Consumers may have missed records; --history decides that"
+            self.flawed(sort, Exit.OK, f"{sign.place}: {sign.text}. {said}")
+            self.tally["durability", "only a client history shows what readers get"] += 1
 
     def notes(self) -> list[str]:
         """The flaws, a line for each sort."""

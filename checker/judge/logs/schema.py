@@ -82,6 +82,7 @@ def events_schema() -> Schema:
         effects=array(EFFECT),
         index=said("Up to which entry a view was read.", one_of(COUNT, by_name(COUNT))),
         options=said("Of a produce: the frontend's options.", arguments_of("open")),
+        unlogged=said("By kind, the calls so far that have no event.", by_name(COUNT)),
         before=ref("stamp"),
         after=ref("stamp"),
     )

@@ -14,15 +14,22 @@ from typing import Literal, NamedTuple
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.consumers import Consumers, Top
 from malachi_model.checker.judge.logs.events import Event, Header, Place
-from malachi_model.checker.judge.logs.facts import Facts, Loss, lasting_losses, open_losses
-from malachi_model.checker.judge.logs.report import Report, Violation
+from malachi_model.checker.judge.logs.facts import (
+    Batch,
+    Facts,
+    Loss,
+    lasting_losses,
+    open_losses,
+    signs_of_loss,
+)
+from malachi_model.checker.judge.logs.report import Report, Sign, Violation
 from malachi_model.checker.judge.logs.stores import GROWING, Copy, Store
 from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.environment import ReadEffect
 from malachi_model.spec import commands
 from malachi_model.spec.commands import Command
-from malachi_model.spec.replies import CommandReply, Ok, Refusal, SegmentExists
-from malachi_model.spec.vocabulary import Segment, SegmentId
+from malachi_model.spec.replies import CommandReply, Created, Ok, Refusal, SegmentExists
+from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, Sequence
 
 SEGMENTS = 8192
 """Of so many segments the facts are kept: those that were named last."""
@@ -32,6 +39,8 @@ GAPS = 64
 """So many gaps in the replicated log are told apart. Older ones count as one."""
 LAG = 60_000
 """For so many milliseconds a claim waits for a node that has not logged its part."""
+STALE = 600_000
+"""For so many milliseconds a frontend is taken to believe in a segment that does not exist yet."""
 OTHER_START = "a command that the log lacks may have named another start"
 Sort = Literal["stored", "refused", "fenced", "length"]
 NEEDS: Mapping[Sort, tuple[str, str, str]] = {
@@ -67,8 +76,10 @@ class Segments:
         """Up to which time facts were given up."""
         self._gaps: list[tuple[float, float]] = []
         """The times between which commands are missing."""
+        self._created: OrderedDict[RangeId, float] = OrderedDict()
+        """When the newest ranges were created."""
         self._last_entry: Event | None = None
-        self._batches: OrderedDict[tuple[SegmentId, int], dict[str, Place]] = OrderedDict()
+        self._batches: OrderedDict[tuple[SegmentId, int], Batch] = OrderedDict()
         """By a batch's last offset, where it was first appended and first acknowledged."""
         self._suspects: set[SegmentId] = set()
         """Segments with a loss, until the replicated log has come as far."""
@@ -141,10 +152,17 @@ class Segments:
                 self.of(one, event.until).deleted = event.place
             case commands.DeleteTopic(topic), Ok():
                 self._delete_topic(event, topic)
+            case _, Created(ranges):
+                self._create(event, ranges)
             case _:
                 pass
         for one in sorted(self._suspects):
             self._suspect(one, self._facts[one])
+
+    def _create(self, event: Event, ranges: tuple[RangeId, ...]) -> None:
+        self._created.update(dict.fromkeys(ranges, event.place.time))
+        while len(self._created) > SEGMENTS:
+            self._created.popitem(last=False)
 
     def _delete_topic(self, event: Event, topic: str) -> None:
         self.consumers.end(topic)
@@ -162,7 +180,13 @@ class Segments:
         facts, place = self.of(copy.segment_id, event.until), event.place
         is_taken = place.name == "append" and not copy.is_fenced
         if is_taken:
-            self._pair(facts, (copy.segment_id, copy.end - 1), "appended", place)
+            facts.appended[place.node] = place
+            batch = self._batch(copy.segment_id, copy.end - 1)
+            if batch.appended is None:
+                batch.appended, batch.count = place, event.fields["count"]
+            elif (batch.appended.time, batch.appended.node) != (place.time, place.node):
+                batch.again = batch.again or place
+            self._pair(facts, copy.end - 1, batch)
         if is_taken and facts.acknowledged:
             first, (end, told) = copy.end - event.fields["count"], facts.acknowledged
             is_again = first < min(end, facts.ends.get(place.node, first))
@@ -185,7 +209,10 @@ class Segments:
             facts.acknowledged = last + 1, place
         if facts.lowest is None or last - count + 1 < facts.lowest[0]:
             facts.lowest = last - count + 1, place
-        other = self._pair(facts, (segment_id, last), "acknowledged", place)
+        batch = self._batch(segment_id, last)
+        other = batch.acknowledged = batch.acknowledged or place
+        batch.latest = max(batch.latest, event.until)
+        self._pair(facts, last, batch)
         # One frontend may be handed the same answer twice.
         is_new = other.node != place.node or (place.name == "produce" and other.time != place.time)
         if is_new and not facts.overwritten and other.time > self._forgotten:
@@ -197,33 +224,41 @@ class Segments:
     def found_nothing(self, event: Event, read: ReadEffect) -> None:
         """A store has answered `eof`. One that has just become the primary may still catch up."""
         facts = self._facts.get(read.segment)
-        if not facts or not facts.acknowledged or facts.deleted or facts.suspicion:
+        if not facts or facts.deleted or facts.unanswered or read.primary not in facts.listed[:1]:
             return
-        end, told = facts.acknowledged
-        is_due = read.offset < end and told.time + self._report.margin < event.place.time
-        if is_due and read.primary in facts.listed[:1]:
-            why = f"whose primary answers eof for {read.offset} at {event.place}"
-            facts.suspicion = Loss(end - 1, told, why, event.place)
+        # Consumers do not get past a sealed segment that is shorter than it is listed.
+        for end, told in filter(None, (facts.acknowledged, facts.sealed)):
+            if read.offset < end and told.time + self._report.margin < event.place.time:
+                facts.unanswered = read.offset, event.place
 
-    def _pair(self, facts: Facts, batch: tuple[SegmentId, int], part: str, place: Place) -> Place:
-        """Join an append with its acknowledgement. Answers the first event of this part."""
-        known = self._batches.setdefault(batch, {})
-        first = known.setdefault(part, place)
-        if part == "appended" and (first.time, first.node) != (place.time, place.node):
-            known["again"] = place
-        if "again" in known and "acknowledged" in known:
-            why = f"which stores two batches there, the second at {known['again']}"
-            facts.suspicion = facts.suspicion or Loss(batch[1], known["acknowledged"], why, place)
-        if (
-            "appended" in known
-            and "acknowledged" in known
-            and not (facts.newest and facts.newest[0] > known["appended"])
-        ):
-            if known["appended"].time <= known["acknowledged"].time + self._report.margin:
-                facts.newest = known["appended"], batch[1], known["acknowledged"]
-        elif len(self._batches) > CLAIMS:
+    def found(self, event: Event, read: ReadEffect, records: tuple[Record, ...]) -> None:
+        """A store has handed records to a consumer's page."""
+        facts, place = self.of(read.segment, event.until), event.place
+        taken = facts.appended.get(read.primary)
+        if taken and facts.sealed and facts.sealed[1].time + self._report.margin < taken.time:
+            facts.rewritten = facts.rewritten or place
+        first, last = (records[0].offset or 0, place), (records[-1].offset or 0, place)
+        lowest, highest = facts.read or (first, last)
+        facts.read = min(lowest, first), max(highest, last)
+        self.consumers.delivered(read.segment.range_id, records, Top(*last, facts))
+
+    def _batch(self, segment_id: SegmentId, last: int) -> Batch:
+        if len(self._batches) > CLAIMS:
             self._batches.popitem(last=False)
-        return first
+        return self._batches.setdefault((segment_id, last), Batch())
+
+    def _pair(self, facts: Facts, last: int, batch: Batch) -> None:
+        """Join an append with its acknowledgement."""
+        appended, told, margin = batch.appended, batch.acknowledged, self._report.margin
+        if appended is None or told is None:
+            return
+        if batch.again and max(appended, batch.again).time <= batch.latest + margin:
+            facts.doubled = facts.doubled or (last, batch.again)
+        if appended.time <= told.time + margin:
+            begun = last - batch.count + 1, appended
+            facts.begun = min(facts.begun or begun, begun)
+            if not facts.newest or facts.newest[0] <= appended:
+                facts.newest = appended, last, told
 
     def claim(self, event: Event, segment_id: SegmentId, sort: Sort, number: int) -> None:
         """Take the word of a node that a store answered so."""
@@ -280,8 +315,17 @@ class Segments:
                 return f"not every replica logs the kind {kind}"
             if store.since >= begun or not is_past(store, claim):
                 return "the log of a replica does not cover that time"
-        # A frontend may count from the start that it asked for in vain, however long ago (F6).
-        return OTHER_START if claim.sort == "length" and self._gaps else ""
+        is_open = claim.sort == "length" and self._may_have_other_start(claim.segment_id, begun)
+        return OTHER_START if is_open else ""
+
+    def _may_have_other_start(self, one: SegmentId, begun: float) -> bool:
+        """Whether a frontend may count from a start that it asked for in vain, in a gap (F6)."""
+        if not self._has_gap(self._created.get(one.range_id, -inf)):
+            return False
+        before = self._facts.get(SegmentId(one.range_id, Sequence(one.seq - 1)))
+        return not (before and before.registered) or self._has_gap(
+            min(before.opened, begun - STALE)
+        )
 
     def end(self) -> None:
         """No event follows."""
@@ -295,20 +339,25 @@ class Segments:
         self._suspects.discard(segment_id)
         margin, last = self._report.margin, self._last_entry
         loss = next(lasting_losses(facts, margin), None)
-        if loss is None or facts.is_told or facts.deleted or self._unknown(facts, loss):
+        if loss is None or facts.is_told or facts.deleted or self._unknown(segment_id, facts, loss):
             return
         if last and last.place.time > max(loss.acknowledged, loss.cause).time + margin:
             self._tell(segment_id, facts, loss)
         else:
             self._suspects.add(segment_id)
 
-    def _unknown(self, facts: Facts, loss: Loss | None) -> str:
+    def _unknown(self, segment_id: SegmentId, facts: Facts, loss: Loss | None) -> str:
         """Why the log does not decide whether records of a segment are lost."""
         if facts.is_reused or not (facts.registered or loss):
             return "the log does not show exactly one registration of the segment"
         since = facts.registered[1].time if facts.registered else -inf
         if loss and loss.acknowledged.time < since:
             since = -inf  # that may have been in an earlier segment with this id
+        elif loss and facts.registered and facts.registered[1].name == "command":
+            # So may a late answer, unless its batch is seen to come behind the registration.
+            came = self._batches.get((segment_id, loss.offset), Batch()).appended
+            if loss is facts.overwritten or not came or came.time <= since + self._report.margin:
+                since = min(since, loss.acknowledged.time - self._report.margin - LAG)
         is_final = facts.deleted or (facts.sealed and not facts.dropped)
         if self._has_gap(since, facts.latest + self._report.margin if is_final else inf):
             return "commands are missing"
@@ -322,14 +371,14 @@ class Segments:
     def _close(self, segment_id: SegmentId, facts: Facts) -> None:
         """Give the verdict on the acknowledged records of a segment."""
         self._suspects.discard(segment_id)
+        margin = self._report.margin
+        loss = next(chain(lasting_losses(facts, margin), open_losses(facts)), None)
+        if not loss and (sign := next(signs_of_loss(facts, margin), None)):
+            said = f"in segment {key_text(segment_id)}, {sign[1]}"
+            self._report.doubt("sign", Sign(sign[0], segment_id.range_id, said))
         if facts.acknowledged is None:
             return
-        loss = next(chain(lasting_losses(facts, self._report.margin), open_losses(facts)), None)
-        reason = "" if facts.is_told else self._unknown(facts, loss)
-        if not loss and not reason and (sign := facts.suspicion):
-            expiry = facts.deleted.time - self._report.margin if facts.deleted else inf
-            if sign.cause.time < expiry:
-                loss, reason = sign, "only a client history shows what readers get"
+        reason = "" if facts.is_told else self._unknown(segment_id, facts, loss)
         self._report.tally["durability", reason] += 1
         if loss is None or facts.is_told or facts.is_reused:
             return

@@ -24,8 +24,8 @@ from malachi_model.checker.judge.logs.events import (
 from malachi_model.checker.judge.logs.facts import Facts
 from malachi_model.checker.judge.logs.frontends import before_of
 from malachi_model.checker.judge.logs.judging import Judge
-from malachi_model.checker.judge.logs.report import Violation
-from malachi_model.checker.judge.logs.stamps import read_stamp
+from malachi_model.checker.judge.logs.report import Report, Sign, Violation
+from malachi_model.checker.judge.logs.stamps import EMPTY, read_stamp
 from malachi_model.checker.judge.records import Anomaly
 from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.forms import form_of
@@ -62,6 +62,8 @@ class Trail:
     delivered: list[Place] = field(default_factory=list)
     passed: list[Cause] = field(default_factory=list)
     """Pages that should have held it, or events that took the group's position back."""
+    learned: list[Cause] = field(default_factory=list)
+    """The other events that gave a frontend that position."""
 
     @property
     def position(self) -> Position | None:
@@ -149,20 +151,22 @@ class Tracer:
             return
         before = before_of(line["before"], "before")[0]
         for name, topic in read_stamp(line["after"], "after").topics.items():
-            held = before.topics[name].committed if name in before.topics else topic.committed
+            held = before.topics[name].committed if name in before.topics else EMPTY
             for group, positions in topic.committed.items():
                 for one, at in positions.items():
-                    old = held.get(group, positions).get(one, at)
+                    old = held.get(group, EMPTY).get(one)
                     said = f"group {group!r} is at {cursor(POSITION.encode(at), '')} in "
-                    for trail in self._of_groups if rank_of(at) < rank_of(old) else ():
+                    for trail in self._of_groups if at != old else ():
                         if trail.anomaly.text.startswith(said):
-                            keep(trail.passed, (event.place, "the position goes back to it here"))
+                            note_position(
+                                trail, event, is_back=bool(old and rank_of(at) < rank_of(old))
+                            )
 
     def traced(self) -> Iterator[Traced]:
         """Each anomaly with its cause, once the log is judged."""
         for trail in self._trails:
             at, found = trail.position, cause_of(trail, self._judge.report.impossible)
-            where = ""
+            found, where = found or likely_cause(trail, self._judge.report), ""
             if at is not None:
                 verb = "stored" if at.is_certain else "planned"
                 where = f"it was {verb} at offset {at.offset} of {key_text(at.segment_id)}, and "
@@ -170,6 +174,32 @@ class Tracer:
                 where = "no event shows the record's value, so "
             place, text = found or (None, "the log does not show the cause")
             yield Traced(trail.anomaly, place, where + text)
+
+
+def note_position(trail: Trail, event: Event, *, is_back: bool) -> None:
+    """Keep an event that puts the position of an anomaly into a view."""
+    if event.place.name == "commit_offset" and event.fields.get("reply", "ok") != "ok":
+        keep(trail.passed, (event.place, "this commit is refused, and changes the frontend's view"))
+    elif is_back:
+        keep(trail.passed, (event.place, "the position goes back to it here"))
+    else:
+        keep(trail.learned, (event.place, "probably a view keeps the position that it gets here"))
+
+
+def likely_cause(trail: Trail, report: Report) -> Cause | None:
+    """Where nothing befell the record itself: what disturbed its range, or else its topic."""
+    at = trail.position
+    if trail.anomaly.kind == "position":
+        return max(trail.learned, default=None)
+    if at is None and trail.anomaly.value is not None:
+        return None
+    harm = [Sign(one.place, range_of(each), one.text) for one in report.harm for each in one.about]
+    signs = sorted(report.signs) + harm
+    if at is not None:
+        own = at.segment_id.range_id
+        signs = [each for each in signs if each.range_id.topic == own.topic]
+        signs.sort(key=lambda each: each.range_id != own)
+    return (signs[0].place, f"probably it follows from this: {signs[0].text}") if signs else None
 
 
 def keep(kept: list[Any], one: object) -> None:
