@@ -103,6 +103,14 @@ def _shifted(_typing: Any, _value: Any, _bits: Any) -> Any:
 
 
 @intrinsic
+def _lowest(_typing: Any, _bits: Any) -> Any:
+    def code(_context: Any, builder: Any, _signature: Any, values: Any) -> Any:
+        return builder.cttz(values[0], ir.IntType(1)(1))
+
+    return INT64(INT64), code
+
+
+@intrinsic
 def _product(_typing: Any, _left: Any, _right: Any) -> Any:
     def code(_context: Any, builder: Any, _signature: Any, values: Any) -> Any:
         return builder.mul(*values)
@@ -117,6 +125,7 @@ INSTRUCTIONS = {
     "store_half": _store_half,
     "fetch": _fetch,
     "shifted": _shifted,
+    "lowest": _lowest,
     "product": _product,
 }
 """What each function of `checker.search.compiled.memory` is in machine code."""

@@ -17,6 +17,7 @@ from malachi_model.checker.search.compiled.memory import (
     fetch,
     load,
     load_half,
+    lowest,
     product,
     shifted,
     store,
@@ -66,8 +67,10 @@ HASHES = 45
 """Room for the hashes of a batch of rows, and for their places in the index."""
 KEY = 46
 """A key to compare with what the first mask reads."""
-PREFETCHED, ENTRIES = 47, 48
-"""Room to note, by turn, where a key's slot is looked for, and what was found."""
+SUCCESSORS = 47
+"""Room for successors before they are handed to their partitions."""
+ENTRIES = 48
+"""Room to note for a block of rows what was found, and where it is looked for."""
 MEMBERS = 29
 """For each group of askers where its members stand in this very list, and how many; then these."""
 MADE, MADE_COUNT, MADE_ROOM, MOST = 49, 50, 51, 52
@@ -87,8 +90,12 @@ TALLIES = 55
 PLACES = 64
 """Words in a context."""
 
+BLOCK = 64
+"""So many rows are looked up for one asker at a time; a set of them is a word, a bit a row."""
+AHEAD = 24
+"""Memory is fetched so many rows before it is read."""
 BATCH = 128
-"""So many rows are fetched together before they are taken in."""
+"""The hashes of so many rows are held at a time: a power of two, and more than twice AHEAD."""
 WHO, COUNT, COUNT_MASK, START_MASK = 48, 32, 0xFFFF, 0xFFFFFFFF
 PENDING = START_MASK
 """Where the first outcome stands while nobody knows."""
@@ -128,12 +135,12 @@ def key_hash(row: int, masks: int, who: int) -> int:
     return product(mixed, MIX_AGAIN)
 
 
-def is_key(slot: int, row: int, masks: int) -> bool:
-    """Answer whether a slot is of what a mask reads of a row."""
+def difference(slot: int, row: int, masks: int) -> int:
+    """Answer 0 exactly where a slot is of what a mask reads of a row."""
     different = 0
     for j in range(WORDS):
         different |= load(slot, j) ^ (load(row, j) & load(masks, j))
-    return different == 0
+    return different
 
 
 def find(table: int, shift: int, last: int, row: int, masks: int, who: int) -> int:
@@ -149,39 +156,55 @@ def find_from(place: int, table: int, last: int, row: int, masks: int, who: int)
         information = load(slot, WORDS)
         if information == 0:
             return slot
-        if shifted(information, WHO) == who + 1 and is_key(slot, row, masks):
+        if shifted(information, WHO) == who + 1 and difference(slot, row, masks) == 0:
             return slot
         place = (place + 1) & last
 
 
-def emit(context: int, row: int, information: int) -> int:
-    """Hand the successors of a row that an entry tells of to the buffers of their partitions."""
+def emit(context: int, row: int, information: int, target: int) -> int:
+    """Write the successors of a row that an entry tells of; answer the address behind them."""
     count = shifted(information, COUNT) & COUNT_MASK
     outcome = load(context, OUTCOMES) + (information & START_MASK) * ((WORDS + 1) * 8)
     keeps = load(context, KEEPS)
     for _ in range(count):
         keep = keeps + load(outcome, WORDS) * (WORDS * 8)
-        mixed = 0
-        for j in range(WORDS):
-            word = (load(row, j) & load(keep, j)) | load(outcome, j)
-            mixed ^= term(word, j)
-        partition = finished(mixed) & 1
-        taken = load(context, OUT_COUNT + partition)
-        target = load(context, OUT + partition) + taken * (WORDS * 8)
         for j in range(WORDS):
             store(target, j, (load(row, j) & load(keep, j)) | load(outcome, j))
-        store(context, OUT_COUNT + partition, taken + 1)
         outcome += (WORDS + 1) * 8
+        target += WORDS * 8
+    return target
+
+
+def hand_on(context: int, row: int, end: int) -> int:
+    """Hand the rows between two addresses to the buffers of their partitions; answer how many."""
+    count = (end - row) // (WORDS * 8)
+    while row < end:
+        size, odd = min(BLOCK, (end - row) // (WORDS * 8)), 0
+        for number in range(size):
+            odd |= (hash_of(row + number * (WORDS * 8)) & 1) << number
+        for partition in range(2):
+            bits = odd if partition else odd ^ shifted(-1, 64 - size)
+            out, taken = load(context, OUT + partition), load(context, OUT_COUNT + partition)
+            while bits:
+                put(out + taken * (WORDS * 8), row + lowest(bits) * (WORDS * 8))
+                taken += 1
+                bits &= bits - 1
+            store(context, OUT_COUNT + partition, taken)
+        row += size * (WORDS * 8)
     return count
 
 
-def has_room(context: int, more: int) -> bool:
-    """Answer whether one more row fits into the buffers of successors and of misses."""
-    limit = load(context, OUT_ROOM) - load(context, OUT_MARGIN)
-    return (
-        load(context, OUT_COUNT) <= limit
-        and load(context, OUT_COUNT + 1) <= limit
-        and load(context, MISS_COUNT) + more <= load(context, MISS_ROOM)
+def room_left(context: int) -> int:
+    """Answer how many more successors fit into the fuller of the two buffers."""
+    return load(context, OUT_ROOM) - max(load(context, OUT_COUNT), load(context, OUT_COUNT + 1))
+
+
+def rows_that_fit(context: int) -> int:
+    """Answer how many more rows are sure to find room for their successors and misses."""
+    misses = load(context, MISS_ROOM) - load(context, MISS_COUNT)
+    return min(
+        room_left(context) // max(1, load(context, OUT_MARGIN)),
+        misses // max(1, load(context, ASKERS)),
     )
 
 
@@ -197,56 +220,67 @@ def note(context: int, pairs: int, count: int, index: int, who: int) -> None:
 def expand(context: int) -> int:
     """Look up every asker for every row; hand on successors, note misses.
 
-    Three rows are under way: the slots of the next are fetched while the entries of this one
-    are read, and outcomes are fetched before they are made successors.
+    One asker goes through a block of rows before the next: neighbours share most of their keys, so
+    that the slots stay in the processor's cache.
     """
-    rows, last = load(context, ROWS), load(context, LAST)
-    askers, entries = load(context, ASKERS), load(context, ENTRIES)
-    transitions = 0
-    index = load(context, FIRST)
-    if index < last:
-        prefetch_slots(context, rows + index * (WORDS * 8))
-    while index < last and has_room(context, askers):
-        row = rows + index * (WORDS * 8)
-        enabled = read_entries(context, row, index)
-        if index + 1 < last:
-            prefetch_slots(context, row + WORDS * 8)
-        for number in range(enabled):
-            transitions += emit(context, row, load(entries, number))
-        index += 1
+    rows, last, entries = load(context, ROWS), load(context, LAST), load(context, ENTRIES)
+    index, made, transitions = load(context, FIRST), load(context, SUCCESSORS), 0
+    while index < last and rows_that_fit(context) > 0:
+        size, target = min(last - index, BLOCK, rows_that_fit(context)), made
+        for turn in range(load(context, ASKERS)):
+            enabled = look_up(context, index, size, load(load(context, ACTIVE), turn))
+            while enabled:
+                row = rows + (index + lowest(enabled)) * (WORDS * 8)
+                target = emit(context, row, load(entries, lowest(enabled)), target)
+                enabled &= enabled - 1
+        transitions += hand_on(context, made, target)
+        index += size
     store(context, NEXT, index)
     store(context, TRANSITIONS, load(context, TRANSITIONS) + transitions)
     return 0
 
 
-def prefetch_slots(context: int, row: int) -> None:
-    """Note the place of every key of a row, and fetch its slot."""
-    active, masks, table = load(context, ACTIVE), load(context, MASKS), load(context, TABLE)
-    shift, prefetched = load(context, TABLE_SHIFT), load(context, PREFETCHED)
-    for turn in range(load(context, ASKERS)):
-        who = load(active, turn)
-        place = shifted(key_hash(row, masks + who * (WORDS * 8), who), shift)
-        store(prefetched, turn, place)
+def look_up(context: int, first: int, size: int, who: int) -> int:
+    """Note an asker's entries for a block of rows, and its misses; answer the rows with outcomes.
+
+    Most keys lie in the first slot that is tried, and are found without a branch.
+    """
+    rows = load(context, ROWS) + first * (WORDS * 8)
+    mask, entries = load(context, MASKS) + who * (WORDS * 8), load(context, ENTRIES)
+    table, shift = load(context, TABLE), load(context, TABLE_SHIFT)
+    for number in range(size):
+        place = shifted(key_hash(rows + number * (WORDS * 8), mask, who), shift)
+        store(entries, BLOCK + number, place)
         fetch(table + place * (SLOT * 8), 0)
-
-
-def read_entries(context: int, row: int, index: int) -> int:
-    """List the entries of a row that have outcomes, and answer how many; note misses."""
-    active, masks, table = load(context, ACTIVE), load(context, MASKS), load(context, TABLE)
-    table_last, prefetched = load(context, TABLE_LAST), load(context, PREFETCHED)
-    entries, outcomes = load(context, ENTRIES), load(context, OUTCOMES)
-    enabled = 0
-    for turn in range(load(context, ASKERS)):
-        who = load(active, turn)
-        mask = masks + who * (WORDS * 8)
-        slot = find_from(load(prefetched, turn), table, table_last, row, mask, who)
+    enabled, further = 0, 0
+    for number in range(size):
+        slot, row = table + load(entries, BLOCK + number) * (SLOT * 8), rows + number * (WORDS * 8)
+        information = load(slot, WORDS)
+        different = difference(slot, row, mask) | (shifted(information, WHO) ^ (who + 1))
+        store(entries, number, information)
+        further |= (different != 0) << number
+        enabled |= has_outcomes(information) << number
+    enabled &= ~further
+    while further:
+        number = lowest(further)
+        place, row = load(entries, BLOCK + number), rows + number * (WORDS * 8)
+        slot = find_from(place, table, load(context, TABLE_LAST), row, mask, who)
         information = load(slot, WORDS)
         if information == 0:
-            note(context, MISSES, MISS_COUNT, index, who)
-        store(entries, enabled, information)
-        fetch(outcomes + (information & START_MASK) * ((WORDS + 1) * 8), 0)
-        enabled += (shifted(information, COUNT) & COUNT_MASK) != 0
+            note(context, MISSES, MISS_COUNT, first + number, who)
+        store(entries, number, information)
+        enabled |= has_outcomes(information) << number
+        further &= further - 1
+    bits, outcomes = enabled, load(context, OUTCOMES)
+    while bits:
+        fetch(outcomes + (load(entries, lowest(bits)) & START_MASK) * ((WORDS + 1) * 8), 0)
+        bits &= bits - 1
     return enabled
+
+
+def has_outcomes(information: int) -> bool:
+    """Answer whether an entry tells of any outcome."""
+    return information & (COUNT_MASK << COUNT) != 0
 
 
 def answer_misses(context: int) -> int:
@@ -254,15 +288,16 @@ def answer_misses(context: int) -> int:
     rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     index, last = load(context, FIRST), load(context, MISS_COUNT)
-    transitions = 0
-    while index < last and has_room(context, 0):
+    made = target = load(context, SUCCESSORS)
+    limit = made + (room_left(context) - load(context, OUT_MARGIN)) * (WORDS * 8)
+    while index < last and target <= limit:
         pair = load(context, MISSES) + index * 16
         row, who = rows + load(pair, 0) * (WORDS * 8), load(pair, 1)
         slot = find(table, shift, table_last, row, masks + who * (WORDS * 8), who)
-        transitions += emit(context, row, load(slot, WORDS))
+        target = emit(context, row, load(slot, WORDS), target)
         index += 1
     store(context, NEXT, index)
-    store(context, TRANSITIONS, load(context, TRANSITIONS) + transitions)
+    store(context, TRANSITIONS, load(context, TRANSITIONS) + hand_on(context, made, target))
     return 0
 
 
@@ -304,35 +339,43 @@ def enter(
 def take_in(context: int) -> int:
     """Take rows in, from FIRST on: append those never seen to the log, and enter them in its index.
 
-    Rows of other portions of the index than PORTION are passed over.
+    Three rows are under way, so that nothing waits for memory: the index is fetched for one, the
+    log for another, and the third is compared. Rows of other portions than PORTION are passed over.
     """
     rows, last = load(context, IN), load(context, IN_COUNT)
     seen, shift = load(context, SEEN), load(context, SEEN_SHIFT)
     seen_last, log = load(context, SEEN_LAST), load(context, LOG)
     logged, limit = load(context, LOG_COUNT), load(context, SEEN_LIMIT)
     portion, portion_shift = load(context, PORTION), load(context, PORTION_SHIFT)
-    index, hashes = load(context, FIRST), load(context, HASHES)
+    first, hashes = load(context, FIRST), load(context, HASHES)
+    index = first - 2 * AHEAD
     while index < last and logged < limit:
-        size, batch = min(BATCH, last - index), rows + index * (WORDS * 8)
-        prefetch_entries(context, batch, size)
-        for number in range(size):
-            mixed = load(hashes, number)
-            if shifted(shifted(mixed, 1), portion_shift) == portion:
-                place = candidate(seen, shifted(mixed, shift), seen_last, tag_of(mixed, seen_last))
-                store(hashes, BATCH + number, place)
-                fetch(log + ((load_half(seen, place) & seen_last) - 1) * (WORDS * 8), 0)
-        for number in range(size):
-            mixed, row = load(hashes, number), batch + number * (WORDS * 8)
-            if shifted(shifted(mixed, 1), portion_shift) == portion:
-                place = probe(seen, load(hashes, BATCH + number), seen_last, log, mixed, row)
-                if place >= 0:
-                    put(log + logged * (WORDS * 8), row)
-                    logged += 1
-                    store_half(seen, place, tag_of(mixed, seen_last) | logged)
-        index += size
-    store(context, NEXT, index)
+        if index + 2 * AHEAD < last:
+            mixed = hash_of(rows + (index + 2 * AHEAD) * (WORDS * 8))
+            store(hashes, in_batch(index + 2 * AHEAD), mixed)
+            fetch(seen + shifted(mixed, shift) * 4, 0)
+            fetch(seen + shifted(mixed, shift) * 4, 3)
+        mixed = load(hashes, in_batch(index + AHEAD))
+        if shifted(shifted(mixed, 1), portion_shift) == portion:
+            place = candidate(seen, shifted(mixed, shift), seen_last, tag_of(mixed, seen_last))
+            store(hashes, BATCH + in_batch(index + AHEAD), place)
+            fetch(log + max(0, (load_half(seen, place) & seen_last) - 1) * (WORDS * 8), 0)
+        mixed, row = load(hashes, in_batch(index)), rows + index * (WORDS * 8)
+        if index >= first and shifted(shifted(mixed, 1), portion_shift) == portion:
+            place = probe(seen, load(hashes, BATCH + in_batch(index)), seen_last, log, mixed, row)
+            if place >= 0:
+                put(log + logged * (WORDS * 8), row)
+                logged += 1
+                store_half(seen, place, tag_of(mixed, seen_last) | logged)
+        index += 1
+    store(context, NEXT, max(first, index))
     store(context, LOG_COUNT, logged)
     return 0
+
+
+def in_batch(index: int) -> int:
+    """Answer where the hash of a row is held."""
+    return index & (BATCH - 1)
 
 
 def prefetch_entries(context: int, rows: int, count: int) -> None:
@@ -385,19 +428,16 @@ def ask(context: int) -> int:
 
     By asker, these are counted too.
     """
-    rows, last = load(context, ROWS), load(context, LAST)
-    first, entries = load(context, FIRST), load(context, ENTRIES)
-    if first < last:
-        prefetch_slots(context, rows + first * (WORDS * 8))
-    for index in range(first, last):
-        row = rows + index * (WORDS * 8)
-        enabled = read_entries(context, row, index)
-        if index + 1 < last:
-            prefetch_slots(context, row + WORDS * 8)
-        for number in range(enabled):
-            tally(context, load(entries, number))
-        if enabled:
-            note(context, HITS, HIT_COUNT, index, 0)
+    index, last, entries = load(context, FIRST), load(context, LAST), load(context, ENTRIES)
+    while index < last:
+        size = min(BLOCK, last - index)
+        for turn in range(load(context, ASKERS)):
+            hit = look_up(context, index, size, load(load(context, ACTIVE), turn))
+            while hit:
+                tally(context, load(entries, lowest(hit)))
+                note(context, HITS, HIT_COUNT, index + lowest(hit), 0)
+                hit &= hit - 1
+        index += size
     return 0
 
 
@@ -423,13 +463,8 @@ def tally_misses(context: int) -> int:
 
 def deal(context: int) -> int:
     """Hand rows to the buffers of their partitions."""
-    rows = load(context, ROWS)
-    for index in range(load(context, FIRST), load(context, LAST)):
-        row = rows + index * (WORDS * 8)
-        partition = hash_of(row) & 1
-        taken = load(context, OUT_COUNT + partition)
-        put(load(context, OUT + partition) + taken * (WORDS * 8), row)
-        store(context, OUT_COUNT + partition, taken + 1)
+    rows, first, last = load(context, ROWS), load(context, FIRST), load(context, LAST)
+    hand_on(context, rows + first * (WORDS * 8), rows + last * (WORDS * 8))
     return 0
 
 
@@ -474,7 +509,7 @@ def match(context: int) -> int:
     rows, mask, key = load(context, ROWS), load(context, MASKS), load(context, KEY)
     for index in range(load(context, FIRST), load(context, LAST)):
         row = rows + index * (WORDS * 8)
-        if is_key(key, row, mask):
+        if difference(key, row, mask) == 0:
             note(context, HITS, HIT_COUNT, index, 0)
     return 0
 

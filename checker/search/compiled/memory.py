@@ -59,6 +59,11 @@ def shifted(value: int, bits: int) -> int:
     return (value & 0xFFFF_FFFF_FFFF_FFFF) >> bits
 
 
+def lowest(bits: int) -> int:
+    """Answer the place of the lowest bit that is set; there has to be one."""
+    return (bits & -bits).bit_length() - 1
+
+
 def product(left: int, right: int) -> int:
     """Answer the lower word of a product."""
     return ctypes.c_int64(left * right).value

@@ -81,14 +81,16 @@ class Buffers:
         self.rows = rows
         self.context = Block(k.PLACES)
         self._out = [Block(rows * words) for _ in range(PARTITIONS)]
+        self._successors = Block(rows * words)
         self._misses = Block(2 * rows)
         self._hits = Block(2 * rows)
-        self._notes = Block(3 * askers)
+        self._tallies = Block(askers)
+        self._entries = Block(2 * k.BLOCK)
         self._askers = askers
         view = self.context.view
         view[k.OUT], view[k.OUT + 1] = (block.address for block in self._out)
-        view[k.PREFETCHED], view[k.ENTRIES] = self._notes.address, self._notes.address + askers * 8
-        view[k.TALLIES] = self._notes.address + 2 * askers * 8
+        view[k.ENTRIES], view[k.TALLIES] = self._entries.address, self._tallies.address
+        view[k.SUCCESSORS] = self._successors.address
         view[k.OUT_ROOM], view[k.MISS_ROOM] = rows, rows
         view[k.MISSES], view[k.HITS] = self._misses.address, self._hits.address
 
@@ -96,7 +98,7 @@ class Buffers:
         """Forget everything but the addresses."""
         view = self.context.view
         view[k.OUT_COUNT] = view[k.OUT_COUNT + 1] = view[k.MISS_COUNT] = view[k.HIT_COUNT] = 0
-        self._notes.put(2 * self._askers, [0] * self._askers)
+        self._tallies.put(0, [0] * self._askers)
 
     def out(self, partition: int) -> tuple[int, int]:
         """Answer address and number of the rows for an partition."""
@@ -109,7 +111,7 @@ class Buffers:
 
     def tallied(self, who: int) -> int:
         """Answer how many rows had an outcome of an asker."""
-        return self._notes.view[2 * self._askers + who]
+        return self._tallies.view[who]
 
 
 class Partition:

@@ -209,7 +209,8 @@ class Compiled:
         prepare: Callable[[int, memoryview], None] | None = None,
     ) -> Bounds:
         """Run a kernel over a chunk of each partition's rows; answer where the next ones start."""
-        most = min(CHUNK, self._room // (len(lookups.active) + 1))
+        stops_in_time = kernel == self._expand
+        most = CHUNK if stops_in_time else min(CHUNK, self._room // (len(lookups.active) + 1))
         self._budget.let_go(self.partitions)
         margin = sum(lookups.most)
         if margin > self._room:
