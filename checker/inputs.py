@@ -11,7 +11,6 @@ import codecs
 import io
 import json
 import re
-import tomllib
 from collections import Counter
 from collections.abc import Iterator
 from importlib.resources import files
@@ -20,6 +19,11 @@ from pathlib import Path
 from typing import Any, BinaryIO, NoReturn
 
 import orjson
+
+try:
+    import tomli as tomllib
+except ModuleNotFoundError:  # in a browser
+    import tomllib  # type: ignore[no-redef]
 
 LINE_BYTES = 16 << 20
 """The longest line that is read."""

@@ -4,7 +4,7 @@
 answers, and a refusal leaves the value as it was.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from malachi_model.reference.keyspace import are_buddies, is_splittable, middle_of
 from malachi_model.reference.naming import is_keyspace_bits, is_policy_name, is_topic_name
@@ -12,6 +12,7 @@ from malachi_model.spec import commands, replies
 from malachi_model.spec.commands import Command, Positions, TopicExport
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Created, Exported, Ok
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Group,
     Millis,

@@ -1,7 +1,7 @@
 """The frontend as a value: one broker's cached view and its own bookkeeping."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Literal, TypeVar
 
 from malachi_model.reference import vnodes
@@ -10,6 +10,7 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Attributes,
     Broker,

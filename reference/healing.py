@@ -1,13 +1,13 @@
 """Healing: what a frontend takes over of the coordinators' commands."""
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 from malachi_model.reference.frontend import CommandFun, Frontend, keep_view
 from malachi_model.reference.rolling import evict_head, forget_sealed
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.commands import Command, SealSegment, SetSegmentReplicas
 from malachi_model.spec.replies import CommandReply, Ok, Refusal, Unexpected
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Offset, SegmentId, State
 
 

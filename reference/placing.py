@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import replace
 from itertools import zip_longest
 
 from malachi_model.reference.controlplane import Metadata
@@ -16,6 +15,7 @@ from malachi_model.spec.replies import (
     InvalidReplicationFactor,
     NoBrokers,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Attributes, Broker, Count, SegmentId, TopicName
 
 Attribute = str | None

@@ -1,7 +1,7 @@
 """Producing: route each record to its range, open a head where there is none, reserve, adopt."""
 
 from collections.abc import Sequence as ManyOf
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from malachi_model.reference.controlplane import active_segment, ranges_of
 from malachi_model.reference.frontend import CommandFun, Frontend, PolicyFun, keep_view, no_policy
@@ -28,6 +28,7 @@ from malachi_model.spec.replies import (
     UnexpectedRegisterReply,
     Unroutable,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     ByteSize,

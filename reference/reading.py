@@ -6,7 +6,7 @@ its own records. A cursor is an index into these sources and an offset there.
 A read changes nothing, so no function here answers a frontend (RDG-34).
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend, is_end_known
@@ -22,6 +22,7 @@ from malachi_model.spec.replies import (
     Records,
     Refusal,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     DONE,
     ConsumeCursor,

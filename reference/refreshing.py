@@ -1,7 +1,6 @@
 """Refreshing: install a newer view without losing what this frontend did meanwhile, and recover."""
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import segments_of
@@ -17,6 +16,7 @@ from malachi_model.reference.rolling import (
 )
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import Command, CommitOffset, CommittedPosition
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     START,
     Cursor,

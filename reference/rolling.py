@@ -5,7 +5,6 @@ ends; only that answer is recorded as the sealed length.
 """
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import CommandFun, Frontend, keep_view, without
@@ -22,6 +21,7 @@ from malachi_model.spec.replies import (
     Unexpected,
     UnexpectedSealReply,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     ByteSize,
     Count,

@@ -3,11 +3,12 @@
 A log keeps a contiguous run of records and a latch that has no inverse.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Eof, Failed, Records, Sealed
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, ByteSize, Count, Offset, Record
 
 NO_QUORUM = Failed("no_quorum")

@@ -5,7 +5,7 @@ A topic lives whole on one vnode, the one its name routes to on a ring of tokens
 
 from bisect import bisect_left
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from operator import itemgetter
 
 from malachi_model.reference.controlplane import Metadata, apply
@@ -37,6 +37,7 @@ from malachi_model.spec.replies import (
     RangeTopicMismatch,
     UnknownCommand,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Millis, TopicName, VnodeId
 
 RING_BITS = 32

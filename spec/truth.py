@@ -49,7 +49,10 @@ def edge_of(segment: Segment) -> Offset | None:
 
 def entry_of(listing: Listing, segment_id: SegmentId) -> Segment | None:
     """What a listing says of one segment."""
-    return next((segment for each, segment in listing if each == segment_id), None)
+    for each, segment in listing:
+        if each == segment_id:
+            return segment
+    return None
 
 
 def is_sealed_in(listing: Listing, segment_id: SegmentId) -> bool:

@@ -20,8 +20,8 @@ from malachi_model.checker.commands.main import COMMANDS, run
 from malachi_model.checker.commands.spec import schema_names, schema_text
 from malachi_model.checker.exits import Exit, explained, worst
 from malachi_model.checker.pages import recorded as expected_command
-from malachi_model.checker.pages.explanations import PROPERTIES
 from malachi_model.checker.pages.lookup import properties
+from malachi_model.checker.pages.severity import PROPERTIES
 from malachi_model.checker.search import explore
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.checkpoints import VERSION

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from malachi_model.checker.commands.options import (
     Format,
@@ -34,11 +34,6 @@ from malachi_model.checker.output import (
     writable,
     write_json,
 )
-from malachi_model.checker.pages.recorded import (
-    Expected,
-    expected_of,
-    expected_records,
-)
 from malachi_model.checker.pages.traces import Kept, keep
 from malachi_model.checker.prove.offered import refusal
 from malachi_model.checker.search.audit import audit
@@ -49,13 +44,13 @@ from malachi_model.checker.search.report import REQUEST, Limits, Progress, Repor
 from malachi_model.checker.search.traces import all_shortest
 from malachi_model.checker.wording import MistakeError, counted
 from malachi_model.checker.world.behaviours.worlds import is_scripted
-from malachi_model.checker.world.clients.steps import refuse_unmet_faults
-from malachi_model.checker.world.invariants import known_laws
 from malachi_model.checker.world.kinds import Level, Scope, Size
 from malachi_model.checker.world.scopes import SCOPES, no_such_scope, scope_named
 from malachi_model.checker.world.searches import Job, Searches
-from malachi_model.checker.world.seeding import built_without, names_of
 from malachi_model.checker.world.sizes import record_sizes
+
+if TYPE_CHECKING:
+    from malachi_model.checker.pages.recorded import Expected
 
 
 def options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
@@ -86,6 +81,9 @@ def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scop
 
 def leaving_out(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     """The same scopes, which some invariants do not judge."""
+    from malachi_model.checker.world.invariants import known_laws  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.world.seeding import built_without, names_of  # noqa: PLC0415 - slow to import
+
     known = set(known_laws())
     if not known.issuperset(laws):
         known.update(*(names_of(scope.build()) for scope in scopes))
@@ -124,7 +122,7 @@ class Run:
     is_named: bool = False
     """Whether somebody named the scopes, and so wants to know more of each."""
     seen: dict[str, Seen] = field(default_factory=dict)
-    expected: Expected | None = None
+    expected: "Expected | None" = None
     ahead: dict[str, Report] = field(default_factory=dict)
     """What was searched side by side, by scope."""
     reports: list[tuple[Scope, Report]] = field(default_factory=list)
@@ -171,8 +169,12 @@ class Run:
         found = first_states(scope, report)
         self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
 
-    def look_ahead(self, scopes: Sequence[Scope]) -> Expected | None:
+    def look_ahead(self, scopes: Sequence[Scope]) -> "Expected | None":
         """Search some scopes side by side, the largest first, and then defects and findings."""
+        if not scopes and not self.has_records:
+            return None
+        from malachi_model.checker.pages.recorded import expected_of, expected_records  # noqa: PLC0415 - slow to import
+
         sizes = {each.name: each.size.states if each.size else 0 for each in scopes}
         scopes = sorted(scopes, key=lambda each: -sizes[each.name])
         jobs = [Job(each.build, each.name, sizes[each.name] <= PLAIN_STATES) for each in scopes]
@@ -217,6 +219,8 @@ class Run:
             or (self.is_named and not size_problem(scope, report))
         )
         if is_asked and report.verdict == "holds" and is_scripted(scope.name):
+            from malachi_model.checker.world.clients.steps import refuse_unmet_faults  # noqa: PLC0415 - slow to import
+
             refuse_unmet_faults(scope.build())
         if self.is_recording and record_sizes({scope.name: report}):
             scope = replace(scope, size=Size(report.states, report.transitions, report.depth))

@@ -9,8 +9,8 @@ from malachi_model.checker.commands.reports import Searched, broken_laws, change
 from malachi_model.checker.conform.reports.markdown import data_of, escaped, property_of
 from malachi_model.checker.output import write_file
 from malachi_model.checker.pages.citations import keeping, place_of_law
-from malachi_model.checker.pages.explanations import harm_of
 from malachi_model.checker.pages.recorded import Expected
+from malachi_model.checker.pages.severity import harm_of
 from malachi_model.checker.pages.traces import told
 from malachi_model.checker.search.report import LawReport, Report
 from malachi_model.checker.wording import counted

@@ -7,21 +7,20 @@ from textwrap import fill
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.differences import changes
-from malachi_model.checker.pages.explanations import harm_of
-from malachi_model.checker.pages.recorded import Expected
+from malachi_model.checker.pages.severity import harm_of
 from malachi_model.checker.pages.traces import shown_by, told, trace_json
 from malachi_model.checker.search.audit import Complaint
 from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world.behaviours.worlds import findings_in
-from malachi_model.checker.world.findings import FINDINGS
 from malachi_model.checker.world.idling import idle_problems, may_be_idle, why_idle
-from malachi_model.checker.world.invariants import known_laws
 from malachi_model.checker.world.kinds import Scope
 from malachi_model.checker.world.sizes import first_depth
 from malachi_model.spec.clauses import clauses
+from malachi_model.spec.premises import laws_read
 
 if TYPE_CHECKING:
+    from malachi_model.checker.pages.recorded import Expected
     from malachi_model.checker.prove.symbolic_search import Result
 
 
@@ -254,11 +253,11 @@ def broken_laws(searched: Searched) -> tuple[Broken, ...]:
 
 def _rank(broken: Broken) -> tuple[bool, int, int]:
     """Invariants of harm come first: they show what the others only make possible."""
-    module = getattr(known_laws().get(broken.law.name), "__module__", "")
+    module = getattr(laws_read().get(broken.law.name), "__module__", "")
     return not module.endswith(".laws.harm"), harm_of(broken.law.clause), len(broken.trace.moves)
 
 
-def headlines(searched: Searched, expected: Expected | None) -> Iterator[str]:
+def headlines(searched: Searched, expected: "Expected | None") -> Iterator[str]:
     """What is wrong, within one screen; nothing where nothing is."""
     laws = broken_laws(searched)
     if laws:
@@ -403,6 +402,8 @@ def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> It
 
 def known_of(law: str) -> Iterator[str]:
     """The findings that break a law: a size that nobody recorded may show one of them again."""
+    from malachi_model.checker.world.findings import FINDINGS  # noqa: PLC0415 - slow to import
+
     names = [each.name for each in FINDINGS if each.law == law]
     if names:
         yield (

@@ -2,11 +2,9 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from enum import IntEnum
 from functools import cache, partial
 from inspect import getsourcefile, getsourcelines, unwrap
 from pathlib import Path
-from types import MappingProxyType
 
 from malachi_model.checker.pages.citations import (
     Place,
@@ -25,7 +23,7 @@ from malachi_model.checker.world.idling import why_idle
 from malachi_model.checker.world.invariants import in_words
 from malachi_model.checker.world.scopes import SCOPES
 from malachi_model.checker.world.seeding import Defect, judging
-from malachi_model.spec.clauses import Clause, clause_of, clauses, sentence_of
+from malachi_model.spec.clauses import Clause, clauses, sentence_of
 from malachi_model.spec.premises import premises
 
 FIRST = 5
@@ -306,50 +304,3 @@ def place_of(function: Callable[..., object]) -> Place | None:
     lines, first = getsourcelines(plain)
     begins = next((at for at, line in enumerate(lines) if line.lstrip().startswith("def ")), 0)
     return Place(shown, first + begins, plain.__name__, first_words(plain.__doc__ or ""))
-
-
-class Harm(IntEnum):
-    """A kind of harm; a lower number is worse."""
-
-    LOSS = 0
-    DISORDER = 1
-    MISREADING = 2
-    STANDSTILL = 3
-    NONE = 4
-
-    @property
-    def sentence(self) -> str:
-        """What can happen, for people."""
-        return SENTENCES[self]
-
-
-SENTENCES: Mapping[Harm, str] = MappingProxyType(
-    {
-        Harm.LOSS: "Acknowledged records can be lost.",
-        Harm.DISORDER: "Records can share an offset, come twice or come out of order.",
-        Harm.MISREADING: "Readers can be given a wrong answer.",
-        Harm.STANDSTILL: "Produces or reads can come to a halt.",
-        Harm.NONE: "The protocol is not kept; what it costs users depends on what follows.",
-    }
-)
-
-PROPERTIES: Mapping[Harm, tuple[str, ...]] = MappingProxyType(
-    {
-        Harm.LOSS: ("S3", "S4", "S5", "S13", "S14", "S30", "S37", "S38"),
-        Harm.DISORDER: ("S1", "S2", "S6", "S7", "S8", "S15", "S16", "S27", "S36"),
-        Harm.MISREADING: ("S17", "S18", "S19", "S20", "S31", "S33", "S34"),
-        Harm.STANDSTILL: ("P1", "P2", "P3", "P4", "P5", "P6", "P7", "P8", "P9", "P10", "S28"),
-    }
-)
-"""The properties of `spec/properties.md` whose loss does that harm; the others do none alone."""
-
-
-@cache
-def harm_of(clause_id: str) -> Harm:
-    """The worst harm among the properties that follow from a clause."""
-    try:
-        named = clause_of(clause_id).properties
-    except KeyError:
-        return Harm.NONE
-    found = [harm for harm, listed in PROPERTIES.items() if set(listed) & set(named)]
-    return min(found, default=Harm.NONE)

@@ -10,9 +10,10 @@ import builtins
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, fields, is_dataclass, replace
+from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
 from functools import _lru_cache_wrapper
+from types import MethodType
 from typing import (
     Any,
     ClassVar,
@@ -32,6 +33,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import Listing, Seen
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Millis, RangeId, Record, Roll
 
 Key = TypeVar("Key")
@@ -337,8 +339,9 @@ def measuring() -> Iterator[None]:
             undone.append((vars(module), "replace", replace))
         if name.startswith(KEEPING) and name not in UNMEASURED:
             for word, value in list(vars(module).items()):
-                if isinstance(value, _lru_cache_wrapper | Remembering):
-                    vars(module)[word] = INSTEAD.get(value, value.__wrapped__)
+                memo = value.__self__ if isinstance(value, MethodType) else value
+                if isinstance(memo, _lru_cache_wrapper | Remembering):
+                    vars(module)[word] = INSTEAD.get(memo, memo.__wrapped__)
                     undone.append((vars(module), word, value))
     try:
         yield

@@ -214,14 +214,14 @@ class ClosedTables(Tables):
                     raise self._refusal(each, index, "the guard of ")
         return is_shut
 
-    def learn(self, index: int, read_ids: Row) -> tuple[Change, ...]:
+    def learn(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Change, ...]:
         """Run a rule on values it has not seen, and hold its counterparts to what it answers."""
         ahead = self._ahead[index].pop(read_ids, None)
-        return self._learn_all(index, read_ids) if ahead is None else ahead
+        return self._learn_all(index, read_ids, is_open=is_open) if ahead is None else ahead
 
-    def _learn_all(self, index: int, read_ids: Row) -> tuple[Change, ...]:
+    def _learn_all(self, index: int, read_ids: Row, *, is_open: bool) -> tuple[Change, ...]:
         first = index, read_ids
-        found = {first: super().learn(index, read_ids)}
+        found = {first: super().learn(index, read_ids, is_open=is_open)}
         waiting, held = [first], set[Reading]()
         for asked in waiting:
             step, ids = asked

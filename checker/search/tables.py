@@ -169,6 +169,9 @@ class Tables:
         self.step_reads = [self.positions_of(step.reads) for step in model.steps]
         self._guards = [_guard_of(step) for step in model.steps]
         self.step_writes = [self.positions_of(step.writes) for step in model.steps]
+        self._of_reads = [[self.values[part] for part in parts] for parts in self.step_reads]
+        self._of_writes = [[self.values[part] for part in parts] for parts in self.step_writes]
+        """By step: the values of each part that it reads, and of each that it writes."""
         self._columns: dict[Sequence[str], list[list[Hashable]]] = {}
         self.learned: dict[tuple[int, Row], tuple[Change, ...]] | None = (
             {} if progress_goals(model) else None
@@ -186,14 +189,6 @@ class Tables:
     def values_of(self, parts: Sequence[int], ids: Sequence[int]) -> list[Hashable]:
         """Answer the values that the ids of some parts stand for."""
         return list(map(getitem, map(self.values.__getitem__, parts), ids))
-
-    def _named(self, names: Sequence[str], ids: Sequence[int]) -> list[Hashable]:
-        """Answer the same for parts that are given by their names."""
-        names = tuple(names)
-        columns = self._columns.get(names)
-        if columns is None:
-            columns = self._columns[names] = [self.values[self.position[each]] for each in names]
-        return list(map(getitem, columns, ids))
 
     def intern(self, part: int, value: Hashable, origin: str) -> int:
         """Answer the id of a part's value, a new one where it was never seen.
@@ -247,18 +242,22 @@ class Tables:
         key = guard.getter(read_ids)
         is_open = guard.known.get(key)
         if is_open is None:
-            is_open = guard.known[key] = self._ask_guard(index, read_ids)
+            is_open = guard.known[key] = self._ask_guard(index, key)
         if not is_open and self.watch.is_to_be_tried(self.model.steps[index]):
             self._try_shut(index, read_ids)
         return not is_open
 
-    def learn(self, index: int, read_ids: Row) -> tuple[Change, ...]:
-        """Run a rule on values it has not seen, and judge what it answers."""
-        if self.is_shut(index, read_ids):
+    def learn(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Change, ...]:
+        """Run a rule on values it has not seen, and judge what it answers.
+
+        `is_open` says that the guard has been asked already.
+        """
+        if not is_open and self.is_shut(index, read_ids):
             return ()
-        arguments, outcomes = self._run(index, read_ids)
+        step, arguments = self.model.steps[index], [*map(getitem, self._of_reads[index], read_ids)]
+        outcomes = run_rule(step, arguments)
         self.rule_calls += 1
-        self.watch.answered(self.model.steps[index], arguments, outcomes)
+        self.watch.answered(step, arguments, outcomes)
         if not outcomes:
             return ()
         self.fired[index] = True
@@ -288,11 +287,10 @@ class Tables:
         """Run a rule on values it has seen, as if for the first time."""
         return self._changes(index, self._run(index, read_ids)[1])
 
-    def _ask_guard(self, index: int, read_ids: Row) -> bool:
+    def _ask_guard(self, index: int, key: Key) -> bool:
         step = self.model.steps[index]
         assert step.guard is not None, "it was asked for its guard"
-        ids = dict(zip(step.reads, read_ids, strict=True))
-        known = tuple(ids[name] for name in step.guard.reads)
+        known = ids_of(key, len(step.guard.reads))
         return self.ask(f"the guard of step {step.name}", step.guard.holds, step.guard.reads, known)
 
     def _try_shut(self, index: int, read_ids: Row) -> None:
@@ -307,10 +305,10 @@ class Tables:
     def _changes(self, index: int, outcomes: Sequence[Outcome]) -> tuple[Change, ...]:
         writes, name = self.step_writes[index], self.model.steps[index].name
         origins = (name,) * len(writes)
-        return tuple(
-            Change(writes, tuple(map(self.intern, writes, outcome.values, origins)))
-            for outcome in outcomes
-        )
+        changes = []
+        for _, values in outcomes:
+            changes.append(Change(writes, tuple(map(self.intern, writes, values, origins))))
+        return tuple(changes)
 
     def holds(self, law: Law, read_ids: Row) -> bool:
         """Ask a law about values it has not judged."""
@@ -351,8 +349,12 @@ class Tables:
         self, who: str, question: Callable[..., bool], reads: Sequence[str], read_ids: Row
     ) -> bool:
         """Ask anything that takes the values of parts; `who` asks is named where it raises."""
+        reads = tuple(reads)
+        columns = self._columns.get(reads)
+        if columns is None:
+            columns = self._columns[reads] = [self.values[self.position[each]] for each in reads]
         try:
-            said = question(*self._named(reads, read_ids))
+            said = question(*map(getitem, columns, read_ids))
         except (KeyboardInterrupt, MemoryError):
             raise
         except BaseException as error:
@@ -366,14 +368,19 @@ class Tables:
         before = dict(zip(step.reads, arguments))  # noqa: B905 - of one length; hot
         for number, change in enumerate(changes):
             after = before.copy()
-            after.update(zip(step.writes, self._named(step.writes, change.ids)))  # noqa: B905
+            after.update(zip(step.writes, map(getitem, self._of_writes[index], change.ids)))  # noqa: B905
             for place, law in self._step_laws[index]:
                 judged[place] += 1
                 said = step_law_holds(law, step, before, after)
                 if law.speaks is not None and (not said or met[law.name] < MOST_MET):
-                    who = f"the premise of {law.name}"
-                    speaks = truth(who, call(who, law.speaks, step, before, after, on=step.name))
-                    self._meet(law, speaks, said=said)
+                    try:
+                        speaks = law.speaks(step, before, after)
+                    except (KeyboardInterrupt, MemoryError):
+                        raise
+                    except BaseException as error:
+                        raise blamed(f"the premise of {law.name}", error, step.name) from error
+                    if speaks is not False or not said:
+                        self._meet(law, truth(f"the premise of {law.name}", speaks), said=said)
                 if not said:
                     self.breaches.append(Breach(index, read_ids, number, place))
                 for name, occurs in law.but_for:
@@ -412,7 +419,12 @@ class Question:
 
 def run_rule(step: Step, arguments: Sequence[Hashable]) -> Sequence[Outcome]:
     """Call a rule and hold it to the shape of its answer."""
-    outcomes = call(f"step {step.name}", step.rule, *arguments)
+    try:
+        outcomes: object = step.rule(*arguments)
+    except (KeyboardInterrupt, MemoryError):
+        raise
+    except BaseException as error:
+        raise blamed(f"step {step.name}", error) from error
     if not isinstance(outcomes, (list, tuple)):
         raise ModelError(
             f"step {step.name} answers a {type(outcomes).__name__}, no list and no tuple"

@@ -7,6 +7,7 @@ which worlds it is to be reached: all together where there are several parts of 
 import re
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import accumulate
 
 from malachi_model.checker.search.model import Goal, Parts
 from malachi_model.checker.world.behaviours.losing import is_orphan
@@ -113,14 +114,14 @@ def goals(world: World, initial: Parts) -> tuple[Goal, ...]:
 def _goal(row: Row, world: World, initial: Parts) -> Goal:
     groups = [_named(kind, initial) for kind in row.kinds]
     names = tuple(name for group in groups for name in group)
+    ends = accumulate(map(len, groups))
+    places = [
+        slice(end - len(group), end) if kind in SEVERAL else None if kind == "world" else end - 1
+        for kind, group, end in zip(row.kinds, groups, ends, strict=True)
+    ]
 
     def reached(*values: Hashable) -> bool:
-        left = iter(values)
-        shown: list[object] = []
-        for kind, group in zip(row.kinds, groups, strict=True):
-            held = tuple(next(left) for _ in group)
-            shown.append(held if kind in SEVERAL else world if kind == "world" else held[0])
-        return row.reached(*shown)
+        return row.reached(*[world if place is None else values[place] for place in places])
 
     return Goal(row.name, names, reached)
 

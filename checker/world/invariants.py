@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from importlib import import_module
 from inspect import signature
+from operator import itemgetter
 from typing import get_type_hints
 
 from malachi_model.checker.inputs import shipped_toml
@@ -18,8 +19,15 @@ from malachi_model.checker.world import states, transitions
 from malachi_model.checker.world.behaviours.rules import Rules
 from malachi_model.checker.world.projection import Remembering
 from malachi_model.checker.world.signatures import Matches, Signature, signatures_of
-from malachi_model.checker.world.transitions import Deed, Shown, always, condition_for, deed_of
-from malachi_model.spec.premises import Judgement, events_of, is_tempting, laws_read, premise_of
+from malachi_model.checker.world.transitions import Deed, Selection, condition_for, deed_of
+from malachi_model.spec.premises import (
+    Event,
+    Judgement,
+    events_of,
+    is_tempting,
+    laws_read,
+    premise_of,
+)
 
 _CLAUSE = re.compile(r"\[([A-Z]+-\d+)\]")
 
@@ -44,12 +52,6 @@ def known_laws() -> Mapping[str, Judgement]:
     """Every law that says when it speaks, by name, chapter by chapter."""
     import_module("malachi_model.spec.laws")
     return laws_read()
-
-
-def denial_of(law: Judgement) -> Judgement:
-    """What holds of a case exactly where the premise of a law is not met."""
-    premise = premise_of(law).is_met
-    return lambda *values, **named: not premise(*values, **named)
 
 
 @cache
@@ -97,7 +99,8 @@ def judged(
 
     A breach passes only where it has the signature of one of the findings.
     """
-    world = VisibleWorld(model, rules, findings, {step.name: deed_of(step) for step in model.steps})
+    deeds = {(step.rule_name, deed_of(step)) for step in model.steps}
+    world = VisibleWorld(model, rules, findings, deeds)
     left_out = exempt(world)
     chosen = [
         law
@@ -139,8 +142,8 @@ class VisibleWorld:
     rules: Rules
     findings: Collection[str]
     """The findings that are known to occur in it."""
-    deeds: Mapping[str, Deed]
-    """What each step does, by its name."""
+    deeds: Collection[tuple[str, Deed]]
+    """What its steps do, each with the name of its rule."""
 
     @property
     def parts(self) -> tuple[str, ...]:
@@ -181,34 +184,34 @@ class VisibleWorld:
         answers = states.Answers(self.rules)
         getters = [states.VALUES[key] for key in keys]
 
-        def show(asked: Judgement, counts: Matches = every_breach) -> Callable[..., bool]:
+        def any_case(
+            asked: Judgement, counts: Matches, *, answer: bool, then: bool = True
+        ) -> Callable[..., bool]:
+            """The question that says `then` if a case that counts gets this answer."""
             ask = by_place(law, asked)
 
-            def holds(*values: Hashable) -> bool:
-                state = states.State(dict(zip(reads, values, strict=False)), answers)
+            def question(*values: Hashable) -> bool:
+                state = states.State(dict(zip(reads, values)), answers)  # noqa: B905 - see `of_one`
                 for subject in subjects(state):
-                    if not ask(*[value(state, subject) for value in getters]) and counts(
-                        state, subject
-                    ):
-                        return False
-                return True
+                    said = ask(*[value(state, subject) for value in getters])
+                    if (not said) is not answer and counts(state, subject):
+                        return then
+                return not then
 
             if subjects is not states.each_frontend or "control" in reads:
-                return holds
-            of_one = Remembering(holds)
-            return lambda *fronts: all(map(of_one, fronts))
+                return question
+            of_one, together = Remembering(question), any if then else all
+            return lambda *fronts: together(map(of_one, fronts))
 
         return Law(
             law.__name__,
             clause_cited(law),
             in_words(law),
             tuple(reads),
-            show(law, partial(is_unknown, known)),
-            negated(show(denial_of(law))),
-            tuple((each.finding, negated(show(law, each.matches))) for each in known),
+            *_questions(law, known, any_case),
         )
 
-    def step_law(self, law: Judgement) -> StepLaw | None:  # noqa: C901 - plain loops, as it is hot
+    def step_law(self, law: Judgement) -> StepLaw | None:
         """A law of the steps that do what it is about; none where this world has none of them.
 
         A law of batches judges the one that a step has acknowledged, where no state shows them.
@@ -216,51 +219,52 @@ class VisibleWorld:
         keys = keys_of(law, is_of_steps=True)
         if keys is None or not (events_of(law) or {"batch", "position"}.intersection(keys)):
             return None
-        needed = frozenset[str]().union(*(transitions.PARTS.get(key, ()) for key in keys))
-        judged = {name: _conditions(law, deed, needed) for name, deed in self.deeds.items()}
-        rule_names = frozenset(step.rule_name for step in self.model.steps if judged[step.name])
+        rule_names = frozenset(name for name, deed in self.deeds if _selection(law, deed))
         if not rule_names:
             return None
-        subjects = transitions.subject_of(keys)
         known = signatures_of(law.__name__, self.findings, is_of_steps=True)
         getters = [transitions.VALUES[key] for key in keys]
+        values, is_single = itemgetter(*getters), len(getters) == 1
+        selections: dict[str, Selection | None] = {}
 
-        def show(
-            asked: Judgement, counts: Matches = every_breach
+        def any_case(
+            asked: Judgement, counts: Matches, *, answer: bool, then: bool = True
         ) -> Callable[[Step, Parts, Parts], bool]:
+            """The question that says `then` if a case that counts gets this answer."""
             ask = by_place(law, asked)
 
-            def holds(step: Step, before: Parts, after: Parts) -> bool:
-                if step.name not in judged:  # one that was put into the world later
-                    judged[step.name] = _conditions(law, deed_of(step), needed)
-                conditions = judged[step.name]
-                if not conditions:
-                    return True
-                outcome = transitions.outcome_of(step, before, after)
-                for condition in conditions:
-                    if condition is always or condition(outcome):
-                        for case in outcome.cases(subjects):
-                            if not ask(*map(case.__getitem__, getters)) and counts(outcome, case):
-                                return False
-                        break
-                return True
+            def question(step: Step, before: Parts, after: Parts) -> bool:
+                if step.name not in selections:
+                    selections[step.name] = _selection(law, deed_of(step))
+                selection = selections[step.name]
+                if selection is not None:
+                    outcome = transitions.outcome_of(step, before, after)
+                    for case in outcome[selection]:
+                        said = ask(values(case)) if is_single else ask(*values(case))
+                        if (not said) is not answer and counts(outcome, case):
+                            return then
+                return not then
 
-            return holds
+            return question
 
         return StepLaw(
             law.__name__,
             clause_cited(law),
             in_words(law),
             rule_names,
-            show(law, partial(is_unknown, known)),
-            negated(show(denial_of(law))),
-            tuple((each.finding, negated(show(law, each.matches))) for each in known),
+            *_questions(law, known, any_case),
         )
 
 
-def negated(question: Callable[..., bool]) -> Callable[..., bool]:
-    """The question with the opposite answer."""
-    return lambda *values: not question(*values)
+def _questions(
+    law: Judgement, known: Sequence[Signature], any_case: Callable[..., Judgement]
+) -> tuple[Judgement, Judgement, tuple[tuple[str, Judgement], ...]]:
+    """Whether a law holds, whether it speaks, and whether each known breach of it occurs."""
+    return (
+        any_case(law, partial(is_unknown, known), answer=False, then=False),
+        any_case(premise_of(law).is_met, every_breach, answer=True),
+        tuple((each.finding, any_case(law, each.matches, answer=False)) for each in known),
+    )
 
 
 def every_breach(*_: object) -> bool:
@@ -290,9 +294,16 @@ def exempt(world: VisibleWorld) -> frozenset[str]:
 
 
 @cache
-def _conditions(
-    law: Judgement, deed: Deed, needed: frozenset[str]
-) -> tuple[Callable[[Shown], bool], ...]:
-    """When a step has done what a law judges."""
-    events = events_of(law) or ("an acknowledged record",)
-    return tuple(filter(None, (condition_for(event, deed, needed) for event in events)))
+def _selection(law: Judgement, deed: Deed) -> Selection | None:
+    """The cases that a law judges of a step; none where the step never does what it is about."""
+    events, needed, subjects = _needs(law)
+    conditions = [found for event in events if (found := condition_for(event, deed, needed))]
+    return transitions.selection_of(tuple(conditions), subjects) if conditions else None
+
+
+@cache
+def _needs(law: Judgement) -> tuple[tuple[Event, ...], frozenset[str], str]:
+    """What a law of steps judges, the kinds of parts that it needs, and what it speaks of."""
+    keys = keys_of(law, is_of_steps=True) or ()
+    needed = frozenset[str]().union(*(transitions.PARTS.get(key, ()) for key in keys))
+    return events_of(law) or ("an acknowledged record",), needed, transitions.subject_of(keys)

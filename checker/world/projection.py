@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from functools import lru_cache
-from typing import Generic, ParamSpec, TypeVar, cast
+from typing import TYPE_CHECKING, Generic, ParamSpec, TypeVar, cast
 
 from malachi_model.checker.world.behaviours.parts import (
     RANGE,
@@ -79,18 +79,24 @@ class Remembering(Generic[Given, Answer]):
         self._known: dict[Hashable, tuple[object, Answer]] = {}
         """With each answer the object that it is about, so that no other takes its place."""
 
-    def __call__(self, *values: Given.args, **_: Given.kwargs) -> Answer:
-        """Answer as the function does."""
-        first = values[0]
-        key = id(first) if len(values) == 1 else (id(first), *values[1:])
+    def _answer(self, first: object, *rest: Hashable) -> Answer:
+        key = (id(first), rest) if rest else id(first)
         known = self._known.get(key)
         if known is not None:
             return known[1]
         if len(self._known) >= MOST_KEPT:
             self._known.clear()
-        answer = self.__wrapped__(*values)  # type: ignore[call-arg] # none is named
+        answer = self.__wrapped__(first, *rest)  # type: ignore[call-arg,arg-type] # none is named
         self._known[key] = first, answer
         return answer
+
+    if TYPE_CHECKING:
+
+        def __call__(self, *values: Given.args, **_: Given.kwargs) -> Answer:
+            """Answer as the function does."""
+
+    else:
+        __call__ = _answer
 
     def cache_clear(self) -> None:
         """Forget every answer."""

@@ -42,6 +42,8 @@ WATCHED = (
 """A change inside one of these functions matters only to the searches that ran it."""
 MANY = 20
 """Among so many batches several have progress goals, and would each import NumPy."""
+TOGETHER = 6
+"""Among many, so many small jobs share a process: a fork costs as much as one of them."""
 
 
 class Job(NamedTuple):
@@ -124,10 +126,7 @@ class Searches(ExitStack):
         left = [at for at, report in enumerate(stored) if report is None]
         if not left:
             return
-        by_batch: dict[tuple[bool, str], list[int]] = {}
-        for at in left:
-            by_batch.setdefault((jobs[at].is_small, jobs[at].batch), []).append(at)
-        batches = list(by_batch.values())
+        batches = _batches(jobs, left)
         tasks: list[Callable[[], Report | None]] = [
             partial(self.searched, job, job.search) for job in jobs
         ]
@@ -143,6 +142,22 @@ class Searches(ExitStack):
             for at, report in side_by_side(lambda task: task(), tasks, workers, batches):
                 if report is not None and report.stopped_by is None:
                     yield at, report
+
+
+def _batches(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
+    """The jobs that share a process, in the order of the first of each."""
+    by_name: dict[tuple[bool, str], list[int]] = {}
+    for at in left:
+        by_name.setdefault((jobs[at].is_small, jobs[at].batch), []).append(at)
+    batches: list[list[int]] = []
+    small: list[int] = []
+    for (is_small, _), some in by_name.items():
+        if is_small and len(by_name) > MANY and 0 < len(small) < TOGETHER:
+            small += some
+        else:
+            batches.append(some)
+            small = some if is_small else small
+    return batches
 
 
 def _load_machine_code() -> Callable[[], None] | None:

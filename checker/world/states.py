@@ -114,9 +114,9 @@ class State:
         view: View = self.parts["control"]
         return view
 
-    def of_kind(self, kind: str) -> Iterator[tuple[str, Any]]:
+    def of_kind(self, kind: str) -> list[tuple[str, Any]]:
         """The parts of a kind, with their names."""
-        return (pair for pair in self.parts.items() if is_of(kind, pair[0]))
+        return [(name, self.parts[name]) for name in _names_of(kind, *self.parts)]
 
     def ever(self, range_id: RangeId) -> tuple[Acknowledged | Expired, ...]:
         """All that was acknowledged in a range; what expires does so where there is only one."""
@@ -158,14 +158,13 @@ class State:
 
 
 @cache
-def is_of(kind: str, part: str) -> bool:
-    """Whether a part is of a kind, by its name."""
-    return KINDS[kind].fullmatch(part) is not None
+def _names_of(kind: str, *parts: str) -> tuple[str, ...]:
+    return tuple(filter(KINDS[kind].fullmatch, parts))
 
 
 def of_kind(kind: str, parts: Collection[str]) -> tuple[str, ...]:
     """The parts of a kind. Where nothing is stored, what looks like a batch is a call."""
-    found = tuple(part for part in parts if is_of(kind, part))
+    found = _names_of(kind, *parts)
     return found if kind not in {"slots", "batches"} or of_kind("any stores", parts) else ()
 
 

@@ -5,8 +5,7 @@ an invariant speaks of.
 """
 
 import re
-from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
-from dataclasses import replace
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from functools import cache, cached_property, partial
 from typing import Any, NamedTuple, get_args
 
@@ -70,6 +69,7 @@ from malachi_model.spec.truth import (
     Viewed,
     Wish,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Page, Position, RangeId, SegmentId, State
 
 FRONTEND = re.compile(r"f\d+")
@@ -128,28 +128,25 @@ class Moment:
         return self.copies.get(name)
 
 
-class Shown:
-    """One outcome of a step."""
+Selection = Callable[["Shown"], "Sequence[Case]"]
+"""Answers those cases of an outcome that some laws judge."""
+
+
+class Shown(dict[Selection, "Sequence[Case]"]):
+    """One outcome of a step, and its cases by selection."""
 
     def __init__(self, step: Step, before: Parts, after: Parts) -> None:
         self.step = step
         self.before, self.after = Moment(step, before), Moment(step, after)
-        self._cases: dict[str, list[Case]] = {}
 
     @property
     def owner(self) -> Any:  # noqa: ANN401 - any behaviour
         """What has the rules, the bounds and the order of a call."""
         return owner_of(self.step.rule)
 
-    def cases(self, kind: str) -> "list[Case]":
-        """What laws of ranges, copies, positions or replica sets are shown; else one case."""
-        if kind not in self._cases:
-            self._cases[kind] = [Case(self, each) for each in SUBJECTS[kind](self)]
-        return self._cases[kind]
-
-    def forget(self) -> None:
-        """Drop the cases, which point back here: no collector runs during a search."""
-        self._cases.clear()
+    def __missing__(self, select: Selection) -> "Sequence[Case]":
+        cases = self[select] = select(self)
+        return cases
 
     @property
     def answered_fence(self) -> Fence:
@@ -482,6 +479,7 @@ def kinds_of(part: str) -> frozenset[str]:
     return frozenset({*found, part.rpartition(".")[2]})
 
 
+@Remembering
 def deed_of(step: Step) -> Deed:
     """What a step does."""
     reads, writes = (
@@ -597,18 +595,36 @@ def condition_for(
     return condition if deed.name in deeds else None
 
 
+@cache
+def selection_of(conditions: tuple[Callable[[Shown], bool], ...], kind: str) -> Selection:
+    """A case for each subject of a kind, if an outcome meets one of the conditions."""
+    if conditions == (always,):
+        subjects = SUBJECTS[kind]
+        return lambda outcome: [Case(outcome, each) for each in subjects(outcome)]
+    every = selection_of((always,), kind)
+
+    def select(outcome: Shown) -> Sequence[Case]:
+        for condition in conditions:
+            if condition(outcome):
+                return outcome[every]
+        return ()
+
+    return select
+
+
 class _Last(Remembering[[Step, Parts, Parts], Shown]):
     """The outcome that was judged last: all laws judge it one after the other."""
 
     _last: tuple[Step, Parts, Parts, Shown] | None = None
 
-    def __call__(self, step: Step, before: Parts, after: Parts) -> Shown:
+    def of(self, step: Step, before: Parts, after: Parts) -> Shown:
+        """The outcome with these parts."""
         last = self._last
         if last is None or last[2] is not after or last[1] is not before or last[0] is not step:
             if last is not None:
-                last[3].forget()
+                last[3].clear()  # its cases point back to it, and no collector runs during a search
             last = self._last = step, before, after, self.__wrapped__(step, before, after)
         return last[3]
 
 
-outcome_of = _Last(Shown)
+outcome_of = _Last(Shown).of

@@ -1,7 +1,6 @@
 """The laws of rolling: fences, the lengths they answer, and what frontends make of them."""
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 from malachi_model.spec.premises import after, everywhere, tempting, where
 from malachi_model.spec.replies import Sealed
@@ -16,6 +15,7 @@ from malachi_model.spec.truth import (
     entry_of,
     is_sealed_in,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, Millis, Roll, SegmentId, State
 
 

@@ -63,7 +63,11 @@ class Rules:
             return NOTHING if self.tables.is_shut(who, ids) else [0] * (len(words) + 1)
         changes = self._known.pop((who, ids), None)
         if changes is None:
-            changes = self._run(who, ids)
+            changes = (
+                self._noted(who, ids)
+                if self.is_noting
+                else self.tables.learn(who, ids, is_open=True)
+            )
         self._fresh.append((who, ids, changes))
         records: Records = []
         for change in changes:
@@ -81,9 +85,7 @@ class Rules:
         self._layout = layout
         self._fields = [layout.fields(reads) for reads in self.tables.step_reads]
 
-    def _run(self, step: int, ids: Row) -> tuple[Change, ...]:
-        if not self.is_noting:
-            return self.tables.learn(step, ids)
+    def _noted(self, step: int, ids: Row) -> tuple[Change, ...]:
         self.calls.append(step)
         self.calls.extend(ids)
         changes = self.tables.learn(step, ids)
@@ -111,7 +113,7 @@ class Rules:
             known = (len(values[part]) for part in self.tables.step_reads[step])
             if any(each >= count for each, count in zip(ids, known, strict=True)):
                 return False
-            self._known[step, ids] = self._run(step, ids)
+            self._known[step, ids] = self._noted(step, ids)
             place = end
         return True
 
@@ -329,7 +331,7 @@ class Lookups:
 
 SAMPLE = 400
 """How many rows are looked at."""
-MOST_SAMPLED_KEYS = 110
+MOST_SAMPLED_KEYS = 160
 """Groups grow while they show at most so many keys in the sample."""
 
 Group = tuple[tuple[int, ...], tuple[int, ...]]

@@ -1,7 +1,7 @@
 """The steps of frontends and a control plane where nothing is stored: calls, refreshes."""
 
 from collections.abc import Hashable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
 from malachi_model.checker.search.model import Outcome, Step
@@ -64,6 +64,7 @@ from malachi_model.spec.commands import (
 )
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Ok, Planned, Refusal, Unexpected
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     ByteSize,

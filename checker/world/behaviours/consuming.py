@@ -1,7 +1,7 @@
 """The steps of a consumer and of the frontend that it reads from."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
 from malachi_model.checker.search.model import Outcome, Step
@@ -26,6 +26,7 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Eof, Failed, ReadFun, ReadReply, Refusal
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     START,
     Broker,

@@ -5,7 +5,7 @@ it runs on installs; what others do meanwhile makes the pass a stale one.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -58,6 +58,7 @@ from malachi_model.spec.commands import Command, SetSegmentReplicas
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, CommandReply, Ok
 from malachi_model.spec.truth import Acknowledged, edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Dispatch, Millis, SegmentId, State
 
 Decide = Callable[[Any, Frontend], tuple[Command, ...]]

@@ -6,7 +6,6 @@ restarts and expiries.
 """
 
 from collections.abc import Collection, Hashable
-from dataclasses import replace
 
 from malachi_model.checker.search.model import Model, Step
 from malachi_model.checker.world.behaviours.brokers import serving, storing
@@ -51,6 +50,7 @@ from malachi_model.reference.frontend import open as open_frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import CreateTopic, SplitRange
 from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
 
 BEHAVIOURS = (
     *(producing, rolling, storing, coordinating, serving, reshaping, refreshing),

@@ -4,7 +4,7 @@ A part is small on purpose: what no rule reads any more is not kept, so that two
 do the same things are the same state.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
 from malachi_model.reference.coordinating import FenceAnswer
@@ -14,6 +14,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Refusal, ReplicateReply
 from malachi_model.spec.truth import Acknowledged, Delivered
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     START,
     Broker,

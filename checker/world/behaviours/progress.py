@@ -5,7 +5,6 @@ fair to expect of whoever does it: to lose or to fail is never owed to anybody.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
-from dataclasses import replace
 from functools import partial
 from typing import cast
 
@@ -32,6 +31,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.replies import Appended
 from malachi_model.spec.truth import Acknowledged
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Cursor, SegmentId, State
 
 FAIR: Mapping[str, frozenset[str]] = {

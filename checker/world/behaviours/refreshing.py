@@ -9,6 +9,7 @@ from malachi_model.checker.world.behaviours.rules import Rules
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import Outcomes, fault, step
 from malachi_model.checker.world.behaviours.storing import primaries
+from malachi_model.checker.world.projection import Remembering
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
@@ -109,6 +110,7 @@ def recover(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Fro
     return front
 
 
+@Remembering
 def last_segments(front: Frontend) -> Listing:
     """The last segment of each range of which a frontend lists any."""
     metadata = metadata_of(front.view, TOPIC)

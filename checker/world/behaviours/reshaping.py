@@ -1,7 +1,7 @@
 """The steps of a split or a merge: find the head, close it, record its seal, tell, give up."""
 
 from collections.abc import Callable, Hashable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
 from malachi_model.checker.search.model import Outcome, Step
@@ -28,6 +28,7 @@ from malachi_model.reference.coordinating import orphaned_fence_plan
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.replies import CommandReply, Created, Refusal
+from malachi_model.spec.values import replace
 
 Act = Callable[[Frontend, Reshaping, ControlPlane], Outcomes]
 """What a frontend does at the control plane."""

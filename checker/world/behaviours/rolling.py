@@ -1,7 +1,7 @@
 """The steps of rolling: ask, send a fence, close, record, lose; and the failover coordinator."""
 
 from collections.abc import Hashable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
@@ -36,6 +36,7 @@ from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.coordinating import FenceAnswer, failover_plan
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, Offset, SegmentId, State
 
 

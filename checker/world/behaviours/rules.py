@@ -5,7 +5,7 @@ value, so that a seeded fault is one function exchanged for another.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum
 
 from malachi_model.checker.world.behaviours.parts import (
@@ -58,6 +58,7 @@ from malachi_model.spec.replies import (
     SegmentExists,
 )
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Attributes,
     Broker,

@@ -1,14 +1,15 @@
 """How a behaviour declares a step: with what must hold for it, and whether it is a fault."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
-from operator import not_
+from operator import call, not_
 from types import MappingProxyType, NoneType
 from typing import Any, TypeVar, cast
 
 from malachi_model.checker.search.model import Guard, Outcome, Rule, Step
 from malachi_model.checker.world.behaviours.parts import Answered, Fence, Held, Sent
+from malachi_model.spec.values import replace
 
 Outcomes = Sequence[Outcome]
 Function = TypeVar("Function", bound=Callable[..., object])
@@ -76,7 +77,7 @@ class Conditional:
 
 def _guard(conditions: Conditions) -> Guard | None:
     def holds(*values: object) -> bool:
-        return all(holds(value) for holds, value in zip(conditions.values(), values, strict=True))
+        return all(map(call, conditions.values(), values))
 
     return Guard(tuple(conditions), holds) if conditions else None
 

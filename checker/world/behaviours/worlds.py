@@ -2,14 +2,12 @@
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from functools import cache, partial
 from itertools import chain
 from typing import Any, NamedTuple
 
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.world.behaviours.calling import COMMANDED
-from malachi_model.checker.world.behaviours.model import model_of
 from malachi_model.checker.world.behaviours.parts import (
     Left,
     Troubles,
@@ -25,6 +23,7 @@ from malachi_model.checker.world.behaviours.rules import (
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, Script, World
 from malachi_model.checker.world.entries import read_entries
 from malachi_model.checker.world.goals import kind_of
+from malachi_model.spec.values import replace
 
 MODES = ("raft", "authoritative")
 """The last ending of a world's name, as in `roll-raft`: how a command changes its caller's view."""
@@ -268,15 +267,15 @@ def _keys(positions: int, keys: tuple[int | str, ...], count: int) -> tuple[str,
     return (*map(str, keys), *further)[:count]
 
 
-def model_named(name: str, rules: Rules | None = None) -> Model:
-    """A world by its name, run by the rules of its mode or by others. Any breach fails."""
+def model_named(name: str, rules: Rules | None = None, findings: tuple[str, ...] = ()) -> Model:
+    """A world by its name, run by the rules of its mode or by others. Only `findings` pass."""
+    from malachi_model.checker.world.behaviours.model import model_of  # noqa: PLC0415 - a list of scopes does not wait for it
+
     world = world_named(name)
     assert world is not None, f"{name} names a world"
-    return model_of(name, world, rules or rules_of(name))
+    return model_of(name, world, rules or rules_of(name), findings)
 
 
 def model_of_scope(name: str) -> Model:
     """A world by its name, whose invariants hold but for the findings that it lists."""
-    world = world_named(name)
-    assert world is not None, f"{name} names a world"
-    return model_of(name, world, rules_of(name), findings_in(name))
+    return model_named(name, findings=findings_in(name))

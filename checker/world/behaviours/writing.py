@@ -4,7 +4,7 @@ The frontend that writes always holds the newest view; it forgets all but that w
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from malachi_model.checker.search.model import Outcome, Step
@@ -35,6 +35,7 @@ from malachi_model.spec.commands import CreateTopic, DeleteSegment, SealSegment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Planned
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import ByteSize, Count, Dispatch, Record, SegmentId, State
 
 PARTS = ("f2", "control", "logs", "past", "left")

@@ -1,7 +1,6 @@
 """The acts of consumers: each way to read a topic, page by page."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from functools import partial
 from itertools import islice
 
@@ -12,6 +11,7 @@ from malachi_model.reference import ranges, reading
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.answers import Consumed, Ending, Stream, Written
 from malachi_model.spec.replies import Eof, Failed, MetadataUnavailable, ReadReply, Records, Refusal
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     DONE,
     START,

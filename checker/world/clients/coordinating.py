@@ -3,8 +3,6 @@
 The coordinator runs on a frontend, which refreshes at the beginning of each pass.
 """
 
-from dataclasses import replace
-
 from malachi_model.checker.world.behaviours.parts import Expiring, Healing, Scrubbing, place
 from malachi_model.checker.world.clients.operating import SEGMENT, range_named, wish_for
 from malachi_model.checker.world.clients.parts import RECORD_SIZE, size_of
@@ -18,6 +16,7 @@ from malachi_model.spec.answers import Closure, Retained, Spread
 from malachi_model.spec.commands import Command, SealSegment, SetSegmentReplicas
 from malachi_model.spec.replies import NoSuchSegment, Ok
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     ByteSize,

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Hashable, Iterator, Mapping
-from dataclasses import replace
 
 from malachi_model.checker.world.behaviours.orders import OTHER
 from malachi_model.checker.world.behaviours.parts import TOPIC
@@ -16,6 +15,7 @@ from malachi_model.spec.laws.placing import domains_of
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Ok, Refusal
 from malachi_model.spec.truth import Wish
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     START,
     Attributes,

@@ -1,6 +1,5 @@
 """The acts of producers: a planned produce with its messages, and one that sends by itself."""
 
-from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.world.behaviours.parts import TOPIC, place
@@ -21,6 +20,7 @@ from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.answers import Receipt, Spread, Written
 from malachi_model.spec.laws.placing import domains_of
 from malachi_model.spec.replies import Appended, Failed, Ok, Refusal, ReplicateReply, Sealed
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Dispatch,
     Offset,

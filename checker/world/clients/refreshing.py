@@ -1,7 +1,5 @@
 """The acts by which a frontend catches up: refreshes, recoveries and restarts."""
 
-from dataclasses import replace
-
 from malachi_model.checker.world.behaviours.parts import TOPIC, Begun
 from malachi_model.checker.world.clients.parts import Exposure, Setting
 from malachi_model.checker.world.clients.scene import Scene, act, message
@@ -11,6 +9,7 @@ from malachi_model.reference.store import Log
 from malachi_model.spec.answers import Written
 from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Offset, SegmentId, Sequence
 
 Ends = tuple[tuple[SegmentId, Offset | None], ...]

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Callable, Hashable, Iterable
-from dataclasses import replace
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from malachi_model.checker.world.behaviours.parts import place
@@ -23,6 +22,7 @@ from malachi_model.spec.answers import Answer, Response, Written
 from malachi_model.spec.commands import Command, CommitOffset, RegisterSegment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Failed, Refusal, Unexpected
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, Offset, Record, SegmentId
 
 SHARED = (*FRONTENDS, "control", "disks", "surroundings", "history")

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Hashable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from operator import not_
 from typing import Any, NamedTuple, cast
 
@@ -36,6 +36,7 @@ from malachi_model.reference import frontend, refreshing, vnodes
 from malachi_model.spec.answers import Answer, Holding
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import ByteSize, VnodeId
 
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))

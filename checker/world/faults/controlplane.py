@@ -1,7 +1,6 @@
 """Faults of the control plane, and of what a frontend takes over of its answers."""
 
 from collections.abc import Callable
-from dataclasses import replace
 
 from malachi_model.checker.world.behaviours.rules import NOW, bring_own
 from malachi_model.checker.world.seeding import change, defect
@@ -29,6 +28,7 @@ from malachi_model.spec.replies import (
     SegmentActive,
     SegmentOverlap,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     ByteSize,
     Count,

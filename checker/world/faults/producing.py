@@ -1,7 +1,6 @@
 """Faults of plans, of answers to batches, and of the brokers that new segments are placed on."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from functools import wraps
 
 from malachi_model.checker.world.behaviours.calling import COMMANDED
@@ -25,6 +24,7 @@ from malachi_model.spec.replies import (
     SegmentExists,
     SegmentOverlap,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     Count,

@@ -1,7 +1,6 @@
 """Faults of reads, pages and histories."""
 
 from collections.abc import Callable
-from dataclasses import replace
 
 from malachi_model.checker.world.faults.controlplane import listing
 from malachi_model.checker.world.faults.rolling import with_counter
@@ -11,6 +10,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.replies import Eof, ReadReply, Records, Refusal
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     DONE,
     START,

@@ -4,7 +4,7 @@ They are called as faults are: with the function that they take the place of fir
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial, reduce
 from itertools import combinations
 from typing import Any
@@ -18,6 +18,7 @@ from malachi_model.spec.commands import Command, SealSegment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, MetadataUnavailable, Ok, Refusal, Sealed
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Cursor,
     Offset,

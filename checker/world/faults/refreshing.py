@@ -1,7 +1,6 @@
 """Faults of refreshes and their journal, of recoveries, restarts and repairs."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.world.behaviours.parts import Begun
@@ -17,6 +16,7 @@ from malachi_model.spec.commands import Command, CommitOffset
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Failed, Ok, Refusal
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Offset, RangeId, Sequence, VnodeId
 
 Commanded = tuple[Frontend, CommandReply]

@@ -4,7 +4,6 @@ They are called as faults are: with the function that they take the place of fir
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from typing import Any, TypeVar
 
 from malachi_model.checker.world.behaviours.parts import TOPIC, Begun
@@ -38,6 +37,7 @@ from malachi_model.spec.replies import (
     Unexpected,
 )
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     ByteSize,

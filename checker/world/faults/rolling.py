@@ -1,7 +1,6 @@
 """Faults of rolls, fences and seals."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from typing import TypeVar
 
 from malachi_model.checker.world.faults.controlplane import registers_anywhere
@@ -14,6 +13,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import AlreadySealed, CommandReply, Ok, Refusal
 from malachi_model.spec.truth import is_sealed_in
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     ByteSize,
     Millis,

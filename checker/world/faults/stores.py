@@ -1,7 +1,6 @@
 """Faults of stores and of coordinators: what brokers do with copies, and who repairs them."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import replace
 
 from malachi_model.checker.world.behaviours.parts import Healing, Pass, Scrubbing
 from malachi_model.checker.world.behaviours.rules import Appending, in_set_order
@@ -14,6 +13,7 @@ from malachi_model.reference.store import Log
 from malachi_model.spec.commands import Command, SealSegment, SetSegmentReplicas
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, CommandReply, ReadReply, Sealed
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     ByteSize,
