@@ -218,6 +218,7 @@ def _compiled(begun: Search, options: Options) -> "Compiled":
         raise unloadable(error) from error
 
     budget = budget_for(options.memory, options.spill, options.warn)
+    budget.expect(0 if options.symmetry else options.expected_states or 0)
     if isinstance(begun, Symmetric):
         from malachi_model.checker.search.compiled.symmetry import CompiledSymmetric  # noqa: PLC0415 - where it is asked for
 

@@ -15,7 +15,7 @@ from functools import partial
 from itertools import pairwise, product
 from typing import NamedTuple
 
-from malachi_model.checker.search.model import Law, Limit, Model, Outcome, Step, Symmetry
+from malachi_model.checker.search.model import Guard, Law, Limit, Model, Outcome, Step, Symmetry
 
 
 class Segment(NamedTuple):
@@ -195,7 +195,9 @@ def _step(f: int, s: int, name: str, rule_name: str, reads: str, writes: str, ru
             return f"{part} f{f} s{s}"
         return f"{part} f{f}" if part in OF_FRONTENDS else f"{part} s{s}"
 
-    return Step(name.format(f=f, s=s), rule_name, parts(reads), parts(writes), rule)
+    first = reads.partition(" ")[0]
+    guard = Guard(parts(first), bool) if first in OF_CHANNELS else None  # it takes a message
+    return Step(name.format(f=f, s=s), rule_name, parts(reads), parts(writes), rule, guard)
 
 
 def _laws(size: Size) -> Iterator[Law]:

@@ -13,7 +13,14 @@ from typing import NamedTuple
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.layout import BITS, Layout
 from malachi_model.checker.search.compiled.machinecode import Machine
-from malachi_model.checker.search.compiled.memory import FULL_WORD, HALF, WORD, Block, resident
+from malachi_model.checker.search.compiled.memory import (
+    FULL_WORD,
+    HALF,
+    WORD,
+    Block,
+    address_space_left,
+    resident,
+)
 
 FIELD = 5
 """Words in a field: word, shift and mask before, word and shift after."""
@@ -117,13 +124,13 @@ class Buffers:
 class Partition:
     """The rows of one partition."""
 
-    def __init__(self, words: int) -> None:
+    def __init__(self, words: int, bits: int = FIRST_BITS) -> None:
         self.words = words
         self.count = 0
         self._portion_bits = 0
         self._context = Block(k.PLACES)
         self._log = Block(FIRST_ROWS * words)
-        self._bits = FIRST_BITS
+        self._bits = bits
         self._seen = Block(self.growth // WORD)
         self._hashes = Block(2 * k.BATCH)
 
@@ -247,6 +254,9 @@ def deal(
     buffers.clear()
 
 
+PLENTY = 2 << 30
+MOST_EXPECTED = 10_000_000
+"""No index begins larger than for so many states: a search may end early."""
 NEARLY = 0.75
 """The share of the memory allowed at which rows in files are let go of."""
 AT_HAND = 16
@@ -290,10 +300,17 @@ class Budget:
         self.folder = folder
         self.is_spilled = False
         """Whether rows are in files."""
+        self._first_bits = FIRST_BITS
+
+    def expect(self, states: int) -> None:
+        """Let indexes begin large enough for so many states, where memory is plentiful."""
+        if self.folder is None and min(self.most, address_space_left()) > PLENTY:
+            bits = int(min(states, MOST_EXPECTED) / PARTITIONS / FULL).bit_length()
+            self._first_bits = max(FIRST_BITS, bits)
 
     def new_partitions(self, words: int, rows: int) -> list[Partition]:
         """Answer partitions for so many rows that are to come, in files where memory is short."""
-        partitions = [Partition(words) for _ in range(PARTITIONS)]
+        partitions = [Partition(words, self._first_bits) for _ in range(PARTITIONS)]
         if self.folder is None:
             return partitions
         if (

@@ -129,7 +129,8 @@ def parsed(name: str) -> Name:
 
 def listed_as(name: str) -> Mapping[str, Any]:
     """What `scopes.toml` says of a scope under any spelling; nothing where it is not listed."""
-    return next((entry for each, entry in listed().items() if parsed(each) == parsed(name)), {})
+    alike = (entry for each, entry in listed().items() if parsed(each) == parsed(name))
+    return listed().get(name) or next(alike, {})
 
 
 def mode_of(name: str) -> str:
