@@ -121,7 +121,7 @@ def default_check(monkeypatch, **worlds):
         for at, (name, build) in enumerate(worlds.items())
     ]
     monkeypatch.setattr(checking, "SCOPES", scopes)
-    monkeypatch.setattr(checking, "expected_records", list)
+    monkeypatch.setattr("malachi_model.checker.pages.recorded.expected_records", list)
     monkeypatch.setattr(REQUEST, "is_made", False)
     monkeypatch.setattr(states, "_commits", list)
     return run(["check", "--workers", "1"])
@@ -130,7 +130,7 @@ def default_check(monkeypatch, **worlds):
 def test_an_invariant_of_harm_comes_before_a_shorter_counterexample(monkeypatch, capsys):
     own, lost = replace(below(2), name="own"), replace(below(4), name="lost")
     harm = SimpleNamespace(__module__="malachi_model.spec.laws.harm")
-    monkeypatch.setattr(reports, "known_laws", lambda: {"lost": harm})
+    monkeypatch.setattr(reports, "laws_read", lambda: {"lost": harm})
 
     default_check(
         monkeypatch, a=lambda: counters(5, laws=(own,)), b=lambda: counters(5, laws=(lost,))

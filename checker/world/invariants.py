@@ -99,8 +99,7 @@ def judged(
 
     A breach passes only where it has the signature of one of the findings.
     """
-    deeds = {(step.rule_name, deed_of(step)) for step in model.steps}
-    world = VisibleWorld(model, rules, findings, deeds)
+    world = VisibleWorld(model, rules, findings, {step.name: deed_of(step) for step in model.steps})
     left_out = exempt(world)
     chosen = [
         law
@@ -142,8 +141,8 @@ class VisibleWorld:
     rules: Rules
     findings: Collection[str]
     """The findings that are known to occur in it."""
-    deeds: Collection[tuple[str, Deed]]
-    """What its steps do, each with the name of its rule."""
+    deeds: Mapping[str, Deed]
+    """What each step does, by its name."""
 
     @property
     def parts(self) -> tuple[str, ...]:
@@ -219,13 +218,13 @@ class VisibleWorld:
         keys = keys_of(law, is_of_steps=True)
         if keys is None or not (events_of(law) or {"batch", "position"}.intersection(keys)):
             return None
-        rule_names = frozenset(name for name, deed in self.deeds if _selection(law, deed))
+        selections = {name: _selection(law, deed) for name, deed in self.deeds.items()}
+        rule_names = frozenset(step.rule_name for step in self.model.steps if selections[step.name])
         if not rule_names:
             return None
         known = signatures_of(law.__name__, self.findings, is_of_steps=True)
         getters = [transitions.VALUES[key] for key in keys]
-        values, is_single = itemgetter(*getters), len(getters) == 1
-        selections: dict[str, Selection | None] = {}
+        values = itemgetter(*getters)
 
         def any_case(
             asked: Judgement, counts: Matches, *, answer: bool, then: bool = True
@@ -234,13 +233,14 @@ class VisibleWorld:
             ask = by_place(law, asked)
 
             def question(step: Step, before: Parts, after: Parts) -> bool:
-                if step.name not in selections:
-                    selections[step.name] = _selection(law, deed_of(step))
-                selection = selections[step.name]
+                try:
+                    selection = selections[step.name]
+                except KeyError:  # a step that was put into the world later
+                    selection = _selection(law, deed_of(step))
                 if selection is not None:
                     outcome = transitions.outcome_of(step, before, after)
                     for case in outcome[selection]:
-                        said = ask(values(case)) if is_single else ask(*values(case))
+                        said = ask(values(case)) if len(getters) == 1 else ask(*values(case))
                         if (not said) is not answer and counts(outcome, case):
                             return then
                 return not then

@@ -479,7 +479,6 @@ def kinds_of(part: str) -> frozenset[str]:
     return frozenset({*found, part.rpartition(".")[2]})
 
 
-@Remembering
 def deed_of(step: Step) -> Deed:
     """What a step does."""
     reads, writes = (
