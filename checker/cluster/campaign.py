@@ -6,7 +6,7 @@ is a hole of the documented protocol.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any
 
@@ -29,6 +29,7 @@ from malachi_model.checker.conform.faulty import FaultyBroker
 from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.judge.records import CLAUSES
+from malachi_model.spec.values import replace
 
 TRIALS = 400
 """So many runs are tried to shrink a failure."""

@@ -1,6 +1,5 @@
 """Healing, retention and rolls by age, as `reference.coordinating` decides them; and outages."""
 
-from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.cluster.callers import fenced, tick
@@ -12,6 +11,7 @@ from malachi_model.reference.coordinating import FenceAnswer, RetentionPolicy
 from malachi_model.reference.store import Latch, Log
 from malachi_model.spec.commands import BeginMigration, EndMigration, SetSegmentReplicas
 from malachi_model.spec.replies import Ok
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, Roll, SegmentId, State
 
 RETENTION = (

@@ -1,7 +1,6 @@
 """The implementations behind the frontends of a cluster: in this process, or behind protocol 1."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import replace
 from functools import cache
 from typing import Any, NamedTuple, Protocol
 
@@ -31,6 +30,7 @@ from malachi_model.checker.protocol.values import LoggedView
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Position, SegmentId
 
 BROKERS = tuple(Broker(f"b{number}") for number in range(1, 5))

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterator
-from dataclasses import replace
 from typing import Any
 from zlib import crc32
 
@@ -25,6 +24,7 @@ from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import InsufficientDomains
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Record
 
 

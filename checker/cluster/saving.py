@@ -1,7 +1,6 @@
 """A run as a case (malachi-case/1), which needs neither the seed nor this release to be played."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from malachi_model.checker.cases.calls import run_calls
 from malachi_model.checker.cases.kinds import (
@@ -26,6 +25,7 @@ from malachi_model.checker.protocol.recorded import ARGUMENTS, answer, write_arg
 from malachi_model.checker.protocol.terms import MalformedError, Term
 from malachi_model.spec.freedoms import READS
 from malachi_model.spec.replies import Appended, Eof, Failed, Planned
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Record
 
 OF_REFRESH = frozenset({"take_journal", "replay_journal", "drop_stale_active_segments"})

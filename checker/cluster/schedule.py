@@ -6,11 +6,12 @@ the others, so a schedule can be shrunk and mutated.
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from random import Random
 from typing import NamedTuple, TypeVar
 
 from malachi_model.checker.protocol.environment import Mode
+from malachi_model.spec.values import replace
 
 Choice = TypeVar("Choice")
 SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")

@@ -1,7 +1,7 @@
 """What a frontend shows of itself: all that it holds but its options, the view as one."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any
 
@@ -14,6 +14,7 @@ from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, Head, Offset, RangeId, Roll, Sequence
 
 

@@ -6,7 +6,7 @@ findings, and what `spec.freedoms` leaves open.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache
 from itertools import permutations
 from typing import Any, NamedTuple
@@ -34,6 +34,7 @@ from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import Command, MergeRanges, SplitRange
 from malachi_model.spec.freedoms import READS
 from malachi_model.spec.replies import CommandReply, Ok, ReadReply, Records, Refusal, Unexpected
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Count, Millis, Offset, RangeId, SegmentId, State
 
 ORDERS = 120

@@ -6,7 +6,7 @@ the message, under the same name, unless `SHORT` gives it a shorter one.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, fields
 from functools import cached_property
 from inspect import signature
 from types import MappingProxyType
@@ -27,6 +27,7 @@ from malachi_model.reference.vnodes import View, merged
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, InvalidArgument, Ok, ReadReply, ReplicateReply
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Attributes,
     Broker,

@@ -5,7 +5,7 @@ in an environment, which takes the world on with each effect and keeps what was 
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Literal, NamedTuple, get_args
 
@@ -27,6 +27,7 @@ from malachi_model.spec.replies import (
     ReadReply,
     ReplicateReply,
 )
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     ByteSize,

@@ -6,7 +6,6 @@ What follows from the classes of `spec` is not written down here.
 
 import json
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
 from functools import cache, lru_cache, partial
 from types import NoneType, UnionType
 from typing import Any, Literal, NewType, Union, get_args, get_origin, get_type_hints
@@ -48,6 +47,7 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands, vocabulary
 from malachi_model.spec.commands import Command, OtherCommand, Positions
 from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     DONE,
     START,

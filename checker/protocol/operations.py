@@ -1,7 +1,7 @@
 """The calls as messages of protocol 1: the codecs of their arguments and replies."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
@@ -31,6 +31,7 @@ from malachi_model.reference.producing import Groups
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, DeleteSegment, SealSegment, SetSegmentReplicas
 from malachi_model.spec.replies import CommandReply, Ok, Planned, Produced, Refusal
+from malachi_model.spec.values import replace
 
 if TYPE_CHECKING:
     from malachi_model.spec.vocabulary import SegmentId

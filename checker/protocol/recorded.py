@@ -8,7 +8,6 @@ values that were running.
 
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from functools import cache
 from inspect import Parameter, signature
 from types import UnionType
@@ -47,6 +46,7 @@ from malachi_model.spec import replies, vocabulary
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Refusal
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Range,
     RangeId,

@@ -5,7 +5,7 @@ the published schema follows from them; only what the protocol writes otherwise 
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, fields, is_dataclass, replace
+from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
 from functools import cache, reduce
 from operator import or_
@@ -44,6 +44,7 @@ from malachi_model.spec import commands, replies
 from malachi_model.spec.commands import Command, ExtractTopic, InsertTopic, OtherCommand, Positions
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Exported, InvalidArgument, Refusal
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     DONE,
     START,

@@ -5,7 +5,6 @@ conformance tests allow: freedoms, and the remedies of findings.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -48,6 +47,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.freedoms import READS
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Eof, Failed, ReadReply, Records, Refusal
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     Count,

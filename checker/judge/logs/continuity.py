@@ -6,7 +6,6 @@ and how. Where the stamps give away all that a call depends on, the reference is
 
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 from functools import cache
 from math import inf
 from typing import Any, NamedTuple
@@ -29,6 +28,7 @@ from malachi_model.reference import rolling
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.replies import Ok
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     ByteSize,

@@ -6,7 +6,6 @@ from its first registration on, everything from a snapshot on.
 
 from collections import OrderedDict
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from math import inf
 from typing import Any, NamedTuple
 
@@ -32,6 +31,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Refusal
 from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Position, Range, RangeId, Segment, SegmentId
 
 VERSIONS = 4096

@@ -1,6 +1,5 @@
 """The effects in the event of a call, and what they tell of the frontend's options."""
 
-from dataclasses import replace
 from typing import Any
 
 from malachi_model.checker.judge.logs.calls import UNSAID, Observed
@@ -37,6 +36,7 @@ from malachi_model.checker.protocol.terms import Term, field, fields, text, whol
 from malachi_model.reference.frontend import Options
 from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.replies import Failed, Records, Sealed, Unexpected
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, ByteSize, Offset, SegmentId, TopicPolicy
 
 POLICY = form_of(TopicPolicy | None)

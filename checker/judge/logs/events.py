@@ -4,7 +4,7 @@ Arguments, effects and replies are written as in a recording.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from marshal import dumps
 from typing import Any, NamedTuple, Self, TypeVar, cast
@@ -27,6 +27,7 @@ from malachi_model.reference import hashing, vnodes
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     Offset,

@@ -5,7 +5,6 @@ have led to, which is known while every call since `open` is logged.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -45,6 +44,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.freedoms import LEAST, is_documented
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Ok
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import RangeId, VnodeId
 
 STATES = 64

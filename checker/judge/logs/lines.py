@@ -3,7 +3,6 @@
 import heapq
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from pathlib import Path
 
 import orjson
@@ -26,6 +25,7 @@ from malachi_model.checker.judge.logs.mapping import LogMapping
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.protocol.terms import MalformedError, count, field, quoted, text
 from malachi_model.checker.wording import unknown
+from malachi_model.spec.values import replace
 
 STANDARD_INPUT = Path("-")
 NODES = 4096
