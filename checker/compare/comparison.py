@@ -19,6 +19,8 @@ from malachi_model.checker.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.output import watched
 from malachi_model.checker.processes import cores, side_by_side
 from malachi_model.checker.search.report import REQUEST, InternalError
+from malachi_model.checker.world.behaviours.worlds import world_named
+from malachi_model.checker.world.scopes import scope_named
 
 PARTS = ("scopes", "findings", "scenarios")
 
@@ -48,6 +50,7 @@ class Overdue(KeyboardInterrupt):
 
 def compare(pair: Pair, selection: Selection) -> Result:
     """Compare two versions. Raises CommandError where one of them does not import."""
+    refuse_unfit(pair, selection.scopes)
     result = Result()
     scopes = [*dict.fromkeys(selection.scopes or [each.scope for each in pair.overlays])]
     tasks: list[Task] = []
@@ -84,6 +87,17 @@ def compare(pair: Pair, selection: Selection) -> Result:
     ran = {pair.sources.probes[number].function for number in result.probes}
     result.functions = sorted(ran - {each.cause.function for each in result.differences})
     return result
+
+
+def refuse_unfit(pair: Pair, scopes: Sequence[str]) -> None:
+    """Refuse a defect or remedy in a scope that has no rules for it to exchange."""
+    for overlay in pair.overlays:
+        for name in scopes:
+            if scope_named(name) is not None and world_named(name) is None:
+                raise CommandError(
+                    f"{overlay.name} does not fit the scope {name!r}, which does not run the"
+                    f" reference: try --scope {overlay.scope}"
+                )
 
 
 def shortened(suites: Suites, difference: Difference) -> Result:
