@@ -40,7 +40,8 @@ runs:
       shell: bash
       run: |
         python3 -m venv "$RUNNER_TEMP/malachi-model"
-        "$RUNNER_TEMP/malachi-model/bin/pip" install --quiet --disable-pip-version-check \
+        # Python compiles the few modules that are imported; pip would compile thousands.
+        "$RUNNER_TEMP/malachi-model/bin/pip" install --quiet --disable-pip-version-check --no-compile \
           --constraint "$GITHUB_ACTION_PATH/requirements.lock" "$GITHUB_ACTION_PATH"
     - name: Run
       shell: bash

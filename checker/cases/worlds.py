@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from typing import Any
 
 from malachi_model.checker.cases.files import StepError
@@ -119,6 +120,7 @@ def found(name: str) -> Finding:
     return finding
 
 
+@lru_cache(4096)  # the explorer asks it of every defect and finding, for each screen
 def is_akin(one: str, other: str) -> bool:
     """Whether the rules of one scope fit another: it has the same kinds of parts, or clients."""
     if is_scripted(other):

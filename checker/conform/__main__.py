@@ -6,7 +6,6 @@ The same as `malachi-model conform serve`, and quicker to start.
 import argparse
 import sys
 
-from malachi_model.checker.conform.faulty import faulty_broker_named
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
 
 
@@ -16,10 +15,15 @@ def main() -> None:
     parser.add_argument("--tcp", action="store_true")
     parser.add_argument("--wrong", metavar="DEFECT")
     given = parser.parse_args()
-    broker = None if given.wrong is None else faulty_broker_named(given.wrong)
-    if given.wrong is not None and broker is None:
-        parser.error(f"there is no wrong broker {given.wrong}")
-    adapter = reference_adapter() if broker is None else broker.adapter()
+    if given.wrong is None:
+        adapter = reference_adapter()
+    else:
+        from malachi_model.checker.conform import faulty  # noqa: PLC0415 - slow to import
+
+        broker = faulty.faulty_broker_named(given.wrong)
+        if broker is None:
+            parser.error(f"there is no wrong broker {given.wrong}")
+        adapter = broker.adapter()
     if given.tcp:
         serve_socket(adapter)
     else:

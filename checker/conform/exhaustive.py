@@ -22,9 +22,9 @@ from typing import Any
 
 from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.conform.messages import Capabilities, Welcome, load
-from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.serving import frontend_told
+from malachi_model.checker.conform.state import BLANK
 from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf
 from malachi_model.checker.differences import shown
 from malachi_model.checker.protocol import calls

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from malachi_model.checker.conform import state
 from malachi_model.checker.conform.messages import Capabilities
 from malachi_model.checker.conform.ways import Asked, Foresee, Way, foreseen, way_of
 from malachi_model.checker.protocol.codecs import Memoized
@@ -97,8 +98,7 @@ class Oracles:
         return True
 
 
-BLANK = Frontend(Options(()), single())
-"""What a broker is before it is opened."""
+BLANK = state.BLANK
 
 
 def blank_frontend(capabilities: Capabilities, oracles: Oracles) -> Frontend:

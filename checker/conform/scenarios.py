@@ -149,6 +149,7 @@ def refreshed(called: Called) -> Iterator[Step]:
     yield Call(broker, "drop_stale_active_segments")
 
 
+SUITES = "malachi_model.checker.conform.suites"
 SUFFIX = ".toml"
 RECORDED = ".jsonl"
 
@@ -156,15 +157,21 @@ RECORDED = ".jsonl"
 @cache
 def shipped() -> tuple[Scenario, ...]:
     """The named scenarios that ship, by id. The id is the name of the file, and never changes."""
-    entries = sorted(
-        files("malachi_model.checker.conform.suites").iterdir(), key=lambda each: each.name
-    )
-    found = (
-        of_text(entry.name.removesuffix(SUFFIX), entry.read_text("utf-8"))
-        for entry in entries
-        if entry.name.endswith(SUFFIX)
-    )
-    return tuple(replace(each, profiles=profiles_of(each.id)) for each in found)
+    return tuple(map(shipped_named, shipped_names()))
+
+
+@cache
+def shipped_names() -> tuple[str, ...]:
+    """Their ids. No file is read for these."""
+    names = sorted(entry.name for entry in files(SUITES).iterdir())
+    return tuple(name.removesuffix(SUFFIX) for name in names if name.endswith(SUFFIX))
+
+
+@cache
+def shipped_named(name: str) -> Scenario:
+    """One of them."""
+    text = files(SUITES).joinpath(name + SUFFIX).read_text("utf-8")
+    return replace(of_text(name, text), profiles=profiles_of(name))
 
 
 def profiles_of(name: str) -> tuple[Profile, ...]:

@@ -10,7 +10,7 @@ from malachi_model.checker.conform.configuration import Adapter
 from malachi_model.checker.conform.known import Known, KnownError, read_known
 from malachi_model.checker.conform.messages import Level, Limits
 from malachi_model.checker.conform.reports.summary import Rerun
-from malachi_model.checker.conform.scenarios import Scenario, of_paths, shipped
+from malachi_model.checker.conform.scenarios import Scenario, of_paths, shipped_named, shipped_names
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
 from malachi_model.checker.exits import CommandError, unknown_name
 from malachi_model.checker.protocol.calls import PROFILES, Profile
@@ -58,7 +58,8 @@ class Settings:
             raise CommandError(str(error)) from None
         if not self.files:
             drawn = walks(profiles, self.walks, self.seed) if may_draw(self.only) else ()
-            known = [*shipped(), *drawn]
+            wanted = (name for name in shipped_names() if is_wanted(name, self.only))
+            known = [*map(shipped_named, wanted), *drawn]
         names = {one.id for one in known}
         others = (walk_named(name) for name in dict.fromkeys(self.only) if name not in names)
         return known + [one for one in others if one is not None]
@@ -96,7 +97,7 @@ def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> N
 
     Walks, and what is made of the transitions of a scope, are not all there in every run.
     """
-    names = {one.id for one in (*scenarios, *shipped())}
+    names = {*(one.id for one in scenarios), *shipped_names()}
     for one in known:
         if one.id not in names and not one.id.startswith(("walk-", "local-")):
             raise CommandError(f"no scenario is called {one.id!r}, which the known failures name")
@@ -120,7 +121,12 @@ def may_begin(pattern: str, prefix: str) -> bool:
 
 def is_named(scenario: Scenario, only: Sequence[str]) -> bool:
     """Whether a scenario has a name that was asked for; every one has, where none was."""
-    return not only or any(fnmatchcase(scenario.id, pattern) for pattern in only)
+    return is_wanted(scenario.id, only)
+
+
+def is_wanted(name: str, only: Sequence[str]) -> bool:
+    """The same by its name alone, before it is read."""
+    return not only or any(fnmatchcase(name, pattern) for pattern in only)
 
 
 def walk_named(name: str) -> Scenario | None:

@@ -13,9 +13,8 @@ from typing import Any, BinaryIO, cast
 from malachi_model.checker.conform import messages
 from malachi_model.checker.conform.channel import AnswerFun
 from malachi_model.checker.conform.messages import Message
-from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.conform.processes import HOST, PORT, TOKEN
-from malachi_model.checker.conform.state import State, options, state, written
+from malachi_model.checker.conform.state import BLANK, State, options, state, written
 from malachi_model.checker.protocol.calls import Kind
 from malachi_model.checker.protocol.environment import (
     ANSWERS,

@@ -17,6 +17,9 @@ from malachi_model.spec.maps import Map
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, Head, Offset, RangeId, Roll, Sequence
 
+BLANK = Frontend(Options(()), vnodes.single())
+"""What a broker is before it is opened."""
+
 
 @dataclass(frozen=True, slots=True)
 class State:

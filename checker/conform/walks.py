@@ -5,11 +5,12 @@ steps for everybody, and a walk that is played twice is the same to the byte.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import lru_cache
 from random import Random
 from typing import Any, Literal, TypeVar
 
-from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.conform.scenarios import Scenario
+from malachi_model.checker.conform.state import BLANK
 from malachi_model.checker.conform.steps import (
     Append,
     Call,
@@ -487,6 +488,7 @@ POLICIES = Map({PolicyName("racks"): TopicPolicy("rack"), PolicyName("plain"): T
 VNODES = ((VnodeId("vnode_0"), 0), (VnodeId("vnode_1"), 2**31))
 
 
+@lru_cache(64)
 def walk(kind: WalkKind, seed: int, length: int = LENGTH) -> Scenario:
     """The walk of a seed: the calls of a profile among those of the core, or all of them."""
     chance = Random(f"{kind} {seed}")  # noqa: S311 # the same for the same seed

@@ -8,8 +8,9 @@ import base64
 import binascii
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import cache, lru_cache
 from operator import attrgetter
+from types import CodeType
 from typing import Any, Generic, TypeVar, cast
 
 from malachi_model.checker.protocol.terms import (
@@ -35,9 +36,15 @@ def construction(make: str, fields: Iterable[tuple[str, str]]) -> str:
     return f"{make}({', '.join(f'{name}={source}' for name, source in fields)})"
 
 
+@cache
+def _compiled(source: str) -> CodeType:
+    """Every faulty broker and every remedy asks for the same sources again."""
+    return compile(source, "<string>", "eval")
+
+
 def function(takes: str, source: str, names: Mapping[str, object]) -> Callable[..., Any]:
     """The function whose source is an expression over what it takes, and over these names."""
-    made: Callable[..., Any] = eval(f"lambda {takes}: {source}", dict(names))  # noqa: S307 # our own
+    made: Callable[..., Any] = eval(_compiled(f"lambda {takes}: {source}"), dict(names))  # noqa: S307 # our own
     return made
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
-from functools import _lru_cache_wrapper
+from functools import _lru_cache_wrapper, lru_cache
 from types import MethodType
 from typing import (
     Any,
@@ -320,6 +320,12 @@ def measured(some: object) -> int:
     return builtins.len(cast("tuple[object, ...]", some))
 
 
+@lru_cache(1)
+def _concerned(modules: tuple[str, ...]) -> list[str]:
+    """Those that `measuring` may change. There are thousands, and it is entered for each case."""
+    return [name for name in modules if name.startswith((*MEASURED, JUDGING, *KEEPING))]
+
+
 @contextmanager
 def measuring() -> Iterator[None]:
     """Let the modules of the reference count runs, and keep nothing, until the block ends.
@@ -330,7 +336,9 @@ def measuring() -> Iterator[None]:
         yield
         return
     undone: list[tuple[dict[str, object], str, object]] = []
-    for name, module in sorted(sys.modules.items()):
+    keepers = _lru_cache_wrapper, Remembering
+    for name in _concerned(tuple(sys.modules)):
+        module = sys.modules[name]
         if name.startswith(MEASURED) and name not in UNMEASURED and "len" not in vars(module):
             vars(module)["len"] = measured
             undone.append((vars(module), "len", None))
@@ -340,7 +348,7 @@ def measuring() -> Iterator[None]:
         if name.startswith(KEEPING) and name not in UNMEASURED:
             for word, value in list(vars(module).items()):
                 memo = value.__self__ if isinstance(value, MethodType) else value
-                if isinstance(memo, _lru_cache_wrapper | Remembering):
+                if isinstance(memo, keepers):
                     vars(module)[word] = INSTEAD.get(memo, memo.__wrapped__)
                     undone.append((vars(module), word, value))
     try:

@@ -66,9 +66,19 @@ class Mutant:
         return f"{' '.join(before.split())} => {' '.join(after.split())}"
 
 
+_made: dict[tuple[Path, str], tuple[Mutant, ...]] = {}
+"""The mutants of each module by its path and text: to make them, each has to be parsed."""
+
+
 def mutants_of(folder: Path) -> tuple[Mutant, ...]:
     """Every mutant of every module, in the order of the text, each source once."""
-    return tuple(mutant for page in pages(folder) for mutant in _of_page(page))
+    found: list[Mutant] = []
+    for page in pages(folder):
+        key = page.path, page.source
+        if key not in _made:
+            _made[key] = tuple(_of_page(page))
+        found += _made[key]
+    return tuple(found)
 
 
 def sampled(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:

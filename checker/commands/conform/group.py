@@ -23,7 +23,7 @@ from malachi_model.checker.conform.processes import StartError
 from malachi_model.checker.conform.reports.events import EventsError, differing, read
 from malachi_model.checker.conform.reports.summary import pasted
 from malachi_model.checker.conform.running import Bench, Played
-from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.conform.scenarios import shipped, shipped_named
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
 from malachi_model.checker.conform.skeletons import CONFIG, SKELETONS, configuration
 from malachi_model.checker.conform.steps import Call
@@ -211,7 +211,7 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
 def smoked(bench: Bench) -> Played:
     """The first calls of all, judged by their replies."""
     name = "core-a-topic-is-created-with-one-range"
-    scenario = next(each for each in shipped() if each.id == name)
+    scenario = shipped_named(name)
     first = tuple(step for step in scenario.steps if isinstance(step, Call) and step.op in FIRST)
     return bench.play(scenario, first, "L1")
 

@@ -17,7 +17,11 @@ from malachi_model.checker.conform.known import Mistake, Mistakes, Weighed, key_
 from malachi_model.checker.conform.messages import LEVELS
 from malachi_model.checker.conform.outcomes import OUTCOMES, Finding, Outcome, brief, sentence
 from malachi_model.checker.conform.running import WALK, Failure
-from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.conform.scenarios import (
+    profiles_of,
+    shipped_named,
+    shipped_names,
+)
 from malachi_model.checker.exits import Exit, worst
 from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.checker.protocol.terms import printable
@@ -42,7 +46,11 @@ def claimed(
     if not is_whole:
         return f"partial ({said} of what was played)"
     names = {profile for profile, height in heights(levels).items() if height >= 0}
-    whole = {one.id for one in shipped() if names.issuperset(one.spoken_for)}
+    whole = {
+        name
+        for name in shipped_names()
+        if names.issuperset(profiles_of(name) or shipped_named(name).spoken_for)
+    }
     played = whole.intersection(seen)
     if played == whole:
         return said
