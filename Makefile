@@ -23,8 +23,9 @@ $(READY): requirements.lock pyproject.toml
 check: $(READY) ## search the default scopes: the main job
 	$(BIN)/malachi-model check
 
+# Tests start hundreds of programs: without byte code, each would compile every edited module again.
 test: $(READY) ## run the tests on two cores
-	$(BIN)/python -m pytest --numprocesses 2 --dist worksteal
+	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --numprocesses 2 --dist worksteal
 
 lint: $(READY) ## ruff, mypy, codespell
 	$(BIN)/ruff check .

@@ -1,7 +1,4 @@
-"""Random tests that are the same tomorrow: no seed, no stored examples, no clock.
-
-And `as_in_the_foreground`, for tests that interrupt a program of ours.
-"""
+"""Random tests that are the same tomorrow: no seed, no stored examples, no clock."""
 
 import gc
 import os
@@ -22,9 +19,10 @@ settings.register_profile(
 )
 settings.load_profile("steady")
 os.environ["MALACHI_MODEL_NO_CACHE"] = "1"  # tests search, whatever earlier runs have stored
+gc.set_threshold(200_000, 20)  # imports and searches make many objects, and few cycles
 
 
-@pytest.fixture
+@pytest.fixture(scope="session", autouse=True)
 def as_in_the_foreground() -> Iterator[None]:
     """A shell lets what it runs in the background ignore SIGINT, and so would our children."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -40,4 +38,3 @@ def pytest_collection_modifyitems(config, items):
 def pytest_collection_finish():
     # Modules and collected tests live to the end: the collector need not walk them again and again.
     gc.freeze()
-    gc.set_threshold(50_000)

@@ -4,13 +4,11 @@ import json
 from collections.abc import Hashable
 from dataclasses import replace
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands import findings as command
 from malachi_model.checker.commands.findings import scope_of
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages.traces import told
 from malachi_model.checker.search.explore import search
@@ -26,6 +24,7 @@ from malachi_model.checker.world.scopes import scope_named
 from malachi_model.reference.store import Log
 from malachi_model.spec.clauses import clause_of
 from malachi_model.spec.truth import Acknowledged
+from tests.schemas import validator
 
 RESTED_ON = [each for each in ASSUMPTIONS if each.law is not None]
 HELD_ALL_THE_SAME = [each for each in ASSUMPTIONS if each.law is None]
@@ -74,7 +73,7 @@ def test_the_ledger_is_reported_as_json(capsys: pytest.CaptureFixture[str]) -> N
     code = run(["assumptions", "A2", "a3", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("assumptions")))
+    validator("assumptions").validate(report)
     assert code == Exit.OK
     assert [(each["name"], each["problem"]) for each in report["assumptions"]] == [
         ("A2", None),

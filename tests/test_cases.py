@@ -5,7 +5,6 @@ import re
 import tomllib
 from pathlib import Path
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.cases import files as parsing
@@ -26,6 +25,7 @@ from malachi_model.checker.protocol.terms import MalformedError
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from tests.recorded_cases import case_expecting
+from tests.schemas import validator
 from tests.toys import diners, locked_box, relay
 
 DATA = Path(__file__).parent / "data" / "cases"
@@ -109,7 +109,7 @@ def test_a_counterexample_is_stored_as_it_is_written(path: Path) -> None:
     "text", [*(path.read_text("utf-8") for path in STORED), *EXAMPLES], ids=lambda _: ""
 )
 def test_the_parsed_form_keeps_to_its_schema(text: str) -> None:
-    jsonschema.validate(tomllib.loads(text), json.loads(schema_text("case")))
+    validator("case").validate(tomllib.loads(text))
 
 
 def test_parser_and_schema_know_the_same_keys() -> None:
@@ -312,7 +312,7 @@ def test_the_worst_of_several_cases_counts_and_the_others_are_run(
     code = run(["run", "no/case.toml", bad, good, "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("run")))
+    validator("run").validate(report)
     assert code == Exit.BROKEN
     assert [file["verdict"] for file in report["files"]] == ["broken", "as expected"]
     assert len(report["unreadable"]) == 1

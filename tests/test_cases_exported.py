@@ -4,7 +4,6 @@ import json
 from pathlib import Path
 from typing import Any
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.cases.exporting import (
@@ -21,17 +20,16 @@ from malachi_model.checker.cases.replaying import replay_paths
 from malachi_model.checker.cases.worlds import Stage, run_world
 from malachi_model.checker.commands import checking as check_command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.world.fencecore import fencecore
 from malachi_model.checker.world.kinds import Scope
+from tests.schemas import validator
 from tests.toys import relay
 
 DATA = Path(__file__).parent / "data" / "cases"
 STORED = sorted(DATA.rglob("*.toml"))
 SMALL = [path for path in STORED if path.stem in {"D09", "F6", "other-offset-is-adopted"}]
-ITF = json.loads(schema_text("itf"))
 
 
 def name_of(path: Path) -> str:
@@ -42,7 +40,7 @@ def name_of(path: Path) -> str:
 def trace_of(exported: Exported) -> dict[str, Any]:
     """The states, if they keep to the format."""
     trace = json.loads(exported.states)
-    jsonschema.validate(trace, ITF)
+    validator("itf").validate(trace)
     assert isinstance(trace, dict)
     return trace
 
@@ -208,7 +206,7 @@ def test_a_call_with_two_answers_of_a_kind_has_no_place_in_a_recording() -> None
 def test_each_kind_of_value_has_its_expression(value: object, written: object) -> None:
     trace = json.loads(lines(trace_in_itf([{"x": value}], [], "a test", "one value")))
 
-    jsonschema.validate(trace, ITF)
+    validator("itf").validate(trace)
     assert expression(value) == written
     assert trace["states"][0]["x"] == written
 

@@ -3,7 +3,6 @@
 import json
 from pathlib import Path
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.cases.calls import run_case
@@ -12,7 +11,6 @@ from malachi_model.checker.cases.files import load, parse, written
 from malachi_model.checker.cases.judging import known_laws
 from malachi_model.checker.cases.kinds import CaseResult
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.protocol.terms import MalformedError
 from malachi_model.checker.search.explore import search
@@ -31,6 +29,7 @@ from malachi_model.spec.laws import (
 )
 from malachi_model.spec.premises import premises
 from tests.recorded_cases import case_expecting
+from tests.schemas import validator
 
 LAWS = (healing, ideal, placing, producing, ranges, reading, recovering, refreshing, rolling)
 
@@ -228,7 +227,7 @@ def test_the_report_of_incidents_keeps_to_its_schema(capsys: pytest.CaptureFixtu
     code = run(["run", str(INCIDENTS), "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("run")))
+    validator("run").validate(report)
     assert code == Exit.BROKEN
     assert {file["verdict"] for file in report["files"]} == {"broken"}
 

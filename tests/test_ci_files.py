@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -27,6 +28,13 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     assert LENGTH in text
     rolling.write_text(text.replace(LENGTH, f"{LENGTH[:-1]} + 1)"), "utf-8")
     return copied
+
+
+@pytest.fixture(autouse=True)
+def _removed_at_once(tmp_path):
+    """An installation has thousands of files, which a later run of pytest would have to remove."""
+    yield
+    shutil.rmtree(tmp_path)
 
 
 def shell_steps() -> list[dict]:
@@ -141,8 +149,13 @@ def test_what_the_container_file_runs_installs_the_command(tmp_path: Path) -> No
     lines = (ROOT / "Dockerfile").read_text("utf-8").replace("\\\n", " ").splitlines()
     runs = [line.removeprefix("RUN ") for line in lines if line.startswith("RUN ")]
     sources = copytree(ROOT, tmp_path / "source", ignore=LEFT_OUT)
-    subprocess.run([sys.executable, "-m", "venv", tmp_path / "image"], check=True)
-    path = f"{tmp_path / 'image' / 'bin'}{os.pathsep}{os.environ['PATH']}"
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path / "image"], check=True)
+    programs = tmp_path / "image" / "bin"
+    # Our pip installs into the empty image, and leaves it to Python to compile what is imported.
+    pip = shlex.join([sys.executable, "-m", "pip", "--python", str(programs / "python")])
+    (programs / "pip").write_text(f'#!/bin/sh\nPIP_COMPILE=0 exec {pip} "$@"\n')
+    (programs / "pip").chmod(0o755)
+    path = f"{programs}{os.pathsep}{os.environ['PATH']}"
     for command in runs:
         subprocess.run(
             ["bash", "-ec", command.replace("/source", str(sources))],  # noqa: S607
@@ -153,7 +166,7 @@ def test_what_the_container_file_runs_installs_the_command(tmp_path: Path) -> No
     entry = next(line for line in lines if line.startswith("ENTRYPOINT "))
     (program,) = yaml.safe_load(entry.removeprefix("ENTRYPOINT "))
     done = subprocess.run(
-        [tmp_path / "image" / "bin" / program, "check", "fencecore-1-1-1"],
+        [programs / program, "check", "fencecore-1-1-1"],
         cwd=tmp_path,
         capture_output=True,
         text=True,

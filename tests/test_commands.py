@@ -8,7 +8,7 @@ from dataclasses import fields, replace
 from pathlib import Path
 from types import ModuleType
 
-import jsonschema
+import jsonschema_rs
 import pytest
 from junitparser import JUnitXml
 
@@ -32,6 +32,7 @@ from malachi_model.checker.world.findings import FINDINGS
 from malachi_model.checker.world.kinds import Level, Size
 from malachi_model.checker.world.scopes import fencecore_scope, scope_named
 from malachi_model.checker.world.seeding import Defect
+from tests.schemas import validator
 
 SMALL = "fencecore-2-1-1"
 RECORDINGS = Path(__file__).parent / "data" / "traces"
@@ -61,7 +62,7 @@ def test_check_writes_one_json_object_that_keeps_to_its_schema(
     code = run(["check", SMALL, "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("check")))
+    validator("check").validate(report)
     assert code == Exit.OK
     assert (report["verdict"], report["scopes"][0]["states"]) == ("holds", 2857)
 
@@ -207,7 +208,7 @@ def test_a_bare_check_searches_scopes_defects_and_findings(
     code = run(["check", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("check")))
+    validator("check").validate(report)
     assert code == Exit.OK
     assert [each["name"] for each in report["defects"]] == [DEFECTS[0].name]
     assert [each["name"] for each in report["findings"]] == [FINDINGS[2].name]
@@ -300,7 +301,7 @@ def test_scopes_lists_the_names_that_check_takes(capsys: pytest.CaptureFixture[s
     code = run(["scopes", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("scopes")))
+    validator("scopes").validate(report)
     assert code == Exit.OK
     assert SMALL in [scope["name"] for scope in report["scopes"]]
 
@@ -312,7 +313,7 @@ def test_what_is_pinned_is_reported_as_json(
     code = run([command, name.lower(), name, "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text(command)))
+    validator(command).validate(report)
     assert code == Exit.OK
     assert [(each["name"], each["problem"]) for each in report[command]] == [(name, None)]
 
@@ -356,7 +357,7 @@ def test_replay_reports_recordings_as_json(capsys: pytest.CaptureFixture[str]) -
     code = run(["replay", str(recording), "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("replay")))
+    validator("replay").validate(report)
     assert code == Exit.OK
     assert (report["files"], report["unexplained"]) == (1, 0)
 
@@ -380,7 +381,7 @@ def test_replay_judges_the_other_files_when_one_is_malformed(
 def test_each_published_schema_is_a_schema_that_names_itself(name: str) -> None:
     schema = json.loads(schema_text(name))
 
-    jsonschema.Draft202012Validator.check_schema(schema)
+    jsonschema_rs.meta.validate(schema)
 
     foreign = {
         "case": ("format", "malachi-case/1"),

@@ -3,16 +3,15 @@
 import json
 from dataclasses import replace
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands import checking as check_command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.world.fencecore import fencecore
 from malachi_model.checker.world.kinds import Scope
+from tests.schemas import validator
 from tests.search_models import below, counters
 from tests.toys import diners, locked_box, relay
 
@@ -26,7 +25,7 @@ def stands_for(monkeypatch: pytest.MonkeyPatch, model: Model) -> None:
 def said_as_json(command: str, capsys: pytest.CaptureFixture[str]) -> dict[str, object]:
     """What a command has written, if it keeps to its schema."""
     written = json.loads(capsys.readouterr().out)
-    jsonschema.validate(written, json.loads(schema_text(command)))
+    validator(command).validate(written)
     assert isinstance(written, dict)
     return written
 
@@ -98,7 +97,7 @@ def test_a_complaint_of_the_audit_exits_1(
     assert code == Exit.BROKEN
     assert "step s assigns to calls, which lies outside of it" in said
     if form == "json":
-        jsonschema.validate(json.loads(said), json.loads(schema_text("check")))
+        validator("check").validate(json.loads(said))
 
 
 def test_all_shortest_counterexamples_are_told_where_they_are_asked_for(

@@ -77,7 +77,6 @@ def test_python_that_strips_the_laws_of_their_sentences_is_refused() -> None:
     assert "PYTHONOPTIMIZE=2" in one_line(done.stderr)
 
 
-@pytest.mark.usefixtures("as_in_the_foreground")
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_ends_a_check_with_what_it_found(number: signal.Signals) -> None:
     command = [sys.executable, "-m", "malachi_model.checker", "check", SMALL, LARGE]

@@ -3,14 +3,13 @@
 import json
 import re
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.prove.offered import refusal
 from malachi_model.checker.world.kinds import Scope
 from malachi_model.checker.world.scopes import SCOPES, scope_named
+from tests.schemas import validator
 
 
 def test_a_scope_is_marked_with_the_options_that_it_goes_with(
@@ -21,7 +20,7 @@ def test_a_scope_is_marked_with_the_options_that_it_goes_with(
     run(["scopes", "--format", "json"])
     report = json.loads(capsys.readouterr().out)
 
-    jsonschema.validate(report, json.loads(schema_text("scopes")))
+    validator("scopes").validate(report)
     marks = {scope.name: line[:2] for scope, line in zip(SCOPES, lines, strict=False)}
     assert (marks["roll-raft"], marks["roll:faults=2"], marks["read-raft"]) == ("*d", "+d", "* ")
     assert marks["fencecore-2-1-1"] == " s"

@@ -6,15 +6,14 @@ import pty
 import subprocess
 import sys
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages.lookup import UnknownNameError, find, find_all, names, properties
 from malachi_model.spec.clauses import clause_of, clauses
 from malachi_model.spec.replies import Refusal
+from tests.schemas import validator
 from tests.test_spec_clauses import FUNCTIONS
 
 
@@ -156,7 +155,7 @@ def test_programs_get_what_the_schema_says(capsys: pytest.CaptureFixture[str]) -
     run(["spec", "already_sealed", "P1", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("spec")))
+    validator("spec").validate(report)
     assert [each["kind"] for each in report["found"]] == ["reply", "property"]
 
 

@@ -4,12 +4,10 @@ import json
 from dataclasses import replace
 from typing import Any
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.defects import Compared
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages.recorded import Caught, record_of
 from malachi_model.checker.prove import refuting as strength
@@ -17,6 +15,7 @@ from malachi_model.checker.prove.refuting import REFUTED
 from malachi_model.checker.search.report import LawReport, Trace
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.seeding import Defect
+from tests.schemas import validator
 
 D09 = next(each for each in DEFECTS if each.name == "D09")
 D34 = next(each for each in DEFECTS if each.name == "D34")
@@ -26,7 +25,7 @@ OTHER = next(each for each in DEFECTS if each.name == "D61")
 def report_of(names: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int, Any]:
     code = run(["defects", *names, "--strength", "--format", "json"])
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("defects")))
+    validator("defects").validate(report)
     return code, report
 
 

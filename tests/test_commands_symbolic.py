@@ -3,17 +3,16 @@
 import json
 from dataclasses import replace
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands import checking as check_command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.world.defects import FAULTS
 from malachi_model.checker.world.formatting import of_one_range
 from malachi_model.checker.world.kinds import Level, Scope
 from malachi_model.checker.world.scopes import scope_named
+from tests.schemas import validator
 
 SMALL = "recovery:faults=0,refreshes=0+0,segments=1"
 SYMBOLIC = ["check", "--data", "symbolic"]
@@ -36,7 +35,7 @@ def test_the_json_keeps_to_the_schema_of_check(capsys: pytest.CaptureFixture[str
     code = run([*SYMBOLIC, SMALL, "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("check")))
+    validator("check").validate(report)
     assert code == Exit.OK
     assert report["data"] == "symbolic"
     assert report["scopes"][0]["engine"] == "symbolic"

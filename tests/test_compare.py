@@ -6,12 +6,11 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.world.findings import finding_named
+from tests.schemas import validator
 
 ROOT = Path(__file__).resolve().parent.parent
 SMALL = "--scope=roll:batches=1+0,refreshes=0+0,faults=0"
@@ -41,7 +40,7 @@ def compared(capsys):
     def compare(*arguments):
         code = run(["compare", *map(str, arguments), "--format=json"])
         report = json.loads(capsys.readouterr().out)
-        jsonschema.validate(report, json.loads(schema_text("compare")))
+        validator("compare").validate(report)
         return code, report
 
     return compare
@@ -173,6 +172,8 @@ def test_a_search_that_stops_early_is_no_success(compared):
         ("no/such/place", 2, "'no/such/place'"),
         ("-- --all", 2, "'--all'"),
         ("D09 --scope rol", 2, "did you mean roll"),
+        ("D09 --scope fencecore-2-1-1", 2, "D09 does not fit the scope 'fencecore-2-1-1'"),
+        ("F26 --scope fencecore-2-1-1", 2, "F26 does not fit the scope 'fencecore-2-1-1'"),
         ("D09 --scenario nothing*", 2, "there is no scenario"),
         ("D09 --skip scopes --skip findings --skip scenarios", 5, "nothing is left"),
     ],

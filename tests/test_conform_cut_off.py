@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from threading import Thread
+from threading import Thread, main_thread
 from xml.etree import ElementTree as ET
 
 import psutil
@@ -57,7 +57,8 @@ def test_a_run_that_is_interrupted_tells_what_it_had_written_already(
 
     def interrupt(_number: bytes) -> Iterator[bytes]:
         written.extend(found_in(path))
-        signal.raise_signal(signal.SIGINT)
+        # A signal to this thread would not wake the main one, which may overlook it for minutes.
+        signal.pthread_kill(main_thread().ident, signal.SIGINT)
         return iter(())
 
     with Server(interrupt) as server:

@@ -24,6 +24,8 @@ WHOLE = "L3 core+plan+roll+reshape+history+heal+recover+cache+policy"
 ELIXIRC = shutil.which("elixirc")
 MIX = shutil.which("mix") or "mix"
 PATIENT = ("--start-ms", "120000", "--turn-ms", "60000")
+STARTING = ("checkout = Conform.Checkout.look()", "Conform.Serve.run(checkout)")
+"""The lines of the adapter that define no module."""
 FAULTS = {
     "history-an-empty-segment-behind-an-expired-one": "RDG-20",
     "cross-a-consumer-waits-for-an-unrecovered-ancestor": "RDG-16",
@@ -52,8 +54,13 @@ def compiled(into: Path, *sources: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def modules(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The compiled broker."""
-    return compiled(tmp_path_factory.mktemp("ebin"), *sorted(BROKER.glob("*.ex")))
+    """The compiled broker, and the adapter's modules: as a script it takes seconds to start."""
+    folder, lines = tmp_path_factory.mktemp("ebin"), ADAPTER.read_text("utf-8").splitlines()
+    for each in STARTING:
+        lines.remove(each)
+    (folder / "adapter.ex").write_text("\n".join(lines), "utf-8")
+    compiled(folder / "adapter", folder / "adapter.ex")
+    return compiled(folder, *sorted(BROKER.glob("*.ex")))
 
 
 @pytest.fixture(scope="module")
@@ -96,9 +103,11 @@ def program_of(modules: Path) -> list[str]:
     return ["elixir", "--erl", "-noinput", "-pa", str(modules), str(ADAPTER)]
 
 
-def judged(modules: Path, *options: str) -> int:
+def judged(modules: Path, *options: str, is_script: bool = False) -> int:
     """Run scenarios against the adapter on these modules."""
     program = program_of(modules)
+    if not is_script:
+        program[-1:] = "-pa", str(modules / "adapter"), "-e", "; ".join(STARTING)
     return run(["conform", "run", *PATIENT, *options, "--", *program])
 
 
@@ -106,7 +115,7 @@ def test_a_broker_in_elixir_conforms_in_every_profile(
     modules: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """An implementation that shares no code with the reference, behind the adapter that ships."""
-    code = judged(modules, "--walks", "0")
+    code = judged(modules, "--walks", "0", is_script=True)
 
     said = capsys.readouterr().out
     assert code == Exit.OK, said
@@ -238,7 +247,7 @@ def test_a_checkout_that_hides_a_part_is_brought_into_a_state_from_open(
 
 
 def test_no_checkout_at_all_is_told_so(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    code = judged(tmp_path, "--only", "core-*")
+    code = judged(tmp_path, "--only", "core-*", is_script=True)
 
     assert code == Exit.USAGE
     assert "there is no module Malachi.Broker on the code path" in capsys.readouterr().err

@@ -6,18 +6,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from jsonschema import Draft202012Validator
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.history import FORMAT, read
 from malachi_model.checker.judge.verdict import Verdict, judge
 from tests.client_histories import Line, consume, page, produce, rec, whole
 from tests.generated_histories import DAMAGES, Retained, SplitTopic, compared
+from tests.schemas import validator
 
 DATA = Path(__file__).parent / "data" / "histories"
-SCHEMA = Draft202012Validator(json.loads(schema_text("history")))
+SCHEMA = validator("history")
 
 
 def judged(*lines: Line) -> Verdict:

@@ -10,7 +10,7 @@ import pytest
 from malachi_model.checker.cases.files import written
 from malachi_model.checker.conform.channel import InProcess, transcript
 from malachi_model.checker.conform.coverage import coverage
-from malachi_model.checker.conform.diagnosis import Caught, caught
+from malachi_model.checker.conform.diagnosis import Caught, catching, caught
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
 from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.running import Bench, Result, run_one
@@ -163,10 +163,12 @@ def test_a_wrong_broker_is_caught_at_the_lowest_level_that_shows_it(
 @pytest.mark.parametrize("broker", FAULTY_BROKERS, ids=lambda each: each.name)
 def test_no_wrong_broker_is_caught_later_than_it_was(broker: FaultyBroker) -> None:
     """Freedom loosens nothing that is promised. What was seen in production shows to clients."""
-    found = caught(broker, shipped())
+    levels = [each for each in ("L3", "L2", "L1") if each <= LEVELS_BEFORE.get(broker.name, "L1")]
+    telling = [each for each in shipped() if each.ops & broker.calls.keys()]
 
-    assert found is not None
-    assert found.level <= LEVELS_BEFORE.get(broker.name, "L1")
+    assert any(any(catching(broker, bench_of(broker), telling, level)) for level in levels)
+    if broker.hole:  # the runs of all others are made small above
+        assert caught(broker, telling).level in levels
 
 
 def test_nine_in_ten_wrong_brokers_are_shown_in_six_calls_or_fewer() -> None:
@@ -236,11 +238,12 @@ def test_a_walk_reads_back_from_the_case_that_it_is_written_as(profile: Profile)
 
 TRANSCRIPT = """
 import sys
-from tests.test_conform_suite import reference
-from malachi_model.checker.conform.channel import transcript
+from malachi_model.checker.conform.channel import InProcess, transcript
+from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.running import Bench
+from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.walks import walk
-bench = reference()
-bench.keep_lines = True
+bench = Bench(lambda: InProcess(reference_adapter()), Limits(), keep_lines=True)
 for kind in ("cache", "heal", "mixed"):
     scenario = walk(kind, 7)
     played = bench.play(scenario, scenario.steps, "L3")

@@ -1,6 +1,6 @@
 """What stands on the wire: values, lines, messages, and the schema of all of them."""
 
-import jsonschema
+import jsonschema_rs
 import pytest
 
 from malachi_model.checker.cases.machine import CALLS
@@ -11,10 +11,9 @@ from malachi_model.checker.conform.messages import (
     protocol_schema,
     read_welcome,
 )
-from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.session import Session, greet
-from malachi_model.checker.conform.state import PARTS, StateReader, state, state_of
+from malachi_model.checker.conform.state import BLANK, PARTS, StateReader, state, state_of
 from malachi_model.checker.conform.steps import Call, Fence
 from malachi_model.checker.protocol import calls
 from malachi_model.checker.protocol.calls import PROFILES
@@ -189,7 +188,7 @@ def test_an_argument_that_came_later_is_left_out_where_it_says_nothing() -> None
 
 
 def test_every_message_of_a_run_keeps_the_published_schema() -> None:
-    validator = jsonschema.Draft202012Validator(protocol_schema())
+    validator = jsonschema_rs.Draft202012Validator(protocol_schema())
     recorder = Recorder(InProcess(reference_adapter()))
     segment = SegmentId(ROOT, Sequence(0))
     records = (Record(b"k", b"v", ((b"h", b"x"),)),)

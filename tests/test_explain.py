@@ -4,12 +4,10 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands import explain as explain_command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages.citations import keeping, place_of_law
 from malachi_model.checker.pages.explanations import (
@@ -30,6 +28,7 @@ from malachi_model.checker.world.findings import FINDINGS
 from malachi_model.checker.world.seeding import Defect
 from tests.cases_taken import taken
 from tests.diagrams import faults_of
+from tests.schemas import validator
 from tests.toys import diners, relay
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -107,7 +106,7 @@ def test_the_json_of_an_explanation_keeps_to_its_schema(
 ) -> None:
     content = json.loads(explained(name, "json", capsys))
 
-    jsonschema.validate(content, json.loads(schema_text("explain")))
+    validator("explain").validate(content)
     assert faults_of(content["diagram"]) == []
     assert content["trace"]["law"]["name"] == content["law"]["name"]
 

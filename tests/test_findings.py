@@ -4,11 +4,9 @@ import json
 from dataclasses import replace
 from functools import partial
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Goal
@@ -34,6 +32,7 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.clauses import clause_of
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, Refusal
+from tests.schemas import validator
 
 LARGE = 45_000
 """Larger worlds are searched by `malachi-model findings --remedies` alone."""
@@ -140,7 +139,7 @@ def test_remedies_are_tried_and_told(capsys: pytest.CaptureFixture[str]) -> None
     code = run(["findings", "F26", "--remedies", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("remedies")))
+    validator("remedies").validate(report)
     assert code == Exit.OK
     assert report["remedies"][0]["scope"] == "lateness"
     assert not any(each["problems"] for each in report["remedies"])
@@ -194,7 +193,7 @@ def test_the_account_of_places_keeps_to_its_schema(capsys: pytest.CaptureFixture
     code = run(["findings", "--places", "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("places")))
+    validator("places").validate(report)
     assert code == Exit.OK
     assert len(report["places"]) == len(PLACES)
 

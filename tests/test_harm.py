@@ -6,11 +6,9 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages.sequences import scene_of
 from malachi_model.checker.search.explore import search
@@ -30,6 +28,7 @@ from malachi_model.checker.world.harms import (
 from malachi_model.checker.world.scopes import scope_named
 from malachi_model.checker.world.seeding import judged_by
 from malachi_model.reference.producing import encoded_size
+from tests.schemas import validator
 
 MANUAL = (Path(__file__).parents[1] / "docs" / "clients.md").read_text("utf-8")
 HARMFUL = [each for each in DEFECTS if not why_harmless(each)]
@@ -95,7 +94,7 @@ def test_the_command_tells_harm_and_its_absence_and_saves_the_run(tmp_path, caps
     code = run(["defects", "D132", "D27", "--harm", "--format", "json", "--out", str(tmp_path)])
     report = json.loads(capsys.readouterr().out)
 
-    jsonschema.validate(report, json.loads(schema_text("defects")))
+    validator("defects").validate(report)
     assert code == Exit.OK
     assert ([row["name"] for row in report["defects"]], [*report["harmless"]]) == (
         ["D132"],

@@ -1,7 +1,7 @@
 """The architecture: imports point down, and nothing imports itself in a circle."""
 
 import ast
-from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import networkx as nx
@@ -26,8 +26,10 @@ def dotted(path: Path) -> str:
 KNOWN = {dotted(path) for path in modules()}
 
 
-def imports(path: Path) -> Iterator[str]:
+@cache
+def imports(path: Path) -> list[str]:
     """The modules of the three floors that a module imports, wherever in it."""
+    found = []
     for node in ast.walk(ast.parse(path.read_text("utf-8"))):
         names: list[str] = []
         if isinstance(node, ast.Import):
@@ -36,7 +38,8 @@ def imports(path: Path) -> Iterator[str]:
             module = f"{node.module}.".removeprefix("malachi_model.")
             names = [f"{module}{alias.name}" for alias in node.names]
             names = [name if name in KNOWN else module[:-1] for name in names]
-        yield from (name for name in names if name.split(".")[0] in FLOORS)
+        found += names
+    return [name for name in found if name.split(".")[0] in FLOORS]
 
 
 def name_of(path: Path) -> str:

@@ -6,12 +6,12 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import click
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.main import cli, run
 from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.conform.reports import events
+from tests.schemas import validator
 
 DATA = Path(__file__).parent / "data"
 RECORDING = min((DATA / "traces" / "scenarios").glob("*.jsonl"))
@@ -50,7 +50,7 @@ def test_the_whole_output_keeps_to_its_schema(
 
     report = json.loads(capsys.readouterr().out)
     assert report["schema"] == f"malachi-model/{schema}/1"
-    jsonschema.validate(report, json.loads(schema_text(schema)))
+    validator(schema).validate(report)
 
 
 def with_json(command: click.Command, name: str) -> Iterator[str]:
@@ -97,7 +97,7 @@ def test_each_line_of_a_stream_of_events_keeps_to_its_schema(
     transition = SimpleNamespace(op="produce", name="f1 produces")
     left_out = events.left_out("roll", SimpleNamespace(transition=transition, reason="it is late"))  # type: ignore[arg-type]
 
-    schema = jsonschema.Draft202012Validator(json.loads(schema_text("conform-events")))
+    schema = validator("conform-events")
     lines = [json.loads(line) for line in path.read_text("utf-8").splitlines()]
     for line in (*lines, left_out):
         schema.validate(line)

@@ -5,12 +5,10 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.mutants import exit_of, write_text
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.workshop import runs as running
 from malachi_model.checker.workshop.mutants import (
@@ -35,6 +33,7 @@ from malachi_model.checker.workshop.runs import (
     is_named,
 )
 from malachi_model.reference import rolling
+from tests.schemas import validator
 
 ALL = mutants_of(ROOT / "reference")
 
@@ -308,7 +307,7 @@ def test_a_run_says_which_survived_and_the_share_of_each_module(
 def test_the_json_of_a_run_keeps_to_its_schema() -> None:
     report = {"schema": "malachi-model/mutants/1", **as_json(RESULT, 0, RESULT.problems())}
 
-    jsonschema.validate(json.loads(json.dumps(report)), json.loads(schema_text("mutants")))
+    validator("mutants").validate(json.loads(json.dumps(report)))
     assert (report["killed"], report["survived"], report["raised"]) == (1, 1, 1)
 
 

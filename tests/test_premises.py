@@ -5,6 +5,7 @@ import json
 import sys
 from collections.abc import Callable
 from dataclasses import replace
+from functools import cache
 from importlib.resources import files
 from types import FrameType
 
@@ -27,9 +28,10 @@ from tests.law_cases_whole import CASES
 from tests.search_models import counters
 
 
-def progress_of(scope: Scope) -> set[str]:
+@cache
+def progress_of(scope: str) -> set[str]:
     """The progress goals of a world."""
-    return {goal.name for goal in scope.build().progress}
+    return {goal.name for goal in scope_named(scope).build().progress}
 
 
 DEFAULT = [scope for scope in SCOPES if scope.level is Level.QUICK]
@@ -39,7 +41,7 @@ TURNED = [
     each
     for each in to_negate()
     if each.scope.size is not None
-    and (each.scope.size.states < SIZEABLE or each.law not in progress_of(each.scope))
+    and (each.scope.size.states < SIZEABLE or each.law not in progress_of(each.scope.name))
 ]
 
 

@@ -14,11 +14,9 @@ from queue import SimpleQueue
 from subprocess import PIPE
 from typing import TYPE_CHECKING, Any, cast
 
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.prove.obligations import CUT, law_names, obligations
 from malachi_model.checker.prove.paths import Draw
@@ -39,6 +37,7 @@ from malachi_model.checker.world.behaviours.rules import REFERENCE
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.projection import seen_by
 from malachi_model.spec.truth import Seen
+from tests.schemas import validator
 
 if TYPE_CHECKING:
     from malachi_model.reference.frontend import Frontend
@@ -53,7 +52,7 @@ def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int, Any]:
     code = run(["prove", *arguments, "--format", "json"])
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("prove")))
+    validator("prove").validate(report)
     return code, report
 
 
@@ -85,7 +84,7 @@ def test_every_law_is_listed_with_who_judges_it(capsys: pytest.CaptureFixture[st
     run(["prove", "--list", "--format", "json"])
     report = json.loads(capsys.readouterr().out)
 
-    jsonschema.validate(report, json.loads(schema_text("laws")))
+    validator("laws").validate(report)
     found = {law["law"]: law for law in report["laws"]}
     assert {name for name, law in found.items() if law["is_proved"]} == set(law_names())
     assert {name for name, law in found.items() if law["scopes"]} >= {"a_requested_roll_is_owed"}
@@ -190,7 +189,6 @@ def test_a_process_that_is_killed_leaves_its_step_unknown() -> None:
     assert results.get(timeout=60)["unknown"] == "the process that worked on it ended"
 
 
-@pytest.mark.usefixtures("as_in_the_foreground")
 def test_an_interrupt_ends_all_processes_and_is_told_in_one_line() -> None:
     command = [sys.executable, "-m", "malachi_model.checker", "prove", "--fresh"]
     with subprocess.Popen(

@@ -7,13 +7,11 @@ from pathlib import Path
 from typing import Any
 
 import cvc5
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands import prove as command
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.prove import Outcome, write_text
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.prove.obligations import law_names, obligations
 from malachi_model.checker.prove.proving import (
@@ -32,6 +30,7 @@ from malachi_model.checker.world.behaviours.rules import REFERENCE, Rules
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Dispatch, Offset
+from tests.schemas import validator
 
 RESTING: Mapping[str, tuple[str, str, int]] = {
     "a_copy_begins_where_its_segment_is_listed": (
@@ -120,7 +119,7 @@ def only(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
 def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int, Any]:
     code = run(["prove", "--segments", "1", *arguments, "--format", "json"])
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text("prove")))
+    validator("prove").validate(report)
     return code, report
 
 

@@ -7,19 +7,18 @@ from random import Random
 from typing import Any
 
 import pytest
-from jsonschema import Draft202012Validator
 
 from malachi_model.checker.cases.exporting import export_case
 from malachi_model.checker.cases.files import load
 from malachi_model.checker.cases.machine import CALLS
 from malachi_model.checker.cases.replaying import replay_paths
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from tests.recordings import Line, lines_of, path_of, written
+from tests.schemas import validator
 
 CASE = Path(__file__).parent / "data" / "cases" / "calls" / "other-offset-is-adopted.toml"
-SCHEMA = Draft202012Validator(json.loads(schema_text("recording")))
+SCHEMA = validator("recording")
 NUMBER = "189"
 
 

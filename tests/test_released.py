@@ -18,12 +18,12 @@ from enum import Enum
 from pathlib import Path
 
 import click
-import jsonschema
 import pytest
 
 from malachi_model.checker.commands.main import cli, run
 from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
+from tests.schemas import validator
 
 DATA = Path(__file__).parent / "data" / "released"
 DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8")).get("difference", [])
@@ -170,7 +170,7 @@ def test_every_fault_and_finding_is_told_as_it_was(command, capsys):
     run([command, "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
-    jsonschema.validate(report, json.loads(schema_text(command)))
+    validator(command).validate(report)
     today = by_name(report[command])
     old = by_name(released(command)[command])
     assert unexplained(lost(old, today, f"/{command}")) == []

@@ -59,9 +59,8 @@ NAMED = re.compile(r"(?<=`)[a-z ]+(?=`)|\w+")
 KNOWN = {defect.name for defect in DEFECTS} | {finding.name for finding in FINDINGS}
 
 
-def judged_by(scope: Scope) -> set[str]:
+def judged_by(model) -> set[str]:
     """The laws, goals and rules of a world."""
-    model = scope.build()
     return {
         *(law.name for law in model.laws),
         *(law.name for law in model.step_laws),
@@ -74,8 +73,9 @@ def judged_by(scope: Scope) -> set[str]:
 @pytest.mark.parametrize("scope", SEARCHED, ids=lambda scope: scope.name)
 def test_beside_each_bound_stands_what_needs_it_so_large(scope: Scope) -> None:
     """A named defect or finding, or a law, goal or rule of the world that would be idle."""
-    bounds, known = scope.build().bounds, judged_by(scope) | KNOWN
-    limited = {limit.bound for limit in scope.build().limits}
+    model = scope.build()
+    bounds, known = model.bounds, judged_by(model) | KNOWN
+    limited = {limit.bound for limit in model.limits}
 
     bare = {name for name in limited - set(scope.needs) if not NOTHING.fullmatch(bounds[name])}
     unknown = {

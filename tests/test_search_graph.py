@@ -8,13 +8,11 @@ from collections.abc import Sequence
 from itertools import product
 from pathlib import Path
 
-import jsonschema
 import networkx as nx
 import pytest
 
 from malachi_model.checker.commands import checking as check_command
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.graph import (
@@ -34,6 +32,7 @@ from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.search.report import ModelError
 from malachi_model.checker.world.fencecore import fencecore
 from malachi_model.checker.world.kinds import Scope
+from tests.schemas import validator
 from tests.search_models import below, counters
 from tests.toys import diners, relay
 
@@ -261,7 +260,7 @@ def test_the_command_writes_json_that_keeps_to_its_schema(
     code = run(["graph", "toy", "--format", "json", "--where", "left fork=free"])
 
     graph = json.loads(capsys.readouterr().out)
-    jsonschema.validate(graph, json.loads(schema_text("graph")))
+    validator("graph").validate(graph)
     assert code == Exit.OK
     assert {node["parts"]["left fork"] for node in graph["nodes"]} == {"free"}
 

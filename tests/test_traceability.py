@@ -4,7 +4,7 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-import jsonschema
+import jsonschema_rs
 import pytest
 
 from malachi_model.checker.commands.main import run
@@ -139,7 +139,7 @@ def test_the_table_has_four_forms(table: tuple[Row, ...]) -> None:
     few = table[:3]
     schema = json.loads(schema_text("trace"))
 
-    jsonschema.validate({"schema": "malachi-model/trace/1", **as_json(table, ())}, schema)
+    jsonschema_rs.validate(schema, {"schema": "malachi-model/trace/1", **as_json(table, ())})
     for form in (as_text, as_markdown, as_html):
         for row in few:
             assert row.clause.id in form(few, ["RNG-1: a hole"])
