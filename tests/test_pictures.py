@@ -13,7 +13,6 @@ from malachi_model.checker.pages.graphs import (
     drawings,
     drawn,
     lineage,
-    packages,
     rendered,
 )
 from malachi_model.checker.pages.sequences import Event, Scene, sequence_svg
@@ -112,8 +111,8 @@ def test_without_a_renderer_it_is_said_what_is_missing() -> None:
         rendered(drawn("few", "Few", {("a", "b"): "go"}), ("no-such-program",))
 
 
-def test_imports_of_packages_point_down() -> None:
-    drawing = packages()
+def test_imports_of_packages_point_down(made: tuple[Drawing, ...]) -> None:
+    (drawing,) = (each for each in made if each.name == "packages")
 
     assert "malachi_model.checker.search to reference" not in drawing.description
     assert "reference to spec" in drawing.description

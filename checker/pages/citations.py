@@ -158,6 +158,8 @@ def citations(page: Path, file: str) -> tuple[tuple[Place, tuple[str, ...]], ...
 
 
 def _citing(source: str, file: str) -> Iterator[tuple[Place, tuple[str, ...]]]:
+    if not ID.search(source):
+        return
     lines, tree = source.splitlines(), ast.parse(source)
     doc = ast.get_docstring(tree) or ""
     yield Place(file, 1, Path(file).stem, first_words(doc)), _ids(doc)

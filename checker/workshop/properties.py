@@ -89,7 +89,8 @@ def by_tests(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
     """For each property the tests that name it."""
     found: defaultdict[str, list[str]] = defaultdict(list)
     for page in pages:
-        for node in ast.walk(ast.parse(page.read_text("utf-8"))):
+        source = page.read_text("utf-8")
+        for node in ast.walk(ast.parse(source)) if NAMED.search(source) else ():
             if isinstance(node, ast.FunctionDef) and node.name.startswith("test_"):
                 for name in dict.fromkeys(NAMED.findall(ast.get_docstring(node) or "")):
                     found[name].append(f"{page.name}::{node.name}")
