@@ -30,13 +30,6 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return copied
 
 
-@pytest.fixture(autouse=True)
-def _removed_at_once(tmp_path):
-    """An installation has thousands of files, which a later run of pytest would have to remove."""
-    yield
-    shutil.rmtree(tmp_path)
-
-
 def shell_steps() -> list[dict]:
     """The steps of the action that run in a shell."""
     return [step for step in ACTION["runs"]["steps"] if "run" in step]
