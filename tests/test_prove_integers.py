@@ -8,6 +8,8 @@ from malachi_model.checker.prove.integers import NotSymbolicError, unknown, valu
 from malachi_model.checker.prove.paths import ExcludedError, Explorer, Given
 from malachi_model.checker.prove.solving import Solver, UndecidedError
 from malachi_model.checker.prove.stand_ins import Blob, measured, measuring, run_of
+from malachi_model.checker.search.model import Step
+from malachi_model.checker.world import transitions
 from malachi_model.checker.world.behaviours.parts import (
     BROKERS,
     RANGE,
@@ -259,3 +261,11 @@ def test_outside_of_a_measured_block_nothing_has_changed() -> None:
     assert measured([1, 2]) == 2
     assert measured(Blob(7)) == 7
     assert produce_plan.__globals__.get("len") is None
+
+
+def test_what_a_step_showed_on_one_path_is_not_kept_for_another():
+    step, parts = Step("idle", "idle", (), (), list), {}
+    assert transitions.outcome_of(step, parts, parts) is transitions.outcome_of(step, parts, parts)
+    with measuring():
+        first = transitions.outcome_of(step, parts, parts)
+        assert transitions.outcome_of(step, parts, parts) is not first

@@ -369,3 +369,9 @@ def test_counts_and_traces_are_the_same_for_every_hash_seed_and_number_of_worker
 
     assert len(told) == 1
     assert told.pop().startswith("compiled 235 570 ")
+
+
+@pytest.mark.parametrize("expected", [1, 23_867, 10**12])
+def test_an_expected_size_changes_nothing_that_is_found(expected):
+    report = search(fencecore(2, 2, 1), options=compiled(expected_states=expected))
+    assert (report.states, report.transitions, report.depth) == (23_867, 119_514, 26)
