@@ -8,8 +8,9 @@ from typing import Any
 
 from malachi_model.checker.inputs import UnreadableError, read_text, read_toml
 from malachi_model.checker.wording import MistakeError, unknown
+from malachi_model.checker.world.behaviours.parts import Left, Troubles
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, Script, World
-from malachi_model.checker.world.kinds import Level
+from malachi_model.checker.world.kinds import Level, Size
 
 Table = Mapping[str, Any]
 
@@ -32,6 +33,28 @@ OF_A_SCRIPT: Table = {
     "last": [""],
     "unreliable": [""],
 }
+OF_LEFT: Table = {
+    **{each.name: each.default for each in fields(Left)},
+    "keys": [0],
+    "shapes": [[0]],
+    "own": [[0]],
+}
+TABLES: Mapping[str, Table] = {
+    "future": OF_LEFT,
+    "before": OF_LEFT,
+    "troubles": {each.name: each.default for each in fields(Troubles)},
+}
+"""The tables of a world with a consumer."""
+OF_A_WORLD: Table = {
+    **{each.name: each.default for each in fields(World) if isinstance(each.default, int)},
+    **dict.fromkeys(("like", "retainer", "settles"), ""),
+    **{key: [""] for key in ("sweepers", "kinds", "duties", "idle")},
+    **{key: [0] for key in ("refreshes", "splits", "budgets")},
+    **{key: {} for key in ("restarts", "script", *TABLES)},
+    "batches": [[(0, "")]],
+    "reshapes": [[0]],
+}
+"""The settings that TOML can say. A tuple stands for any of its types."""
 UNRELIABLE = (
     *("batches", "followers", "fences", "commands", "replies", "vnodes", "recoveries", "reads"),
     "stray answers",
@@ -57,9 +80,11 @@ def read_entries() -> Mapping[str, Table]:
 
 def mistake(scope: str, words: str, reason: str) -> MistakeError:
     """An error at the first line of a scope's entry that has some words, or else at its heading."""
-    heading = re.compile(rf'\["?{re.escape(scope.partition(":")[0])}[]."]')
+    text = read_text(_file())
+    entry = scope if f'["{scope}"' in text else scope.partition(":")[0]
+    heading = re.compile(rf'\["?{re.escape(entry)}[]."]')
     lines, is_inside = {}, False
-    for number, line in enumerate(read_text(_file()).split("\n"), 1):
+    for number, line in enumerate(text.split("\n"), 1):
         is_inside = bool(heading.match(line)) if line.startswith("[") else is_inside
         if is_inside and not line.startswith(("sentence", "#")):
             lines[number] = line
@@ -74,16 +99,42 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
         return
     yield from _mistyped(entry, KEYS)
     yield from _unknown("level", [entry.get("level", Level.QUICK)], [*map(str, Level)])
+    if "size" in entry and len(entry["size"]) != len(fields(Size)):
+        yield "size", "`size` has to be [states, transitions, depth]"
+    if "level" in entry and "sentence" not in entry:
+        yield "level", "a scope with a `level` needs a `sentence` that says what it is for"
+    needs = entry.get("needs", {})
+    yield from _mistyped(needs, dict.fromkeys(needs, ""))
+    for bound, found in entry.get("beyond", {}).items():
+        if not isinstance(found, list) or [*map(type, found)] not in ([str, int], [str, int, str]):
+            yield (
+                "beyond",
+                f"`beyond.{bound}` has to be [settings, states] or [settings, states, end]",
+            )
     world = entry.get("world", {})
     if "script" in world:
         yield from _mistyped(world, BESIDE_A_SCRIPT)
         yield from _mistyped(world["script"], OF_A_SCRIPT)
         yield from _of_script(Script(**world["script"]), world.get("faults"))
         return
-    yield from _unknown("setting", world, ["like", *(each.name for each in fields(World))])
+    yield from _mistyped(world, OF_A_WORLD)
+    for key, examples in TABLES.items():
+        yield from _mistyped(world.get(key, {}), examples)
+    restarts = world.get("restarts", {})
+    yield from _mistyped(restarts, dict.fromkeys(restarts, 0))
     for key, kind in (("kinds", Fault), ("duties", Duty)):
         named = [str(each).lower() for each in world.get(key, ())]
         yield from _unknown(kind.__name__.lower(), named, [each.name.lower() for each in kind])
+
+
+def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
+    """The settings that do not fit the others, as the word to blame and the reason."""
+    if len(world.refreshes) != (count := len(world.frontends)):
+        yield "refreshes", f"`refreshes` needs a number for each frontend: `batches` has {count}"
+    if not world.segments:
+        yield "segments", "`segments` has to be 1 or more"
+    named = [*world.sweepers, *world.restarts, *filter(None, [world.retainer])]
+    yield from _unknown("frontend", named, world.frontends)
 
 
 def _of_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
@@ -115,11 +166,15 @@ def _mistyped(table: Table, examples: Table) -> Iterator[tuple[str, str]]:
 
 
 def _is_like(value: object, example: object) -> bool:
+    if isinstance(example, tuple):
+        return any(_is_like(value, each) for each in example)
     if isinstance(value, list) and isinstance(example, list):
         return all(_is_like(each, example[0]) for each in value)
     return type(value) is type(example) and not (isinstance(value, int) and value < 0)
 
 
 def _type_of(example: object, plural: str = "") -> str:
+    if isinstance(example, tuple):
+        return " or ".join(_type_of(each, plural) for each in example)
     inner = f" of {_type_of(example[0], 's')}" if isinstance(example, list) else ""
     return TYPES[type(example)] + plural + inner

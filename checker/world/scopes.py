@@ -15,6 +15,7 @@ from malachi_model.checker.world.behaviours.worlds import (
     parsed,
     world_named,
 )
+from malachi_model.checker.world.entries import mistake
 from malachi_model.checker.world.fencecore import fencecore
 from malachi_model.checker.world.formatting import (
     of_calls,
@@ -76,7 +77,9 @@ def listed_scopes() -> Iterator[Scope]:
     for name, entry in listed().items():
         if "sentence" in entry:
             scope = scope_with(name, entry["sentence"])
-            assert scope is not None, f"{name} names a world"
+            if scope is None:
+                reason = "the name means no world: add a table `world`, or write as `roll:faults=2`"
+                raise mistake(name, "", reason)
             size = Size(*entry["size"]) if "size" in entry else None
             level = Level(entry["level"]) if "level" in entry else None
             needs, findings = entry.get("needs", {}), tuple(entry.get("findings", ()))

@@ -9,6 +9,7 @@ from functools import partial
 from typing import cast
 
 from malachi_model.checker.search.model import Model, ProgressGoal
+from malachi_model.checker.wording import unknown
 from malachi_model.checker.world.behaviours.parts import (
     RANGE,
     TOPIC,
@@ -25,6 +26,7 @@ from malachi_model.checker.world.behaviours.parts import (
     copy_named,
 )
 from malachi_model.checker.world.behaviours.settings import World
+from malachi_model.checker.world.entries import mistake
 from malachi_model.checker.world.projection import blocks_of, listing_of, sources_of, stream_of
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import Frontend
@@ -54,6 +56,8 @@ def with_progress(model: Model, world: World, findings: Collection[str] = ()) ->
     """The same model, judged also on what its world comes to in the end, but for findings."""
     if world.settles is None:
         return model
+    if world.settles not in FAIR:
+        raise mistake(model.name, "settles", unknown("kind of progress", world.settles, FAIR))
     fair = FAIR[world.settles] & {step.rule_name for step in model.steps}
     goals = model.goals if world.settles in {"owed rolls", "reshapes", "writes", "pages"} else ()
     progress = tuple(

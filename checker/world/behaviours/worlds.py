@@ -21,7 +21,7 @@ from malachi_model.checker.world.behaviours.rules import (
     serve_what_a_majority_holds,
 )
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, Script, World
-from malachi_model.checker.world.entries import read_entries
+from malachi_model.checker.world.entries import conflicts_in, mistake, read_entries
 from malachi_model.checker.world.goals import kind_of
 from malachi_model.spec.values import replace
 
@@ -97,7 +97,12 @@ def worlds() -> Mapping[str, World]:
                 settings = {"batches": (), "refreshes": (), "budgets": (1, 2)} | settings
                 for key, counts in (("future", Left), ("before", Left), ("troubles", Troubles)):
                     settings[key] = counts(**settings.get(key, {}))
-            found[name] = replace(found.get(settings.pop("like", ""), World()), **settings)
+            like = settings.pop("like", "")
+            if like and like not in found:
+                raise mistake(name, "like", f"no world {like!r} stands above this one")
+            found[name] = replace(found.get(like, World()), **settings)
+            for word, reason in conflicts_in(found[name]):
+                raise mistake(name, word, reason)
     return found
 
 
