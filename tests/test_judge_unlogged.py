@@ -62,7 +62,7 @@ def test_one_seal_closes_one_range_and_journals_one_command(seals, is_wrong):
         assert bool(log(looking(NONE, *both), later, kinds=()).impossible) == is_wrong
 
 
-@pytest.mark.parametrize("counts", [3, [], {"seal": -1}, {"seal": "many"}])
+@pytest.mark.parametrize("counts", [3, [], {"seal": -1}, {"seal": "many"}, {"seals": 1}])
 def test_counts_that_cannot_be_read_are_told(counts):
     assert log(looking(counts, OPEN), kinds=()).exit() == Exit.USAGE
 

@@ -23,7 +23,8 @@ from malachi_model.checker.judge.logs.stamps import (
 )
 from malachi_model.checker.protocol.calls import CALLS
 from malachi_model.checker.protocol.codecs import key_text
-from malachi_model.checker.protocol.terms import count, fields
+from malachi_model.checker.protocol.terms import MalformedError, Term, count, fields
+from malachi_model.checker.wording import unknown
 from malachi_model.reference import rolling
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.replies import Ok
@@ -272,6 +273,15 @@ class Known(NamedTuple):
     counts: Counts
 
 
+def counts_of(told: Term) -> Counts:
+    """What the field `unlogged` says."""
+    given = fields(told, "unlogged")
+    for kind in given:
+        if kind not in KINDS:
+            raise MalformedError(f"in unlogged, {unknown('kind of event', kind, KINDS)}")
+    return {kind: count(each, "unlogged") for kind, each in given.items()}
+
+
 class LastStamps:
     """The last stamp of each range of one frontend."""
 
@@ -288,8 +298,7 @@ class LastStamps:
         """Where a stamp cannot follow the last ones. `learned` are ranges whose ends are known."""
         may, counted = unseen(event.header.kinds), self._counts
         if may.kinds and (told := event.fields.get("unlogged", {})) != counted:
-            given = fields(told, "unlogged").items()
-            self._counts = {kind: count(each, "unlogged") for kind, each in given}
+            self._counts = counts_of(told)
         for range_id, now in before.ranges.items():
             known = self._ranges.get(range_id)
             if known is None or known.stamp is now:
