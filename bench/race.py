@@ -82,7 +82,7 @@ def drive(lane: Lane, size: Size, limit: float, caches: Path) -> None:
     """Run an entrant once more; what it keeps between runs is kept in `caches`."""
     if lane.ready is None or lane.note or lane.wrong:
         return
-    kept = {"XDG_CACHE_HOME": str(caches), "NUMBA_CACHE_DIR": str(caches / "numba")}
+    kept = {"XDG_CACHE_HOME": str(caches)}
     try:
         ended = run(lane.ready.command, lane.ready.folder, limit, kept)
         lane.counts = lane.ready.counts(ended.output)

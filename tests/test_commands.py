@@ -422,7 +422,7 @@ def test_a_small_check_loads_no_heavy_library() -> None:
     probe = (
         "import sys; from malachi_model.checker.commands.main import run;"
         "run(['check', 'fencecore-1-1-1']);"
-        "sys.exit(sorted({'numba', 'numpy', 'networkx', 'rich'} & set(sys.modules)) or 0)"
+        "sys.exit(sorted({'llvmlite', 'numpy', 'networkx', 'rich'} & set(sys.modules)) or 0)"
     )
 
     done = subprocess.run([sys.executable, "-c", probe], capture_output=True, check=False)

@@ -17,7 +17,6 @@ from malachi_model.checker.commands import entry
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.search.breadth_first import search as plain_search
-from malachi_model.checker.search.compiled.machinecode import COMPILING
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import REQUEST, Report
 from malachi_model.checker.world import searches
@@ -117,10 +116,7 @@ def test_a_signal_ends_a_check_for_programs_with_what_it_found() -> None:
     assert process.returncode == Exit.UNFINISHED
     assert [each["verdict"] for each in report["scopes"]] == ["holds", "unfinished"]
     assert report["scopes"][1]["stopped_by"] == "interrupt"
-    *notices, last = err.splitlines()
-    assert last == f"malachi-model: interrupted in {LARGE}"
-    # Said where the machine code of the search is not on disk yet.
-    assert notices in ([], [f"malachi-model: {COMPILING}"])
+    assert err.splitlines() == [f"malachi-model: interrupted in {LARGE}"]
 
 
 def processor_seconds(pid: int) -> float:

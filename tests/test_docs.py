@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands import manual
-from malachi_model.checker.search.compiled.machinecode import COMPILING
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = sorted((ROOT / "docs").glob("*.md"))
@@ -33,8 +32,7 @@ def typed(block: str) -> list[tuple[str, str]]:
 
 
 def is_shown(shown: str, printed: str) -> bool:
-    """Whether a page shows what was printed, but for the note of a first run."""
-    printed = "".join(line for line in printed.splitlines(keepends=True) if COMPILING not in line)
+    """Whether a page shows what was printed."""
     pattern = ".*".join(map(re.escape, shown.strip().split("...")))
     return re.fullmatch(pattern, printed.strip(), re.DOTALL) is not None
 

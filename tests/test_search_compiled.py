@@ -7,7 +7,6 @@ import sys
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
-from types import ModuleType
 
 import pytest
 
@@ -16,6 +15,7 @@ from malachi_model.checker.search.cache import FOLDER_VARIABLE
 from malachi_model.checker.search.compiled import compiling, kernels, machinecode
 from malachi_model.checker.search.compiled import search as compiled_search
 from malachi_model.checker.search.compiled.memory import Block
+from malachi_model.checker.search.compiled.partitions import Partition
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Report
@@ -111,8 +111,8 @@ def test_fencecore_has_exactly_the_states_known_of_it(workers: int) -> None:
     assert (report.states, report.transitions, report.depth) == (1_759_222, 12_119_282, 36)
 
 
-def drawn(seed):
-    """Steps that read and write random parts."""
+def drawn(seed, idle=0):
+    """Steps that read and write random parts, with so many that are never taken in front."""
     draw, names = random.Random(seed), "abcdef"
 
     def step(number):
@@ -126,7 +126,8 @@ def drawn(seed):
         }
         return Step(str(number), "any", reads, writes, lambda *values: table[values])
 
-    steps = tuple(map(step, range(16)))
+    never = (Step(f"idle {number}", "any", (), (), list) for number in range(idle))
+    steps = (*never, *map(step, range(16)))
     law = Law("not_all_twos", "T-1", "", tuple(names), lambda *values: sum(values) < 12)
     return Model("drawn", dict.fromkeys(names, 0), steps, (law,) * (seed % 2))
 
@@ -138,6 +139,29 @@ def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
     model = drawn(seed)
 
     assert same(search(model, options=compiled(plain_states=1)), search(model, options=PLAIN))
+
+
+@pytest.mark.parametrize("idle", [0, 55, 120])
+@pytest.mark.parametrize("seed", range(20, 40))
+def test_skipping_successors_of_commuting_steps_changes_no_layer_and_no_trace(seed, idle):
+    """An arrival has two words of bits, and the last one stands for all later steps."""
+    model = drawn(seed, idle)
+
+    assert same(search(model, options=compiled(plain_states=1)), search(model, options=PLAIN))
+
+
+def test_most_successors_of_fencecore_never_reach_the_visited_set(monkeypatch):
+    offered, take_in = [], Partition.take_in
+
+    def counting(partition, machine, rows):
+        offered.append(rows[1])
+        take_in(partition, machine, rows)
+
+    monkeypatch.setattr(Partition, "take_in", counting)
+
+    report = search(fencecore(2, 3, 1), options=compiled())
+
+    assert report.states == 79_149 < sum(offered) < 0.6 * report.transitions
 
 
 def wide(parts: int, most: int) -> Model:
@@ -210,7 +234,7 @@ import sys
 from malachi_model.checker.world.fencecore import fencecore
 from malachi_model.checker.search.explore import search
 assert search(fencecore(2, 1, 1)).states == 2_857
-print(sorted({"numba", "numpy", "llvmlite", "networkx"} & sys.modules.keys()))
+print(sorted({"numpy", "llvmlite", "networkx"} & sys.modules.keys()))
 """
 
 
@@ -225,67 +249,48 @@ def test_a_small_world_needs_no_compiler() -> None:
 def test_machine_code_is_compiled_once_and_read_from_then_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    compiled_for: list[str] = []
+    compiled_for = []
 
-    def compile_it(module: ModuleType) -> machinecode.Code:
-        compiled_for.append(module.__name__)
-        return {"expand": ("symbol", b"code")}
+    def compile_it(_source, constants, _called):
+        compiled_for.append(constants["WORDS"])
+        return b"code"
 
     monkeypatch.setattr(compiling, "machine_code", compile_it)
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
 
     codes = [machinecode.stored_or_compiled(words) for words in (1, 1, 2, 1)]
 
-    assert codes == [{"expand": ("symbol", b"code")}] * 4
-    assert compiled_for == [
-        "malachi_model.checker.search.compiled.kernels_1",
-        "malachi_model.checker.search.compiled.kernels_2",
-    ]
+    assert codes == [b"code"] * 4
+    assert compiled_for == [1, 2]
 
 
 def test_damaged_machine_code_is_not_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
-    machinecode.write_code("kernels.json", {"expand": ("symbol", b"code")})
-    good = machinecode.read_code("kernels.json")
-    path = tmp_path / "kernels.json"
-    path.write_text(path.read_text("utf-8").replace("symbol", "other"), "utf-8")
+    machinecode.write_code("kernels.txt", b"code")
+    good = machinecode.read_code("kernels.txt")
+    path = tmp_path / "kernels.txt"
+    path.write_text(path.read_text("utf-8").replace(b"code".hex(), b"cold".hex()), "utf-8")
 
-    assert good == {"expand": ("symbol", b"code")}
-    assert machinecode.read_code("kernels.json") is None
-    assert machinecode.read_code("none.json") is None
+    assert good == b"code"
+    assert machinecode.read_code("kernels.txt") is None
+    assert machinecode.read_code("none.txt") is None
 
 
-def test_a_first_search_says_once_that_it_is_compiled_and_why_that_is_not_kept(
+def test_a_search_says_once_why_its_machine_code_is_not_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "file").write_text("", "utf-8")
-    monkeypatch.setattr(compiling, "machine_code", lambda _module: {"expand": ("s", b"c")})
+    monkeypatch.setattr(compiling, "machine_code", lambda *_: b"code")
     monkeypatch.setattr(machinecode, "_said", set())
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path / "file" / "below"))
     said: list[str] = []
 
     codes = [machinecode.stored_or_compiled(words, said.append) for words in (1, 2)]
 
-    assert codes == [{"expand": ("s", b"c")}] * 2
-    assert len(said) == 2
-    assert said[0] == machinecode.COMPILING
-    assert said[1].startswith("machine code is compiled anew each time: ")
-    assert said[1].endswith(f"Not a directory; name another folder by {FOLDER_VARIABLE}")
-
-
-def test_a_search_that_cannot_be_compiled_names_the_variable_and_goes_on_in_python(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("NUMBA_DISABLE_JIT", "1")
-    monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
-    monkeypatch.setattr(machinecode, "_made", {})
-    said: list[str] = []
-
-    report = search(fencecore(2, 1, 1), options=compiled(warn=said.append))
-
-    assert same(report, search(fencecore(2, 1, 1), options=PLAIN))
+    assert codes == [b"code"] * 2
     (line,) = said
-    assert line.startswith("NUMBA_DISABLE_JIT is set, which keeps numba from compiling: unset it")
+    assert line.startswith("machine code is compiled anew each time: ")
+    assert line.endswith(f"Not a directory; name another folder by {FOLDER_VARIABLE}")
 
 
 def test_a_compiler_that_would_get_too_little_memory_is_not_begun(
@@ -293,13 +298,13 @@ def test_a_compiler_that_would_get_too_little_memory_is_not_begun(
 ) -> None:
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
     monkeypatch.setattr(machinecode, "_made", {})
-    monkeypatch.setattr(machinecode, "address_space_left", lambda: 100 << 20)
+    monkeypatch.setattr(machinecode, "address_space_left", lambda: 10 << 20)
     said: list[str] = []
 
     report = search(fencecore(2, 1, 1), options=compiled(warn=said.append))
 
     assert same(report, search(fencecore(2, 1, 1), options=PLAIN))
-    assert [line.partition(" MB")[0] for line in said] == ["ulimit -v leaves 100"]
+    assert [line.partition(" MB")[0] for line in said] == ["ulimit -v leaves 10"]
 
 
 def test_a_kernel_does_in_machine_code_what_it_does_in_python() -> None:
@@ -346,6 +351,7 @@ def test_a_changed_callee_changes_the_hash_of_the_machine_code(
 TOLD = """
 import sys
 from malachi_model.checker.world.fencecore import fencecore
+from malachi_model.checker.search.compiled.partitions import Partition
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.pages.traces import story
 options = Options(engine="compiled", plain_states=20, workers=int(sys.argv[1]))

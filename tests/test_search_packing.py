@@ -51,6 +51,6 @@ def test_a_layout_holds_as_many_ids_as_its_fields_have_room_for() -> None:
     assert layout.mask([1]) == [0b11100]
 
 
-@pytest.mark.parametrize(("parts", "words"), [(63, 1), (64, 2), (127, 2), (128, 3)])
+@pytest.mark.parametrize(("parts", "words"), [(56, 1), (57, 2), (120, 2), (121, 3)])
 def test_a_row_has_no_more_words_than_its_parts_need(parts: int, words: int) -> None:
     assert layout_for([2] * parts).words == words

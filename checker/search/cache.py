@@ -8,8 +8,7 @@ else.
 import os
 import stat
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from tempfile import mkstemp
 
@@ -75,28 +74,6 @@ def write_file(name: str, text: str) -> None:
         with suppress(OSError):
             Path(part).unlink()
         raise
-
-
-@contextmanager
-def alone() -> Iterator[None]:
-    """Wait until no other process is in such a block, where the folder can be locked."""
-    from fcntl import LOCK_EX, flock  # noqa: PLC0415 - browsers have none
-
-    with ExitStack() as stack:
-        with suppress(OSError):
-            cache_folder().mkdir(parents=True, exist_ok=True)
-            number = os.open(cache_folder(), os.O_RDONLY)
-            stack.callback(os.close, number)
-            flock(number, LOCK_EX)
-        yield
-
-
-def can_write() -> bool:
-    """Answer whether files can be stored."""
-    with suppress(OSError):
-        cache_folder().mkdir(parents=True, exist_ok=True)
-        return os.access(cache_folder(), os.W_OK)
-    return False
 
 
 def why_not_kept(error: OSError) -> str:

@@ -79,7 +79,7 @@ def _told_code(code: CodeType) -> str:
     return f"{code.co_qualname} {code.co_names} {digest} {constants}"
 
 
-VERSION = 3
+VERSION = 4
 STATE, CALLS = "state.json", "calls"
 
 

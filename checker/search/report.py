@@ -189,7 +189,7 @@ class TooLittleToCompileError(NoMachineCodeError, MemoryError):
 def unloadable(error: Exception) -> NoMachineCodeError:
     """Say that a library for machine code cannot be loaded: some tell of that on many lines."""
     said = next((line.strip() for line in str(error).splitlines() if line.strip()), "")
-    return NoMachineCodeError(f"numba cannot be loaded ({type(error).__name__}: {said[:120]})")
+    return NoMachineCodeError(f"llvmlite cannot be loaded ({type(error).__name__}: {said[:120]})")
 
 
 STATES_BETWEEN_LOOKS = 256

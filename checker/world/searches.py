@@ -5,7 +5,7 @@ import sys
 import time
 from collections.abc import Callable, Generator, Sequence
 from contextlib import ExitStack, suppress
-from functools import cached_property, partial
+from functools import cached_property
 from hashlib import sha256
 from importlib import import_module
 from pathlib import Path
@@ -127,20 +127,18 @@ class Searches(ExitStack):
         if not left:
             return
         batches = _batches(jobs, left)
-        tasks: list[Callable[[], Report | None]] = [
-            partial(self.searched, job, job.search) for job in jobs
-        ]
-        compiler = None if all(jobs[at].is_small for at in left) else _load_machine_code()
-        if compiler is not None:
-            tasks.append(compiler)
-            batches = [[len(jobs)], *sorted(batches, key=lambda some: not jobs[some[0]].is_small)]
+        if not all(jobs[at].is_small for at in left):
+            _load_machine_code()
         # Done once, before the forks: watching begins, and a first model fills the common memos.
         _ = self._ran, jobs[left[0]].build()
         if len(batches) > MANY:
             import_module("malachi_model.checker.search.progress")
         with collector_paused():
-            for at, report in side_by_side(lambda task: task(), tasks, workers, batches):
-                if report is not None and report.stopped_by is None:
+            searched = side_by_side(
+                lambda job: self.searched(job, job.search), jobs, workers, batches
+            )
+            for at, report in searched:
+                if report.stopped_by is None:
                     yield at, report
 
 
@@ -160,21 +158,12 @@ def _batches(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
     return batches
 
 
-def _load_machine_code() -> Callable[[], None] | None:
-    """Load the machine code for all forks; where it is not stored, answer what compiles it."""
-    try:
+def _load_machine_code() -> None:
+    """Load the machine code for all forks. Where there is none, each search says why."""
+    with suppress(ImportError, OSError, NoMachineCodeError):
         from malachi_model.checker.search.compiled import kernels, machinecode, search  # noqa: F401, PLC0415 - slow to import
-    except (ImportError, OSError):
-        return None  # each search says why it goes on in plain Python
 
-    def load() -> None:
-        with suppress(NoMachineCodeError):
-            machinecode.machine_for(kernels.WORDS, complain)
-
-    if machinecode.is_to_be_stored(kernels.WORDS):
-        return load
-    load()
-    return None
+        machinecode.machine_for(kernels.WORDS, complain)
 
 
 def _modules() -> list[str]:

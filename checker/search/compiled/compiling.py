@@ -1,131 +1,271 @@
-"""From kernels in Python to machine code, by way of numba. Imported only where none is stored."""
+"""From kernels in Python to machine code, by way of LLVM. Imported only where none is stored.
 
-from collections.abc import Callable
-from types import FunctionType, ModuleType
-from typing import Any
+Every value of a kernel is a signed word of 64 bits, so there are no types to infer, and each
+construct of Python becomes a few lines of LLVM's language. A kernel may use assignments, `if`,
+`while`, `for` over `range`, `break`, `return`, arithmetic, comparisons, `min`, `max`,
+the constants and functions of its module, and the instructions of `memory`.
+"""
 
-from llvmlite import ir
-from numba import njit, types
-from numba.extending import intrinsic, register_jitable
+import ast
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import count
 
-from malachi_model.checker.search.compiled import memory
+import llvmlite.binding as llvm
 
-INT64 = types.int64
-OPTIONS: dict[str, Any] = {
-    "error_model": "numpy",
-    "no_cpython_wrapper": True,
-    "no_cfunc_wrapper": True,
+OPERATORS: Mapping[type, str] = {
+    ast.Add: "add",
+    ast.Sub: "sub",
+    ast.Mult: "mul",
+    ast.BitAnd: "and",
+    ast.BitOr: "or",
+    ast.BitXor: "xor",
+    ast.LShift: "shl",
+    ast.RShift: "ashr",
 }
-"""No wrapper that only Python with numba in it could call."""
-PREFETCH = "llvm.prefetch.p0"
-
-
-def machine_code(kernels: ModuleType) -> dict[str, tuple[str, bytes]]:
-    """Answer symbol and object code of every kernel, by its name."""
-    vars(kernels).update(INSTRUCTIONS)
-    for function in list(vars(kernels).values()):
-        if isinstance(function, FunctionType) and function.__module__ == kernels.__name__:
-            register_jitable(forceinline=True, no_cfunc_wrapper=True)(function)
-    return {kernel.__name__: _compiled(kernel) for kernel in kernels.CALLED}
-
-
-def _compiled(kernel: Callable[[int], int]) -> tuple[str, bytes]:
-    dispatcher: Any = njit(INT64(INT64), **OPTIONS)(kernel)
-    (result,) = dispatcher.overloads.values()
-    code: bytes = result.library._get_compiled_object()  # noqa: SLF001 - numba has no other door
-    return result.fndesc.llvm_func_name, code
-
-
-def _place(builder: Any, address: Any, index: Any, size: int = memory.WORD) -> Any:
-    word = ir.IntType(64)
-    moved = builder.add(address, builder.mul(index, word(size)))
-    return builder.inttoptr(moved, ir.IntType(8 * size).as_pointer())
-
-
-@intrinsic
-def _load(_typing: Any, _address: Any, _index: Any) -> Any:
-    def code(_context: Any, builder: Any, _signature: Any, values: Any) -> Any:
-        return builder.load(_place(builder, *values))
-
-    return INT64(INT64, INT64), code
-
-
-@intrinsic
-def _store(_typing: Any, _address: Any, _index: Any, _value: Any) -> Any:
-    def code(context: Any, builder: Any, _signature: Any, values: Any) -> Any:
-        builder.store(values[2], _place(builder, values[0], values[1]))
-        return context.get_dummy_value()
-
-    return types.none(INT64, INT64, INT64), code
-
-
-@intrinsic
-def _load_half(_typing: Any, _address: Any, _index: Any) -> Any:
-    def code(_context: Any, builder: Any, _signature: Any, values: Any) -> Any:
-        place = _place(builder, values[0], values[1], memory.HALF)
-        return builder.zext(builder.load(place), ir.IntType(64))
-
-    return INT64(INT64, INT64), code
-
-
-@intrinsic
-def _store_half(_typing: Any, _address: Any, _index: Any, _value: Any) -> Any:
-    def code(context: Any, builder: Any, _signature: Any, values: Any) -> Any:
-        place = _place(builder, values[0], values[1], memory.HALF)
-        builder.store(builder.trunc(values[2], ir.IntType(32)), place)
-        return context.get_dummy_value()
-
-    return types.none(INT64, INT64, INT64), code
-
-
-@intrinsic
-def _fetch(_typing: Any, _address: Any, _index: Any) -> Any:
-    def code(context: Any, builder: Any, _signature: Any, values: Any) -> Any:
-        byte, small = ir.IntType(8).as_pointer(), ir.IntType(32)
-        place = builder.bitcast(_place(builder, *values), byte)
-        kind = ir.FunctionType(ir.VoidType(), [byte, small, small, small])
-        function = builder.module.globals.get(PREFETCH) or ir.Function(
-            builder.module, kind, PREFETCH
-        )
-        # For reading: a fetch for writing would take shared tables away from the other core.
-        builder.call(function, [place, small(0), small(3), small(1)])
-        return context.get_dummy_value()
-
-    return types.none(INT64, INT64), code
-
-
-@intrinsic
-def _shifted(_typing: Any, _value: Any, _bits: Any) -> Any:
-    def code(_context: Any, builder: Any, _signature: Any, values: Any) -> Any:
-        return builder.lshr(*values)
-
-    return INT64(INT64, INT64), code
-
-
-@intrinsic
-def _lowest(_typing: Any, _bits: Any) -> Any:
-    def code(_context: Any, builder: Any, _signature: Any, values: Any) -> Any:
-        return builder.cttz(values[0], ir.IntType(1)(1))
-
-    return INT64(INT64), code
-
-
-@intrinsic
-def _product(_typing: Any, _left: Any, _right: Any) -> Any:
-    def code(_context: Any, builder: Any, _signature: Any, values: Any) -> Any:
-        return builder.mul(*values)
-
-    return INT64(INT64, INT64), code
-
-
-INSTRUCTIONS = {
-    "load": _load,
-    "store": _store,
-    "load_half": _load_half,
-    "store_half": _store_half,
-    "fetch": _fetch,
-    "shifted": _shifted,
-    "lowest": _lowest,
-    "product": _product,
+COMPARISONS: Mapping[type, str] = {
+    ast.Eq: "eq",
+    ast.NotEq: "ne",
+    ast.Lt: "slt",
+    ast.LtE: "sle",
+    ast.Gt: "sgt",
+    ast.GtE: "sge",
 }
-"""What each function of `checker.search.compiled.memory` is in machine code."""
+ATTRIBUTES = 'nounwind null_pointer_is_valid "no-builtins"'
+"""Addresses are offsets from the null pointer, and no function of the C library is called."""
+PLACE = (
+    "%step = mul i64 %b, {}\n%offset = add i64 %a, %step\n"
+    "%place = getelementptr i8, ptr null, i64 %offset\n"
+)
+WORD, HALF = PLACE.format(8), PLACE.format(4)
+INSTRUCTIONS: Mapping[str, tuple[str, str]] = {
+    "load": ("ab", f"{WORD}%x = load i64, ptr %place\nret i64 %x"),
+    "store": ("abc", f"{WORD}store i64 %c, ptr %place\nret i64 0"),
+    "load_half": ("ab", f"{HALF}%x = load i32, ptr %place\n%y = zext i32 %x to i64\nret i64 %y"),
+    "store_half": ("abc", f"{HALF}%x = trunc i64 %c to i32\nstore i32 %x, ptr %place\nret i64 0"),
+    # For reading: a fetch for writing would take shared tables away from the other core.
+    "fetch": ("ab", f"{WORD}call void @llvm.prefetch(ptr %place, i32 0, i32 3, i32 1)\nret i64 0"),
+    "shifted": ("ab", "%x = lshr i64 %a, %b\nret i64 %x"),
+    "product": ("ab", "%x = mul i64 %a, %b\nret i64 %x"),
+    "lowest": ("a", "%x = call i64 @llvm.cttz(i64 %a, i1 true)\nret i64 %x"),
+    "min": ("ab", "%x = call i64 @llvm.smin(i64 %a, i64 %b)\nret i64 %x"),
+    "max": ("ab", "%x = call i64 @llvm.smax(i64 %a, i64 %b)\nret i64 %x"),
+    "floor": (
+        "ab",
+        (
+            "%rounded = sdiv i64 %a, %b\n%rest = srem i64 %a, %b\n%signs = xor i64 %rest, %b\n"
+            "%down = ashr i64 %signs, 63\n%exact = icmp eq i64 %rest, 0\n"
+            "%less = select i1 %exact, i64 0, i64 %down\n%x = add i64 %rounded, %less\nret i64 %x"
+        ),
+    ),
+}
+"""The parameters and the body of each function that kernels call and do not define."""
+
+
+def machine_code(source: str, constants: Mapping[str, object], called: Iterable[str]) -> bytes:
+    """Answer an object file for this processor, in which those called are named `kernel.NAME`.
+
+    SyntaxError for what no kernel may use.
+    """
+    target = llvm.Target.from_default_triple().create_target_machine(
+        llvm.get_host_cpu_name(), llvm.get_host_cpu_features().flatten(), opt=2, jit=True
+    )
+    module = llvm.parse_assembly(translated(source, constants, set(called)))
+    module.triple, module.data_layout = target.triple, str(target.target_data)
+    module.verify()
+    options = llvm.create_pipeline_tuning_options(speed_level=2)
+    options.loop_vectorization = options.slp_vectorization = False  # measured to be no quicker
+    passes = llvm.create_pass_builder(target, options)
+    passes.getModulePassManager().run(module, passes)
+    code: bytes = target.emit_object(module)
+    return code
+
+
+def translated(source: str, constants: Mapping[str, object], called: set[str]) -> str:
+    """Answer the functions of a module in LLVM's language; those not called are inlined."""
+    texts = [
+        _defined(name, parameters, f"start:\n{body}", is_called=False)
+        for name, (parameters, body) in INSTRUCTIONS.items()
+    ]
+    nodes = [each for each in ast.parse(source).body if isinstance(each, ast.FunctionDef)]
+    arities = {name: len(parameters) for name, (parameters, _) in INSTRUCTIONS.items()}
+    arities |= {each.name: len(each.args.args) for each in nodes}
+    for node in nodes:
+        function = Function(node, constants, arities)
+        body = "\n".join(function.lines)
+        texts.append(_defined(node.name, function.parameters, body, is_called=node.name in called))
+    return "\n".join(texts)
+
+
+def _defined(name: str, parameters: Sequence[str], body: str, *, is_called: bool) -> str:
+    linkage, inlined = ("", "") if is_called else ("internal", "alwaysinline")
+    given = ", ".join(f"i64 %{each}" for each in parameters)
+    return f"define {linkage} i64 @kernel.{name}({given}) {inlined} {ATTRIBUTES} {{\n{body}\n}}"
+
+
+class Function:
+    """One function as lines of LLVM's language. Its variables lie on the stack; LLVM lifts them."""
+
+    def __init__(
+        self,
+        node: ast.FunctionDef,
+        constants: Mapping[str, object],
+        arities: Mapping[str, int],
+    ) -> None:
+        self._constants, self._arities = constants, arities
+        self._numbers = count()
+        self._exits: list[str] = []
+        """Where `break` leads, for each loop that is open."""
+        self.parameters = [each.arg for each in node.args.args]
+        names = (each for each in ast.walk(node) if isinstance(each, ast.Name))
+        stored = {each.id for each in names if isinstance(each.ctx, ast.Store)}
+        self._variables = stored.union(self.parameters)
+        self.lines = ["start.0:", *(f"%{each}.at = alloca i64" for each in sorted(self._variables))]
+        self.lines += [f"store i64 %{each}, ptr %{each}.at" for each in self.parameters]
+        self._block(node.body[1:] if ast.get_docstring(node) else node.body)
+        self.lines.append("ret i64 0")
+
+    def _block(self, statements: Sequence[ast.stmt]) -> None:
+        for each in statements:
+            self._statement(each)
+
+    def _statement(self, node: ast.stmt) -> None:  # noqa: C901 - a case for each construct
+        match node:
+            case ast.Assign(targets, value):
+                values = [self._value(each) for each in _elements(value)]
+                for target in targets:
+                    for name, each in zip(_elements(target), values, strict=True):
+                        self._set(name, each)
+            case ast.AugAssign(target, operator, value):
+                self._set(target, self._value(ast.BinOp(target, operator, value)))
+            case ast.Expr(value):
+                self._value(value)
+            case ast.Return(value):
+                self._leave(f"ret i64 {self._value(value) if value else 0}")
+            case ast.Break():
+                self._leave(f"br label %{self._exits[-1]}")
+            case ast.If(test, body, otherwise):
+                no, end = self._when(self._truth(test)), self._name()
+                self._block(body)
+                self.lines += [f"br label %{end}", f"{no}:"]
+                self._block(otherwise)
+                self._begin(end)
+            case ast.While(test, body, []):
+                head = self._begin(self._name())
+                self._exits.append(self._when(self._truth(test)))
+                self._repeat(head, body)
+            case ast.For(target, ast.Call(ast.Name("range"), [_] | [_, _] as bounds), body, []):
+                first, last = ["0", *map(self._value, bounds)][-2:]
+                counter, head = self._cell(first), self._begin(self._name())
+                now = self._made(f"load i64, ptr {counter}")
+                self._exits.append(self._when(self._made(f"icmp slt i64 {now}, {last}")))
+                self.lines.append(f"store i64 {self._made(f'add i64 {now}, 1')}, ptr {counter}")
+                self._set(target, now)
+                self._repeat(head, body)
+            case _:
+                raise _refused(node)
+
+    def _repeat(self, head: str, body: Sequence[ast.stmt]) -> None:
+        self._block(body)
+        self.lines += [f"br label %{head}", f"{self._exits.pop()}:"]
+
+    def _value(self, node: ast.expr) -> str:  # noqa: PLR0911 - one for each construct
+        """Answer a register or a number that holds the value."""
+        match node:
+            case ast.Name(name) if name in self._variables:
+                return self._made(f"load i64, ptr %{name}.at")
+            case ast.Name(name) if isinstance(constant := self._constants.get(name), int):
+                return str(int(constant))
+            case ast.Constant(int(constant)):
+                return str(int(constant))
+            case ast.BinOp(left, ast.FloorDiv(), right):
+                return self._call("floor", [left, right])
+            case ast.BinOp(left, operator, right) if type(operator) in OPERATORS:
+                name = OPERATORS[type(operator)]
+                return self._made(f"{name} i64 {self._value(left)}, {self._value(right)}")
+            case ast.UnaryOp(ast.USub() | ast.Invert() as operator, operand):
+                zero = 0 if isinstance(operator, ast.USub) else -1
+                return self._made(f"sub i64 {zero}, {self._value(operand)}")
+            case ast.Compare(left, [operator], [right]) if type(operator) in COMPARISONS:
+                name = COMPARISONS[type(operator)]
+                said = self._made(f"icmp {name} i64 {self._value(left)}, {self._value(right)}")
+                return self._made(f"zext i1 {said} to i64")
+            case ast.Call(ast.Name("min" | "max" as name) as function, [first, *rest]) if rest[1:]:
+                return self._call(name, [first, ast.Call(function, rest, [])])
+            case ast.Call(ast.Name(name), arguments, []):
+                return self._call(name, arguments)
+            case _:
+                return self._chosen(node)
+
+    def _chosen(self, node: ast.expr) -> str:
+        """The same for expressions of which only a part is evaluated."""
+        cell, end = self._cell("0"), self._name()
+        match node:
+            case ast.IfExp(test, body, last):
+                no = self._when(self._truth(test))
+                self.lines.append(f"store i64 {self._value(body)}, ptr {cell}")
+                self.lines += [f"br label %{end}", f"{no}:"]
+            case ast.BoolOp(operator, [*some, last]):
+                for each in some:
+                    value, further = self._value(each), self._name()
+                    name = "ne" if isinstance(operator, ast.And) else "eq"
+                    goes_on = self._made(f"icmp {name} i64 {value}, 0")
+                    self.lines.append(f"store i64 {value}, ptr {cell}")
+                    self.lines += [
+                        f"br i1 {goes_on}, label %{further}, label %{end}",
+                        f"{further}:",
+                    ]
+            case _:
+                raise _refused(node)
+        self.lines.append(f"store i64 {self._value(last)}, ptr {cell}")
+        self._begin(end)
+        return self._made(f"load i64, ptr {cell}")
+
+    def _call(self, name: str, arguments: Sequence[ast.expr]) -> str:
+        if self._arities.get(name) != len(arguments):
+            raise _refused(ast.Call(ast.Name(name), list(arguments), []))
+        given = ", ".join(f"i64 {self._value(each)}" for each in arguments)
+        return self._made(f"call i64 @kernel.{name}({given})")
+
+    def _truth(self, node: ast.expr) -> str:
+        return self._made(f"icmp ne i64 {self._value(node)}, 0")
+
+    def _set(self, target: ast.expr, value: str) -> None:
+        if not isinstance(target, ast.Name):
+            raise _refused(target)
+        self.lines.append(f"store i64 {value}, ptr %{target.id}.at")
+
+    def _name(self) -> str:
+        return f"n.{next(self._numbers)}"
+
+    def _made(self, instruction: str) -> str:
+        register = f"%{self._name()}"
+        self.lines.append(f"{register} = {instruction}")
+        return register
+
+    def _cell(self, value: str) -> str:
+        """Answer a further variable, which holds a value."""
+        cell = f"%{self._name()}"
+        self.lines.insert(1, f"{cell} = alloca i64")
+        self.lines.append(f"store i64 {value}, ptr {cell}")
+        return cell
+
+    def _when(self, condition: str) -> str:
+        """Go on where a condition holds; answer the label for where it does not."""
+        yes, no = self._name(), self._name()
+        self.lines += [f"br i1 {condition}, label %{yes}, label %{no}", f"{yes}:"]
+        return no
+
+    def _begin(self, label: str) -> str:
+        self.lines += [f"br label %{label}", f"{label}:"]
+        return label
+
+    def _leave(self, instruction: str) -> None:
+        self.lines += [instruction, f"{self._name()}:"]
+
+
+def _elements(node: ast.expr) -> Sequence[ast.expr]:
+    return node.elts if isinstance(node, ast.Tuple) else [node]
+
+
+def _refused(node: ast.stmt | ast.expr) -> SyntaxError:
+    return SyntaxError(f"a kernel cannot use `{ast.unparse(node).splitlines()[0]}`")

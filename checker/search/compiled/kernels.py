@@ -11,6 +11,9 @@ the number of outcomes in 16 bits, then the place of the first outcome in 32. An
 Each known row is stored once, in a log. The index of a log has entries of 32 bits: the place of a
 row in the log, counted from 1, and above it some bits of the row's hash, which spare most
 comparisons. A row counts as known only when all its words were compared.
+
+Beside its state, a row tells by which step it was first reached: its arrival. That is no part of
+what is hashed and compared; `arrivals` says what it is for.
 """
 
 from malachi_model.checker.search.compiled.memory import (
@@ -87,7 +90,9 @@ IMAGE = 63
 """Room for a renamed row."""
 TALLIES = 55
 """By asker: how many rows were answered with an outcome."""
-PLACES = 64
+SKIPPED = 64
+"""By step two words: a bit for each arrival after which its successors need not be made."""
+PLACES = 65
 """Words in a context."""
 
 BLOCK = 64
@@ -99,6 +104,8 @@ BATCH = 128
 WHO, COUNT, COUNT_MASK, START_MASK = 48, 32, 0xFFFF, 0xFFFFFFFF
 PENDING = START_MASK
 """Where the first outcome stands while nobody knows."""
+ARRIVAL, ARRIVALS = 56, 127
+"""Where the arrival stands in the first word, and the largest: a step, counted from 1."""
 MIX, MIX_AGAIN = -0x61C8864680B583EB, -0x3D4D51C2D82B14B1
 
 
@@ -119,20 +126,25 @@ def term(word: int, place: int) -> int:
     return product(word ^ shifted(word, 31), factor(place))
 
 
+def state_in(row: int, place: int) -> int:
+    """Answer a word of a row, without its arrival."""
+    return load(row, place) & (-1 if place else ~(ARRIVALS << ARRIVAL))
+
+
 def hash_of(row: int) -> int:
     """Answer the hash of a row; the lowest bit names its partition, the upper ones its slot."""
     mixed = 0
     for j in range(WORDS):
-        mixed ^= term(load(row, j), j)
+        mixed ^= term(state_in(row, j), j)
     return finished(mixed)
 
 
 def key_hash(row: int, masks: int, who: int) -> int:
     """Answer the hash of what an asker reads of a row."""
-    mixed = who
+    mixed = product(who, MIX)
     for j in range(WORDS):
-        mixed ^= term(load(row, j) & load(masks, j), j)
-    return product(mixed, MIX_AGAIN)
+        mixed += product(load(row, j) & load(masks, j), factor(j))
+    return mixed
 
 
 def difference(slot: int, row: int, masks: int) -> int:
@@ -165,19 +177,21 @@ def emit(context: int, row: int, information: int, target: int) -> int:
     """Write the successors of a row that an entry tells of; answer the address behind them."""
     count = shifted(information, COUNT) & COUNT_MASK
     outcome = load(context, OUTCOMES) + (information & START_MASK) * ((WORDS + 1) * 8)
-    keeps = load(context, KEEPS)
+    keeps, arrival = load(context, KEEPS), shifted(load(row, 0), ARRIVAL) & ARRIVALS
+    skipped = load(context, SKIPPED) + (arrival >> 6) * 8
+    store(context, TRANSITIONS, load(context, TRANSITIONS) + count)
     for _ in range(count):
-        keep = keeps + load(outcome, WORDS) * (WORDS * 8)
+        step = load(outcome, WORDS)
         for j in range(WORDS):
-            store(target, j, (load(row, j) & load(keep, j)) | load(outcome, j))
+            word = (state_in(row, j) & load(keeps, step * WORDS + j)) | load(outcome, j)
+            store(target, j, word if j else word | min(step + 1, ARRIVALS) << ARRIVAL)
         outcome += (WORDS + 1) * 8
-        target += WORDS * 8
+        target += (~shifted(load(skipped, 2 * step), arrival & 63) & 1) * (WORDS * 8)
     return target
 
 
-def hand_on(context: int, row: int, end: int) -> int:
-    """Hand the rows between two addresses to the buffers of their partitions; answer how many."""
-    count = (end - row) // (WORDS * 8)
+def hand_on(context: int, row: int, end: int) -> None:
+    """Hand the rows between two addresses to the buffers of their partitions."""
     while row < end:
         size, odd = min(BLOCK, (end - row) // (WORDS * 8)), 0
         for number in range(size):
@@ -191,7 +205,6 @@ def hand_on(context: int, row: int, end: int) -> int:
                 bits &= bits - 1
             store(context, OUT_COUNT + partition, taken)
         row += size * (WORDS * 8)
-    return count
 
 
 def room_left(context: int) -> int:
@@ -224,7 +237,7 @@ def expand(context: int) -> int:
     that the slots stay in the processor's cache.
     """
     rows, last, entries = load(context, ROWS), load(context, LAST), load(context, ENTRIES)
-    index, made, transitions = load(context, FIRST), load(context, SUCCESSORS), 0
+    index, made = load(context, FIRST), load(context, SUCCESSORS)
     while index < last and rows_that_fit(context) > 0:
         size, target = min(last - index, BLOCK, rows_that_fit(context)), made
         for turn in range(load(context, ASKERS)):
@@ -233,10 +246,9 @@ def expand(context: int) -> int:
                 row = rows + (index + lowest(enabled)) * (WORDS * 8)
                 target = emit(context, row, load(entries, lowest(enabled)), target)
                 enabled &= enabled - 1
-        transitions += hand_on(context, made, target)
+        hand_on(context, made, target)
         index += size
     store(context, NEXT, index)
-    store(context, TRANSITIONS, load(context, TRANSITIONS) + transitions)
     return 0
 
 
@@ -297,7 +309,7 @@ def answer_misses(context: int) -> int:
         target = emit(context, row, load(slot, WORDS), target)
         index += 1
     store(context, NEXT, index)
-    store(context, TRANSITIONS, load(context, TRANSITIONS) + hand_on(context, made, target))
+    hand_on(context, made, target)
     return 0
 
 
@@ -411,7 +423,7 @@ def probe(seen: int, place: int, last: int, log: int, mixed: int, row: int) -> i
         if (entry ^ tag) <= last:
             known, different = log + ((entry ^ tag) - 1) * (WORDS * 8), 0
             for j in range(WORDS):
-                different |= load(known, j) ^ load(row, j)
+                different |= state_in(known, j) ^ state_in(row, j)
             if different == 0:
                 return -1
         place = (place + 1) & last

@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from malachi_model.checker.search.compiled.kernels import ARRIVAL
+
 PRESENT = 1 << 63
 """Set in the first word of every row, so that no row is all zeros."""
 BITS = 64
@@ -76,7 +78,7 @@ def layout_for(
     growing = [part for part in eager if growth[part] > 1 or counts[part] == 1]
     widths, placed = list(needs), _placed(needs, words)
     assert placed is not None, "so many words were tried"
-    free = [BITS - (word == 0) for word in range(words)]
+    free = _room(words)
     for part, word in enumerate(placed):
         free[word] -= widths[part]
     for part in (*growing, *growing, *eager) * 2:
@@ -86,9 +88,14 @@ def layout_for(
     return _laid_out(widths, placed, words)
 
 
+def _room(words: int) -> list[int]:
+    """Answer how many bits of each word may hold ids."""
+    return [ARRIVAL, *[BITS] * (words - 1)]
+
+
 def _placed(widths: Sequence[int], words: int) -> list[int] | None:
     """Answer a word for each part, the widest part first into the emptiest word."""
-    free = [BITS - (word == 0) for word in range(words)]
+    free = _room(words)
     placed = [0] * len(widths)
     for part in sorted(range(len(widths)), key=lambda part: -widths[part]):
         word = max(range(words), key=lambda word: free[word])

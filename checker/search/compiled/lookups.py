@@ -7,7 +7,6 @@ together from the entries of its steps, so that Python is asked about single ste
 from array import array
 from collections.abc import Sequence
 from itertools import accumulate
-from operator import itemgetter
 from typing import Protocol
 from zlib import crc32
 
@@ -340,12 +339,14 @@ Group = tuple[tuple[int, ...], tuple[int, ...]]
 
 def groups_for(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Group]:
     """Answer groups that hold each step once, for steps that read these parts."""
-    sample = rows[-SAMPLE:]
+    width = max(map(max, rows), default=0).bit_length()
+    sample = [sum(each << width * at for at, each in enumerate(row)) for row in rows[-SAMPLE:]]
     counts: dict[frozenset[int], int] = {}
 
     def keys(parts: frozenset[int]) -> int:
         if parts not in counts:
-            counts[parts] = len(set(map(itemgetter(*parts), sample))) if parts else 1
+            mask = sum(((1 << width) - 1) << width * part for part in parts)
+            counts[parts] = len(set(map(mask.__and__, sample)))
         return counts[parts]
 
     groups = _with_subsets([(frozenset(parts), (step,)) for step, parts in enumerate(reads)])

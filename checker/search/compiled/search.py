@@ -14,6 +14,7 @@ from itertools import chain, pairwise, starmap
 from malachi_model.checker.search.breadth_first import Search
 from malachi_model.checker.search.checkpoints import Keeper, Place
 from malachi_model.checker.search.compiled import kernels as k
+from malachi_model.checker.search.compiled.arrivals import skipped_after
 from malachi_model.checker.search.compiled.layout import Layout, ids_in, layout_for
 from malachi_model.checker.search.compiled.lookups import (
     SAMPLE,
@@ -98,6 +99,9 @@ class Compiled:
         self._budget = budget
         self.is_torn = False
         """Whether a change of the layout failed midway: nothing can be looked up any more."""
+        self._skipped = Block(2 * len(self.tables.step_reads))
+        if not begun.is_reduced:
+            self._skipped.put(0, skipped_after(self.tables.step_reads, self.tables.step_writes))
         self._settle(0)
         self._take_over(begun)
         self._firsts, self._to = self.bounds[-1], self.ends()
@@ -137,6 +141,8 @@ class Compiled:
         askers = len(self.steps.reads) + len(self.questions.reads)
         self.partitions = self._budget.new_partitions(words, rows)
         self.buffers = [Buffers(words, self._room, askers) for _ in range(PARTITIONS)]
+        for each in self.buffers:
+            each.context.view[k.SKIPPED] = self._skipped.address
         self._keeps = Block(words * len(self.tables.step_writes))
         for step, writes in enumerate(self.tables.step_writes):
             kept = [word ^ FULL_WORD for word in self.layout.mask(writes)]

@@ -1,0 +1,32 @@
+"""Which successors of a state need not be made, because another order of steps makes them.
+
+Two steps commute if neither writes a part that the other reads or writes. Say that `t` was first
+reached from `s` by step `a`, and that an earlier step `b` commutes with `a`. Then `t.b` is also
+`s.b.a`, and `s.b` lies in no later layer than `t`. There `a` is taken, or is skipped for a still
+later step, which cannot go on for ever. So every state is found, in the same layer.
+
+A skipped step is still looked up, judged and counted. Only the visited set is spared its successor.
+"""
+
+from collections.abc import Sequence
+
+from malachi_model.checker.search.compiled.kernels import ARRIVALS
+from malachi_model.checker.search.compiled.memory import FULL_WORD
+
+
+def skipped_after(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]) -> list[int]:
+    """Answer for each step two words, with a bit for each arrival after which it is skipped.
+
+    Nothing is skipped after arrival 0, which is unknown, nor after the last, which several share.
+    """
+    written = [sum(1 << part for part in set(parts)) for parts in writes]
+    touched = [sum(1 << part for part in {*a, *b}) for a, b in zip(reads, writes, strict=True)]
+    words: list[int] = []
+    for step in range(len(reads)):
+        bits = sum(
+            1 << (later + 1)
+            for later in range(step + 1, min(len(reads), ARRIVALS - 1))
+            if not (written[step] & touched[later] or written[later] & touched[step])
+        )
+        words += bits & FULL_WORD, bits >> 64
+    return words
