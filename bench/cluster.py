@@ -40,7 +40,8 @@ LOGGED |= {"six-": RECOMMENDED, "three-": RECOMMENDED[:3]}
 """Which kinds are logged; `bare` is without stamps, and `-` without counts of unlogged calls."""
 FATES = ("none", "missed", "destroyed", "duplicate")
 """Clients miss a record; only the stores show its loss; it is lost, and a duplicate survives."""
-COLUMNS = ("differ", "departs", *LOGGED, "earliest")
+COLUMNS = ("differ", "departs", *LOGGED, "earliest", "allowed")
+"""The last: nothing is impossible, and the judge names a call that differs in an allowed way."""
 
 
 def number(name: str, default: int) -> Callable[[Any], Any]:
@@ -116,8 +117,10 @@ def detected(brokers: Sequence[FaultyBroker], seed: int) -> Counter[tuple[str, s
         found[broker.name, "departs"] += run.departure is not None
         for name, kinds in LOGGED.items():
             thin = thinned(lines, kinds, has_stamps=name != "bare", has_counts="-" not in name)
-            wrong = judged(thin).impossible
+            report = judged(thin)
+            wrong = report.impossible
             found[broker.name, name] += bool(wrong)
+            found[broker.name, "allowed"] += name == "all" and bool(report.variations) and not wrong
             if wrong and name == "all" and run.departure:
                 # A log may differ within a freedom first; `cluster` knows the first departure.
                 first = next(at for at, each in enumerate(lines) if each != correct[at]) + 1
@@ -159,7 +162,7 @@ def alarms_in(seed: int) -> tuple[int, str]:
     """How many events the log of a correct run has, and the first false alarm or claim of harm."""
     run, lines = run_with_holes(seed)
     report = judged(lines)
-    is_wrong = report.impossible or "malformed" in report.flaws
+    is_wrong = report.impossible or report.variations or "malformed" in report.flaws
     is_wrong = is_wrong or (bool(report.harm) and loss_of(run) == "none")
     return report.events, "\n".join(report.lines(1)) if is_wrong else ""
 

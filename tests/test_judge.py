@@ -99,6 +99,21 @@ def test_a_reader_that_asks_stores_in_its_own_way_is_allowed():
     assert (run.departure, judged(log_of(run)).impossible) == (None, [])
 
 
+def test_the_first_call_that_differs_in_an_allowed_way_is_named_and_fails_nothing():
+    lines, correct = (
+        list(log_of(run_of(3, each, faults=("delay",))))
+        for each in (seen("free", "", READS, careful), None)
+    )
+    differing = next(at for at, each in enumerate(lines) if each != correct[at]) + 1
+
+    report, plain = judged(lines), judged(correct)
+
+    first = report.content()["allowed"][0]
+    assert (first["first"]["line"], first["by"][:19]) == (differing, "the freedom `reads`")
+    assert any(f"log:{differing} " in each and "is allowed by" in each for each in report.lines())
+    assert (report.exit(), plain.variations) == (plain.exit(), {})
+
+
 def test_a_fault_is_found_without_stamps():
     run = run_of(1, faulty_broker_named("D58"), actions=20)
 

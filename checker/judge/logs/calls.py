@@ -19,6 +19,7 @@ from malachi_model.checker.conform.ways import (
     is_readable,
     known_of,
     other_ways,
+    remedied,
     way_of,
     ways,
 )
@@ -44,7 +45,7 @@ from malachi_model.checker.wording import in_brief
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
-from malachi_model.spec.freedoms import READS
+from malachi_model.spec.freedoms import FREEDOMS, READS
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Eof, Failed, ReadReply, Records, Refusal
 from malachi_model.spec.values import replace
@@ -169,6 +170,13 @@ def documented(front: Frontend, seen: Observed) -> Answered | None:
     return None if next(replay.left, None) else found
 
 
+def as_documented(front: Frontend, seen: Observed, check: StateCheck | None) -> Frontend | None:
+    """The state after a call, if it did exactly what the reference does."""
+    found = documented(front, seen)
+    is_same = found and not of_reply(found[1], seen) and not (check and check(found[0]))
+    return found[0] if found and is_same else None
+
+
 def judge_call(
     fronts: Sequence[Frontend], seen: Observed, check: StateCheck | None, *, is_whole: bool = True
 ) -> list[Frontend] | Mismatch:
@@ -176,10 +184,9 @@ def judge_call(
 
     Where the check sees the whole state, the first way that fits is enough.
     """
-    if len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query):
-        found = documented(fronts[0], seen)
-        if found and not of_reply(found[1], seen) and not (check and check(found[0])):
-            return [found[0]]
+    is_determined = len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query)
+    if is_determined and (found := as_documented(fronts[0], seen, check)):
+        return [found]
     fitting: list[Frontend] = []
     wrong: list[tuple[int, Mismatch]] = []
     for way in (each for front in fronts for each in allowed_ways(front, seen)):
@@ -192,6 +199,14 @@ def judge_call(
         elif way.front not in fitting:
             fitting.append(way.front)
     return fitting or max(wrong, key=lambda pair: pair[0])[1]
+
+
+def leave_for(op: str) -> str:
+    """What lets a call differ from the reference, in words."""
+    freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
+    findings = sorted({name for each in remedied().get(op, ()) for name in each.findings})
+    named = ("the freedom", freedoms), ("the remedy of", findings)
+    return ", or ".join(f"{what} {' or '.join(some)}" for what, some in named if some)
 
 
 def allowed_ways(front: Frontend, seen: Observed) -> Iterator[Way]:

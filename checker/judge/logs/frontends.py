@@ -15,8 +15,10 @@ from malachi_model.checker.judge.logs.calls import (
     UNSAID,
     Mismatch,
     Observed,
+    as_documented,
     documented,
     judge_call,
+    leave_for,
     reply_term,
     with_guesses,
 )
@@ -180,14 +182,19 @@ class FrontendLog:
         elif KIND_OF[op] == "start" and self._options:
             front = replace(front, options=self._options)
         check = partial(state_mismatch, event, seen, front, before, after)
+        if found := as_documented(front, seen, check):
+            return [found]
         outcome = judge_call([front], seen, check)
-        if isinstance(outcome, list):
-            return outcome
         seen = seen._replace(planned=frozenset(before.ranges.keys() - self._learned))
-        outcome = judge_call(with_guesses(front, seen.planned), seen, check)
-        if isinstance(outcome, list):
-            return outcome
-        return lack_of_stamp(event, before, front) or lack_of_event(event, seen, front) or outcome
+        fronts = with_guesses(front, seen.planned)
+        if isinstance(outcome, Mismatch):
+            outcome = judge_call(fronts, seen, check)
+        lack = lack_of_stamp(event, before, front) or lack_of_event(event, seen, front)
+        if isinstance(outcome, Mismatch):
+            return lack or outcome
+        if not lack and not any(as_documented(each, seen, check) for each in fronts):
+            self._report.allow(event.place, leave_for(op))
+        return outcome
 
     def _follow(self, event: Event, seen: Observed, front: Frontend) -> None:
         """Keep of a call what stamps do not show."""

@@ -80,6 +80,15 @@ class Sign(NamedTuple):
     text: str
 
 
+class Variation(NamedTuple):
+    """Calls of one name that differ from the reference in ways that are allowed."""
+
+    first: Place
+    times: int
+    leave: str
+    """The freedoms and remedies that apply to such calls."""
+
+
 class Share(NamedTuple):
     """How much of a law was judged."""
 
@@ -99,6 +108,7 @@ class Report:
     """The earliest first."""
     harm: list[Violation] = field(default_factory=list)
     """Broken promises that need no impossible event: the protocol has holes."""
+    variations: dict[str, Variation] = field(default_factory=dict)
     signs: list[Sign] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     tally: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
@@ -138,6 +148,11 @@ class Report:
     def harmed(self, found: Violation) -> None:
         """Note a broken promise."""
         self._keep("harm", self.harm, found)
+
+    def allow(self, place: Place, leave: str) -> None:
+        """Note a call that is allowed, and is not what the reference does."""
+        first, times, _ = self.variations.get(place.name, (place, 0, leave))
+        self.variations[place.name] = Variation(min(first, place), times + 1, leave)
 
     def _keep(self, sort: str, kept: list[Violation], found: Violation) -> None:
         self.counts[sort] += 1
@@ -208,6 +223,9 @@ class Report:
                 "No judged event is impossible. The documented protocol can do such harm by"
                 " itself: see `malachi-model findings`."
             )
+        for first, times, leave in sorted(self.variations.values()):
+            more = f" (and {times - 1:,} more)" if times > 1 else ""
+            yield f"{first}: differs from the reference, and is allowed by {leave}{more}"
         yield from self.notes()
         partial = [each for each in self.shares() if each.reason not in {"", IDLE}]
         idle = [each.law for each in self.shares() if each.reason == IDLE]
@@ -232,6 +250,10 @@ class Report:
             "events": self.events,
             "impossible": [each.content() for each in self.impossible],
             "harm": [each.content() for each in self.harm],
+            "allowed": [
+                {"first": first._asdict(), "times": times, "by": leave}
+                for first, times, leave in sorted(self.variations.values())
+            ],
             "laws": [{**each._asdict(), "sentence": LAWS[each.law][0]} for each in self.shares()],
             "notes": self.notes(),
         }
