@@ -381,3 +381,18 @@ def test_counts_and_traces_are_the_same_for_every_hash_seed_and_number_of_worker
 def test_an_expected_size_changes_nothing_that_is_found(expected):
     report = search(fencecore(2, 2, 1), options=compiled(expected_states=expected))
     assert (report.states, report.transitions, report.depth) == (23_867, 119_514, 26)
+
+
+@pytest.mark.parametrize("options", [PLAIN, compiled()], ids=["plain", "compiled"])
+@pytest.mark.parametrize("limit", [12, 99])
+def test_a_law_of_each_part_is_asked_about_single_values_and_judges_alike(options, limit):
+    whole = Law("below", "T-1", "", ("left", "right"), lambda *values: max(values) < limit)
+
+    joint, single = (
+        search(counters(30, laws=(each,)), options=options)
+        for each in (whole, replace(whole, is_of_each=True))
+    )
+
+    assert same(replace(single, laws=()), replace(joint, laws=()))
+    assert single.laws[0].verdict == joint.laws[0].verdict == ("holds", "broken")[limit < 30]
+    assert single.laws[0].cases == 2 * (min(limit, 30) + 1) < joint.laws[0].cases

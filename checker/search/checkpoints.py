@@ -14,7 +14,7 @@ import zlib
 from array import array
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, fields
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from types import CodeType
 from typing import Any
@@ -73,6 +73,7 @@ def told_of(value: object, depth: int = 0) -> str:
     return type(value).__qualname__ if " at 0x" in repr(value) else repr(value)
 
 
+@cache
 def _told_code(code: CodeType) -> str:
     constants = "".join(told_of(each) for each in code.co_consts)
     digest = hashlib.sha256(code.co_code).hexdigest()

@@ -68,6 +68,11 @@ class Question:
         return ids_of(self.getter(row), len(self.parts))
 
 
+def _asked_as(law: Law) -> list[Law]:
+    """Answer a law for each part where it holds of each alone, else the law itself."""
+    return [replace(law, reads=(part,)) for part in law.reads] if law.is_of_each else [law]
+
+
 class Judges:
     """What laws, goals and limits have said so far."""
 
@@ -82,9 +87,9 @@ class Judges:
         self.reached: set[int] = set()
         """The places of the goals that some state reaches, and behind them those of the limits
         of bounds that some state hits."""
+        asked = [(place, each) for place, law in enumerate(model.laws) for each in _asked_as(law)]
         self.laws = [
-            Question(tables.positions_of(law.reads), partial(tables.holds, law))
-            for law in model.laws
+            Question(tables.positions_of(law.reads), partial(tables.holds, law)) for _, law in asked
         ]
         self.goals = [
             Question(tables.positions_of(goal.reads), partial(tables.reached, goal))
@@ -94,7 +99,7 @@ class Judges:
             Question(tables.positions_of(limit.reads), partial(tables.hits, limit))
             for limit in model.limits
         ]
-        self.law_places = list(range(len(self.laws)))
+        self.law_places = [place for place, _ in asked]
         """By question of a law: the place of the law in the model."""
         self.goal_places = list(range(len(self.goals)))
         """By question of a goal or a limit: its place, limits behind the goals."""
@@ -144,7 +149,9 @@ class Judges:
 
     def cases(self, law: int) -> int | None:
         """Answer how many cases a law has judged, all different."""
-        return self.laws[law].kinds if self.counts_states else None
+        pairs = zip(self.law_places, self.laws, strict=True)
+        kinds = sum(question.kinds for place, question in pairs if place == law)
+        return kinds if self.counts_states else None
 
     def is_hit(self, bound: str) -> bool:
         """Answer whether some state hits a bound."""

@@ -70,6 +70,9 @@ class Law:
     but_for: tuple[tuple[str, Callable[..., bool]], ...] = ()
     """Known breaches that `holds` lets pass: a name, and whether the same values show that breach.
     The report names those that occur."""
+    is_of_each: bool = False
+    """Whether it holds of all parts read exactly if it holds of each alone. Its functions then take
+    any number of values, and the search asks about single values, not about combinations."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -329,7 +329,8 @@ class JudgesOfImages(Judges):
 
     def __init__(self, tables: ClosedTables) -> None:
         super().__init__(tables)
-        self.laws, self.law_places = _of_images(tables, self.laws, all)
+        self.laws, origins = _of_images(tables, self.laws, all)
+        self.law_places = [self.law_places[each] for each in origins]
         self.goals, self.goal_places = _of_images(tables, self.goals, any)
 
     def breaks(self, row: Row) -> bool:

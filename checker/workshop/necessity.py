@@ -247,7 +247,11 @@ def opposite_of(law: Law) -> Law:
     """A law that denies the conclusion of another where its premise is met."""
     speaks = law.speaks
     assert speaks is not None, f"the law {law.name} does not say when it speaks"
-    return replace(law, holds=lambda *parts: not (speaks(*parts) and law.holds(*parts)))
+
+    def holds(*parts: object) -> bool:
+        return not (speaks(*parts) and law.holds(*parts))
+
+    return replace(law, holds=holds, is_of_each=False)
 
 
 def opposite_of_steps(law: StepLaw) -> StepLaw:

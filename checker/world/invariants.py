@@ -182,6 +182,7 @@ class VisibleWorld:
         ]
         answers = states.Answers(self.rules)
         getters = [states.VALUES[key] for key in keys]
+        is_of_each = subjects is states.each_frontend and "control" not in reads
 
         def any_case(
             asked: Judgement, counts: Matches, *, answer: bool, then: bool = True
@@ -197,7 +198,7 @@ class VisibleWorld:
                         return then
                 return not then
 
-            if subjects is not states.each_frontend or "control" in reads:
+            if not is_of_each:
                 return question
             of_one, together = Remembering(question), any if then else all
             return lambda *fronts: together(map(of_one, fronts))
@@ -208,6 +209,7 @@ class VisibleWorld:
             in_words(law),
             tuple(reads),
             *_questions(law, known, any_case),
+            is_of_each=is_of_each,
         )
 
     def step_law(self, law: Judgement) -> StepLaw | None:
