@@ -10,7 +10,6 @@ import stat
 import time
 from contextlib import suppress
 from pathlib import Path
-from tempfile import mkstemp
 
 FOLDER_VARIABLE = "MALACHI_MODEL_CACHE"
 PART = ".part"
@@ -60,6 +59,8 @@ def write_file(name: str, text: str) -> None:
 
     Others may read it, as far as the user's mask for new files lets them.
     """
+    from tempfile import mkstemp  # noqa: PLC0415 - slow to import, and most commands only read
+
     path = cache_folder() / name
     path.parent.mkdir(parents=True, exist_ok=True)
     if path.parent == cache_folder():  # the folder of verdicts is large, and is pruned by age
