@@ -201,7 +201,7 @@ def judge_call(
     return fitting or max(wrong, key=lambda pair: pair[0])[1]
 
 
-def leave_for(op: str) -> str:
+def allowance_of(op: str) -> str:
     """What lets a call differ from the reference, in words."""
     freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
     findings = sorted({name for each in remedied().get(op, ()) for name in each.findings})

@@ -15,10 +15,11 @@ from malachi_model.checker.judge.logs.calls import (
     UNSAID,
     Mismatch,
     Observed,
+    StateCheck,
+    allowance_of,
     as_documented,
     documented,
     judge_call,
-    leave_for,
     reply_term,
     with_guesses,
 )
@@ -182,8 +183,13 @@ class FrontendLog:
         elif KIND_OF[op] == "start" and self._options:
             front = replace(front, options=self._options)
         check = partial(state_mismatch, event, seen, front, before, after)
-        if found := as_documented(front, seen, check):
-            return [found]
+        found = as_documented(front, seen, check)
+        return [found] if found else self._run_otherwise(event, seen, front, before, check)
+
+    def _run_otherwise(
+        self, event: Event, seen: Observed, front: Frontend, before: Stamp, check: StateCheck
+    ) -> Outcome:
+        """Try the other ways that are allowed, and the states that no stamp tells apart."""
         outcome = judge_call([front], seen, check)
         seen = seen._replace(planned=frozenset(before.ranges.keys() - self._learned))
         fronts = with_guesses(front, seen.planned)
@@ -193,7 +199,7 @@ class FrontendLog:
         if isinstance(outcome, Mismatch):
             return lack or outcome
         if not lack and not any(as_documented(each, seen, check) for each in fronts):
-            self._report.allow(event.place, leave_for(op))
+            self._report.allow(event.place, allowance_of(seen.op))
         return outcome
 
     def _follow(self, event: Event, seen: Observed, front: Frontend) -> None:

@@ -85,7 +85,7 @@ class Variation(NamedTuple):
 
     first: Place
     times: int
-    leave: str
+    allowance: str
     """The freedoms and remedies that apply to such calls."""
 
 
@@ -149,10 +149,10 @@ class Report:
         """Note a broken promise."""
         self._keep("harm", self.harm, found)
 
-    def allow(self, place: Place, leave: str) -> None:
+    def allow(self, place: Place, allowance: str) -> None:
         """Note a call that is allowed, and is not what the reference does."""
-        first, times, _ = self.variations.get(place.name, (place, 0, leave))
-        self.variations[place.name] = Variation(min(first, place), times + 1, leave)
+        first, times, _ = self.variations.get(place.name, (place, 0, allowance))
+        self.variations[place.name] = Variation(min(first, place), times + 1, allowance)
 
     def _keep(self, sort: str, kept: list[Violation], found: Violation) -> None:
         self.counts[sort] += 1
@@ -223,9 +223,9 @@ class Report:
                 "No judged event is impossible. The documented protocol can do such harm by"
                 " itself: see `malachi-model findings`."
             )
-        for first, times, leave in sorted(self.variations.values()):
+        for first, times, allowance in sorted(self.variations.values()):
             more = f" (and {times - 1:,} more)" if times > 1 else ""
-            yield f"{first}: differs from the reference, and is allowed by {leave}{more}"
+            yield f"{first}: differs from the reference, and is allowed by {allowance}{more}"
         yield from self.notes()
         partial = [each for each in self.shares() if each.reason not in {"", IDLE}]
         idle = [each.law for each in self.shares() if each.reason == IDLE]
@@ -251,8 +251,8 @@ class Report:
             "impossible": [each.content() for each in self.impossible],
             "harm": [each.content() for each in self.harm],
             "allowed": [
-                {"first": first._asdict(), "times": times, "by": leave}
-                for first, times, leave in sorted(self.variations.values())
+                {"first": first._asdict(), "times": times, "by": allowance}
+                for first, times, allowance in sorted(self.variations.values())
             ],
             "laws": [{**each._asdict(), "sentence": LAWS[each.law][0]} for each in self.shares()],
             "notes": self.notes(),
