@@ -62,6 +62,7 @@ OPENED = (
     entry(2, "register_segment", S0[0], S0, ["b"], 0),
 )
 SEALED = entry(3, "seal_segment", S0, 2, 9, 0)
+COPIED = {"event": "copy", "node": "follower", "segment": S0, "end": 2}
 DROP = {"event": "drop", "node": "b", "segment": S0}
 
 
@@ -181,6 +182,12 @@ def test_a_stamp_that_shows_too_little_is_no_alarm_and_no_pass():
         ([*OPENED, append(1, {"ok": 0}), adopted(1)], ["PRD-34"]),
         ([*OPENED, SEALED, fence(2)], []),
         ([*OPENED, SEALED, fence(3)], ["ROL-3"]),
+        ([*OPENED, SEALED, fence(2, time=1320)], []),
+        ([*OPENED, SEALED, fence(2, time=1321)], ["ROL-3"]),
+        ([*OPENED, adopted(1), append(2, {"ok": 1}, time=1320)], []),
+        ([*OPENED, adopted(1), append(2, {"ok": 1}, time=1321)], ["PRD-34"]),
+        ([*OPENED, append(3, {"ok": 2}), adopted(1), DROP, append(2, {"ok": 1}, time=9000)], []),
+        ([*OPENED, append(2, {"error": "timeout"}), COPIED, adopted(1)], ["PRD-34"]),
         ([*OPENED, entry(3, "delete_segment", S0)], ["RNG-20"]),
         ([*OPENED, OPENED[1] | {"node": "follower"}], []),
         ([*OPENED, OPENED[1] | {"reply": {"error": "sealed"}}], ["RNG-43"]),
@@ -193,6 +200,13 @@ def test_a_stamp_that_shows_too_little_is_no_alarm_and_no_pass():
 )
 def test_stores_and_the_control_plane_are_judged_as_far_as_the_log_tells(events, broken):
     assert clauses(log(*events)) == broken
+
+
+def test_a_length_that_only_a_stranger_answered_is_undecided():
+    report = log(*OPENED, fence(3), fence(2, node="stranger"), SEALED)
+
+    assert (report.impossible, report.exit(["lengths"])) == ([], Exit.UNDETERMINED)
+    assert "allowed: 3; undecided, as only a broker that no command names" in report.notes()[0]
 
 
 def test_a_missing_answer_counts_only_once_the_store_is_logged_beyond_the_skew():

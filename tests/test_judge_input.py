@@ -32,6 +32,13 @@ def lines_of(text):
     return [json.loads(each) for each in text.splitlines()]
 
 
+LOST = '{"event": "drop", "node": "b1", "time": 9, "segment": [["t", 0], 0]}'
+
+
+def before_the_footer(log, line):
+    return log[: log.rindex(b'{"footer')] + line + b'\n{"footer": {}}\n'
+
+
 @pytest.fixture
 def judge(tmp_path, capsys):
     def judge(content, *options):
@@ -60,6 +67,8 @@ def judge(tmp_path, capsys):
         (lambda log: text_of(thinned(lines_of(log), ["command"])), 3, "kinds lack fence"),
         (lambda log: text_of(thinned(lines_of(log), [])), 5, "0 events"),
         (lambda log: log[: log.rindex(b'{"footer')] + log.partition(b"\n")[0], 3, "another"),
+        (lambda log: before_the_footer(log, LOST.encode("utf-16-le")), 2, "another encoding"),
+        (lambda log: before_the_footer(log, json.dumps({"log": LOST}).encode()), 2, "wrapped"),
         (gzip.compress, 2, "unpack it first"),
         (lambda _: b"", 2, "holds no event"),
         (lambda _: b'{"format": "malachi-history/1"}\n', 2, "--history"),
@@ -163,6 +172,47 @@ def test_the_logs_of_opentelemetry_give_the_same_verdict(judge, body):
     assert judge(text_of(requests), "--mapping", "otlp") == judge(correct())
     broken = text_of(damaged(each, random) for each in requests[1:])
     assert judge(broken, "--mapping", "otlp")[0] in {Exit.BROKEN, Exit.USAGE}
+
+
+def test_text_around_an_event_in_a_body_is_ignored(judge):
+    def body(line):
+        return f"12:00 [info] {json.dumps(line)} done" if "event" in line else line
+
+    requests = [exported(each, body) for each in lines_of(correct())]
+
+    assert judge(text_of(requests), "--mapping", "otlp") == judge(correct())
+
+
+APPENDS = r"""format = "malachi-mapping/1"
+header.kinds = ["append", "fence", "copy"]
+[[events]]
+match = '(?P<time>\d+) wrote up to (?P<last>\d+)'
+event = "append"
+node = "b1"
+time = "$time:int"
+segment = [["t", 0], 0]
+count = 1
+reply.ok = "$last:int"
+"""
+
+
+@pytest.mark.parametrize(
+    ("end", "code", "said"),
+    [
+        (b'2 wrote up to 91\n{"footer": {}}', 0, "2 events"),
+        (b"2 wrote up to 9\n", 1, "impossible"),
+        (b"2 wrote up to 9", 3, "may be cut off"),
+        (b'2 wrote up to 91 3 wrote up to 7\n{"footer": {}}', 2, "two events"),
+    ],
+)
+def test_a_line_of_text_is_one_whole_event(judge, tmp_path, end, code, said):
+    (tmp_path / "map").write_text(APPENDS, "utf-8")
+
+    ended, printed = judge(
+        b"1 wrote up to 90\n" + end, "--mapping", tmp_path / "map", "--require", "stores"
+    )
+
+    assert (ended, said in printed) == (code, True), printed
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 Arguments, effects and replies are written as in a recording.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -127,6 +128,11 @@ def header_of(line: Line) -> Header:
         tokens = form_of(tuple[tuple[VnodeId, int], ...]).decode(line["vnodes"], "vnodes")
         header.ring = vnodes.sharded(tokens)
     return header
+
+
+def holds_event(said: str) -> bool:
+    """Whether a text has the beginning of an event in it, quoted or not."""
+    return any(name in KIND_OF for name in re.findall(r'"event\\*"\s*:\s*\\*"(\w+)', said))
 
 
 def time_of(term: Any, name: str) -> float:  # noqa: ANN401 # any value of JSON

@@ -43,9 +43,12 @@ class Facts:
     """All brokers that were ever named as its replicas."""
     listed: tuple[str, ...] = ()
     """Its replicas in the control plane."""
-    latches: dict[int, Place] = field(default_factory=dict)
+    latches: dict[tuple[int, str], Place] = field(default_factory=dict)
+    """By end and store: the first answer of a fenced copy."""
     stored: tuple[int, Place] | None = None
-    """The highest end that a copy reached."""
+    """The highest end that an append reached."""
+    is_rising: bool = True
+    """Whether one store took all appends, and each ended above the one before."""
     ends: dict[str, int] = field(default_factory=dict)
     """Where the copy of each store was last seen to end."""
     dropped: dict[str, Place] = field(default_factory=dict)

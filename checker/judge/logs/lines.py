@@ -19,6 +19,7 @@ from malachi_model.checker.judge.logs.events import (
     Line,
     Place,
     header_of,
+    holds_event,
     time_of,
 )
 from malachi_model.checker.judge.logs.mapping import LogMapping
@@ -130,7 +131,12 @@ class LogFile:
             self._refuse_packed(number, raw)
         if self._mapping is None:
             return [found or {}]
-        return self._mapping.lines_of(found, raw) or [{}]
+        lines = self._mapping.lines_of(found, raw) or [{}]
+        if found is None and any(lines) and not raw.endswith(b"\n"):
+            said = "not judged: this line has no line end, so it may be cut off in the middle"
+            self._flawed("cut", Exit.UNDETERMINED, number, said)
+            return []
+        return lines
 
     def _refuse_packed(self, number: int, raw: bytes) -> None:
         for magic, said in PACKED.items() if number == 1 else ():
@@ -138,6 +144,8 @@ class LogFile:
                 raise CommandError(f"{self._name} is {said}")
         if b"\0" in raw and self._header is None:
             raise CommandError(f"{self._name} is neither UTF-8 nor UTF-16: save it as UTF-8")
+        if b"\0" in raw:
+            raise MalformedError("damaged or in another encoding, and taken for a lost event")
 
     def _take(self, number: int, raw: bytes, line: Line) -> Event | None:
         name = line.get("event")
@@ -157,6 +165,10 @@ class LogFile:
             self._flawed("unknown", Exit.UNDETERMINED, number, f"skipped, as {said}")
         elif "resourceLogs" in line:
             self._flawed("otlp", Exit.USAGE, number, "this is OpenTelemetry: add --mapping otlp")
+        elif self._mapping is None and self._header and holds_event(raw.decode(errors="replace")):
+            raise MalformedError("an event is wrapped in other JSON; --mapping reads such lines")
+        elif self._mapping and self._mapping.is_otlp:
+            self._flawed("other", Exit.OK, number, "a record is skipped, as it is no event")
         else:
             self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
         return None

@@ -12,7 +12,7 @@ import orjson
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.inputs import UnreadableError, read_toml, shipped_toml
 from malachi_model.checker.judge.logs import events
-from malachi_model.checker.judge.logs.events import KIND_OF, Header, Line, header_of
+from malachi_model.checker.judge.logs.events import KIND_OF, Header, Line, header_of, holds_event
 from malachi_model.checker.protocol.terms import MalformedError, fields, items, only, text, wrong
 from malachi_model.checker.wording import unknown
 
@@ -124,32 +124,49 @@ class LogMapping:
         """What a line of the log stands for; an empty object for each record that is no event."""
         if value and value.keys() == {"footer"}:
             return [value]
-        if not self.is_otlp:
-            return [self._mapped(value or {}, raw.decode(errors="replace").rstrip("\r\n"))]
-        return [self._mapped(each, str(each["body"])) for each in log_records(value or {})]
+        if self.is_otlp:
+            return [self._mapped(*each) for each in log_records(value or {})]
+        said = raw.decode(errors="replace").rstrip("\r\n")
+        if value is None and self._has_two(said):
+            raise MalformedError("two events stand on this line; both are taken for lost")
+        return [self._mapped(value or {}, said)]
+
+    def _has_two(self, said: str) -> bool:
+        """Whether a line of text fits a rule, and what is left of it fits one too."""
+        patterns = [rule.pattern for rule in self.rules if rule.pattern and not rule.when]
+        found = next(filter(None, (each.search(said) for each in patterns)), None)
+        rests = filter(None, (said[: found.start()], said[found.end() :]) if found else ())
+        return any(each.search(rest) for rest in rests for each in patterns)
 
     def _mapped(self, line: Line, raw: str) -> Line:
         return next(filter(None, (rule.applied(line, raw) for rule in self.rules)), {})
 
 
-def log_records(request: Line) -> Iterator[Line]:
-    """The records in a line of OpenTelemetry's JSON, with plain values."""
+def log_records(request: Line) -> Iterator[tuple[Line, str]]:
+    """The records in a line of OpenTelemetry's JSON, with plain values; and each body as text."""
     for resource in objects(request, "resourceLogs"):
         shared = plain_pairs(fields(resource.get("resource", {}), "resource"), "attributes")
         for scope in objects(resource, "scopeLogs"):
             for record in objects(scope, "logRecords"):
                 body = plain(record.get("body", {}))
-                if isinstance(body, str) and body.startswith('{"'):
-                    try:
-                        body = orjson.loads(body)
-                    except orjson.JSONDecodeError as error:
-                        raise MalformedError(f"a body is not JSON: {error.msg}") from None
-                yield {key: one for key, one in record.items() if one not in ("0", 0)} | {
+                held = object_of(body) if isinstance(body, str) else body
+                line = {key: one for key, one in record.items() if one not in ("0", 0)} | {
                     "resource": shared,
                     "scope": scope.get("scope", {}),
                     "attributes": plain_pairs(record, "attributes"),
-                    "body": body,
+                    "body": held,
                 }
+                yield line, str(held if str(body).startswith('{"') else body)
+
+
+def object_of(body: str) -> object:
+    """The JSON that a body is, or the event that a logger has put text around; else the text."""
+    if not body.startswith('{"') and not holds_event(body):
+        return body
+    try:
+        return orjson.loads(body[body.find("{") : body.rfind("}") + 1])
+    except orjson.JSONDecodeError as error:
+        raise MalformedError(f"a body is not JSON: {error.msg}") from None
 
 
 def objects(term: Line, key: str) -> list[Line]:

@@ -233,6 +233,7 @@ class Report:
             yield "The log says too little for these laws:"
             for law, judged, total, reason in partial:
                 share = f"{100 * judged // total}% of {total:,}" if total else "nothing"
+                share = f"only the {total:,} logged" if 0 < total == judged else share
                 yield f"  {law:<11} {share} judged: {reason}"
         if self.events and not self.impossible:
             yield from [f"No event puts these laws to the test: {', '.join(idle)}"] if idle else ()

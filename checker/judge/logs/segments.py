@@ -1,8 +1,8 @@
 """What different nodes say of one segment, compared in whatever order their events come.
 
-A frontend or the control plane *claims* that a store answered something. The claim waits until a
-store's event supports it. It is refuted only once every replica is logged from before the segment
-was registered until after the claim, with room for the skew of the clocks.
+A frontend or the control plane *claims* that a store answered something. The claim waits until an
+earlier event of a store supports it. It is refuted only once every replica is logged from before
+the segment was registered until after the claim, with room for the skew of the clocks.
 """
 
 from collections import OrderedDict, deque
@@ -41,7 +41,10 @@ LAG = 60_000
 """For so many milliseconds a claim waits for a node that has not logged its part."""
 STALE = 600_000
 """For so many milliseconds a frontend is taken to believe in a segment that does not exist yet."""
+LATE = 1_000
+"""A store may log an answer so many milliseconds after it gave it."""
 OTHER_START = "a command that the log lacks may have named another start"
+STRANGER = "only a broker that no command names as its replica has answered that"
 Sort = Literal["stored", "refused", "fenced", "length"]
 NEEDS: Mapping[Sort, tuple[str, str, str]] = {
     "stored": ("answers", "append", "PRD-34"),
@@ -100,6 +103,7 @@ class Segments:
             if segment.length is None and not (facts := self.of(one, event.until)).registered:
                 facts.registered = segment.start_offset, event.place
                 facts.listed = segment.replica_set
+                facts.replicas.update(segment.replica_set)
                 facts.starts.add(segment.start_offset)
 
     def of(self, segment_id: SegmentId, time: float) -> Facts:
@@ -181,6 +185,9 @@ class Segments:
         is_taken = place.name == "append" and not copy.is_fenced
         if is_taken:
             facts.appended[place.node] = place
+            is_highest = facts.stored is None or facts.stored[0] < copy.end
+            facts.stored = (copy.end, place) if is_highest else facts.stored
+            facts.is_rising &= is_highest and len(facts.appended) == 1
             batch = self._batch(copy.segment_id, copy.end - 1)
             if batch.appended is None:
                 batch.appended, batch.count = place, event.fields["count"]
@@ -197,9 +204,7 @@ class Segments:
         facts.ends[place.node] = copy.end
         facts.dropped.pop(place.node, None)
         if copy.is_fenced:
-            facts.latches.setdefault(copy.end, copy.place)
-        elif facts.stored is None or facts.stored[0] < copy.end:
-            facts.stored = copy.end, copy.place
+            facts.latches.setdefault((copy.end, place.node), place)
         self.settle()
 
     def acknowledge(self, event: Event, segment_id: SegmentId, last: int, count: int = 1) -> None:
@@ -265,11 +270,33 @@ class Segments:
         facts = self.of(segment_id, event.until)
         if sort in {"stored", "length"}:
             self._suspect(segment_id, facts)
-        if is_supported(sort, number, facts):
+        claim = Claim(event.place, event.until, event.header, segment_id, sort, number)
+        if self._is_supported(claim, facts):
             self._report.tally[NEEDS[sort][0], ""] += 1
             return
-        self._claims.append(Claim(event.place, event.until, event.header, segment_id, sort, number))
+        self._claims.append(claim)
         self.settle()
+
+    def _answers(self, claim: Claim, facts: Facts) -> list[Place]:
+        """The events in which a store answered what is claimed."""
+        if claim.sort != "stored":
+            starts = facts.starts if claim.sort == "length" else {0}
+            return [at for (end, _), at in facts.latches.items() if end - claim.number in starts]
+        if facts.stored is None or facts.stored[0] < claim.number:
+            return []
+        batch = self._batches.get((claim.segment_id, claim.number - 1))
+        # Which append was the first to reach so far is known only while they rise.
+        return [batch.appended if batch and batch.appended and facts.is_rising else claim.place]
+
+    def _in_time(self, claim: Claim, facts: Facts) -> list[Place]:
+        """Those of them that may have come before the claim."""
+        latest = inf if claim.header.skew is None else claim.until + self._report.margin + LATE
+        return [each for each in self._answers(claim, facts) if each.time <= latest]
+
+    def _is_supported(self, claim: Claim, facts: Facts) -> bool:
+        """Whether a store has answered what is claimed; for a length, one of the replicas."""
+        is_any = claim.sort != "length" or not facts.registered
+        return any(is_any or each.node in facts.replicas for each in self._in_time(claim, facts))
 
     def settle(self, *, is_last: bool = False) -> None:
         """Decide the claims that need not wait, or cannot wait, any longer."""
@@ -277,14 +304,14 @@ class Segments:
             claim = self._claims[0]
             facts = self._facts.get(claim.segment_id) or Facts()
             reason = ""
-            if not is_supported(claim.sort, claim.number, facts):
+            if not self._is_supported(claim, facts):
                 reason = self._doubt(claim, facts)
                 is_due = is_last or len(self._claims) > CLAIMS
                 if not is_due and self._may_hear_more(claim, reason):
                     return
                 if not reason:
-                    self._report.refuse(refuted(claim, facts))
-                elif reason == OTHER_START:
+                    self._report.refuse(refuted(claim, facts, tuple(self._answers(claim, facts))))
+                elif reason in {OTHER_START, STRANGER}:
                     said = f"{claim.place}: {refuted(claim, facts).text}; undecided, as {reason}"
                     self._report.flawed("length", Exit.OK, said)
             self._report.tally[NEEDS[claim.sort][0], reason] += 1
@@ -299,7 +326,7 @@ class Segments:
         latest = max(one.last.until for one in self._stores.values())
         return bool(doubt) and latest < claim.until + 2 * (claim.header.skew or 0) + LAG
 
-    def _doubt(self, claim: Claim, facts: Facts) -> str:
+    def _doubt(self, claim: Claim, facts: Facts) -> str:  # noqa: PLR0911 - one for each reason
         """Why the answer may be missing from the log; nothing where it would have to be there."""
         kind = NEEDS[claim.sort][1]
         stores = [self._stores.get(each) for each in sorted(facts.replicas)]
@@ -310,8 +337,12 @@ class Segments:
             return "the log does not show how the segment began"
         if claim.sort == "length" and self._has_gap(begun - 1):
             return "commands are missing"
+        if self._in_time(claim, facts):
+            return STRANGER  # a frontend may keep the replicas of a heal that was lost (HEA-2)
         for store in stores:
-            if store is None or kind not in store.last.header.kinds:
+            if store is None:
+                return "a replica is not heard of near that place in the log"
+            if kind not in store.last.header.kinds:
                 return f"not every replica logs the kind {kind}"
             if store.since >= begun or not is_past(store, claim):
                 return "the log of a replica does not cover that time"
@@ -401,15 +432,6 @@ def text_of(segment_id: SegmentId, loss: Loss) -> str:
     return f"offset {loss.offset} is acknowledged in segment {key_text(segment_id)}, {loss.why}"
 
 
-def is_supported(sort: Sort, number: int, facts: Facts) -> bool:
-    """Whether a store has answered what is claimed."""
-    if sort == "stored":
-        return facts.stored is not None and number <= facts.stored[0]
-    if sort == "length":
-        return any(start + number in facts.latches for start in facts.starts)
-    return number in facts.latches
-
-
 def is_past(store: Store, claim: Claim) -> bool:
     """Whether a store has logged all that it did before a claim."""
     last = store.last
@@ -419,15 +441,18 @@ def is_past(store: Store, claim: Claim) -> bool:
     return until > claim.until + (claim.header.skew or 0) + (last.header.skew or 0)
 
 
-def refuted(claim: Claim, facts: Facts) -> Violation:
-    """A claim that no store supports."""
+def refuted(claim: Claim, facts: Facts, late: tuple[Place, ...] = ()) -> Violation:
+    """A claim that no store supports, or only with answers that came after it."""
     law, _, clause = NEEDS[claim.sort]
-    name, end, answers = key_text(claim.segment_id), claim.number, facts.latches
+    name, end = key_text(claim.segment_id), claim.number
+    answers = {at: place for (at, node), place in facts.latches.items() if node in facts.replicas}
     if claim.sort == "stored":
         answers = dict([facts.stored] if facts.stored else [])
     elif claim.sort == "length":
         end += facts.registered[0] if facts.registered else min(facts.starts)
     allowed = " or ".join(map(str, answers)) or "nothing, as no store has answered"
     text = f"segment {name} is said to end at {end}; allowed: {allowed}"
+    if late:
+        text = f"segment {name} is said to end at {end} before any store has answered that"
     about = frozenset({claim.segment_id})
-    return Violation(claim.place, law, clause, text, tuple(answers.values()), about)
+    return Violation(claim.place, law, clause, text, late or tuple(answers.values()), about)
