@@ -23,8 +23,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from bench.checkouts import Checkout, reported_faults
+from malachi_model.checker.checkouts import FOLDERS
 from malachi_model.checker.compare.comparison import Selection, compare
-from malachi_model.checker.compare.sources import FOLDERS
 from malachi_model.checker.compare.versions import opened
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.findings import FINDINGS

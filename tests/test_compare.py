@@ -198,3 +198,21 @@ def test_another_answer_to_a_client_is_a_difference_and_another_script_is_none(c
     assert (code, found["kind"], found["cause"]["function"]) == (1, "reply", "_produce_group")
     assert found["new"]["breaks"] == ["a_producer_is_told_where_its_records_are"]
     assert {each["name"] for each in report["not_compared"]} == {"client-roll"}
+
+
+def test_a_defect_that_shows_no_difference_outside_its_scope_is_not_called_the_same(compared):
+    code, report = compared("D09", "--scope=served-raft", *ALONE)
+
+    assert (code, report["verdict"]) == (3, "undetermined")
+    assert "add --scope roll" in report["not_compared"][0]["reason"]
+
+
+def test_an_edit_is_blamed_once_with_the_invariants_that_it_breaks_in_any_scope(copy, compared):
+    edit(copy / "reference/rolling.py", "record_seal", "end_offset -= end_offset > 0")
+    scopes = (f"--scope={each}" for each in ("race", "client-served", "split-again"))
+
+    (found,) = compared(ROOT, copy, *scopes, *ALONE)[1]["differences"]
+
+    broken = {*found["new"]["breaks"], *dict(found["also_breaks"])}
+    assert found["cause"]["function"] == "record_seal"
+    assert broken >= {"a_sealed_length_is_what_closing_answered", "a_queue_grows_at_its_back_alone"}

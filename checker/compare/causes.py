@@ -89,17 +89,20 @@ def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Ca
     if len(pair.overlays) == 1 and not pair.sources.paths:
         return cause_of_overlay(pair.new if pair.new.overlay else pair.old)
     values = Passed()
+    edited = {(each.path, each.function) for each in pair.sources.probes}
+    called = {each.function: each for each in (*old, *new)}
+    suspects = edited & called.keys()
+    suspect = called[min(suspects)].as_cause() if len(suspects) == 1 else None
     for call in (each for each in new if each.path != STEPS):
         # Twins may differ among themselves: their effects are functions, which are not compared.
         twins = (each for each in old if is_twin(values, each, call))
         if places := min(
             (values.places(x.answer, call.answer) for x in twins), key=len, default=()
         ):
-            return call.as_cause(field_names(places))
-    edited = {(each.path, each.function) for each in pair.sources.probes}
-    called = {each.function: each for each in (*old, *new)}
-    suspects = edited & called.keys()
-    return called[suspects.pop()].as_cause() if len(suspects) == 1 else otherwise
+            # An edited function may answer as before, and have told the control plane otherwise.
+            is_caller = call.function not in edited and not pair.sources.declarations
+            return suspect if suspect and is_caller else call.as_cause(field_names(places))
+    return suspect or otherwise
 
 
 def is_twin(values: Values, old: Call, new: Call) -> bool:

@@ -81,12 +81,21 @@ def compare(pair: Pair, selection: Selection) -> Result:
             task = Task("scenario", each.scenarios[0], partial(shortened, suites, each))
             shorter = attempt(pair, selection.max_seconds, task).differences
             result.differences[at] = next(iter(shorter), each)
+    if result.verdict == "same":
+        result.gaps += unshown(pair, scopes)
     is_imported = lambda path: any(each.has_imported(path) for each in pair)  # noqa: E731
     gaps = [*result.gaps, *pair.sources.gaps({*result.probes}, is_imported), *reworded(pair)]
     result.gaps = [*dict.fromkeys(gaps)]
     ran = {pair.sources.probes[number].function for number in result.probes}
     result.functions = sorted(ran - {each.cause.function for each in result.differences})
     return result
+
+
+def unshown(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
+    """The defects and remedies whose own scopes were left out: their code may never have run."""
+    for each in pair.overlays:
+        if each.scope not in scopes:
+            yield Gap("code", each.name, f"it shows in another scope: add --scope {each.scope}")
 
 
 def refuse_unfit(pair: Pair, scopes: Sequence[str]) -> None:
@@ -197,7 +206,14 @@ def merged(differences: Iterable[Difference]) -> list[Difference]:
         for at, kept in enumerate(found):
             if kept.cause.is_like(each.cause) and (kept.kind == each.kind or not each.scopes):
                 scopes = tuple(dict.fromkeys(kept.scopes + each.scopes))
-                found[at] = replace(kept, scopes=scopes, scenarios=kept.scenarios + each.scenarios)
+                told = {*kept.new.breaks, *dict(kept.also_breaks), *each.old.breaks}
+                more = [(law, x) for law in each.new.breaks if law not in told for x in each.scopes]
+                found[at] = replace(
+                    kept,
+                    scopes=scopes,
+                    scenarios=kept.scenarios + each.scenarios,
+                    also_breaks=(*kept.also_breaks, *more),
+                )
                 break
         else:
             found.append(each)

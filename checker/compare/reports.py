@@ -176,6 +176,8 @@ class Report:
         for side, ending in zip(SIDES, (found.old, found.new), strict=True):
             if ending.breaks:
                 yield f"In the {side} version this run breaks {', '.join(ending.breaks)}."
+        for law, scope in found.also_breaks:
+            yield f"Its run in {scope} breaks {law} in the new version."
         for noun, names in (("scope", found.scopes), ("scenario", found.scenarios)):
             if names:
                 yield f"Shows in {counted(len(names), noun)}: {', '.join(self._some(names))}"

@@ -64,6 +64,8 @@ class Difference:
     scopes: tuple[str, ...] = ()
     """Where it shows. The run is from the first scope, or else from the first scenario."""
     scenarios: tuple[str, ...] = ()
+    also_breaks: tuple[tuple[str, str], ...] = ()
+    """Invariants that its run in another scope breaks in the new version, each with that scope."""
 
 
 @dataclass(frozen=True, slots=True)

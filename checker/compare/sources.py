@@ -16,10 +16,10 @@ from pathlib import Path
 from tokenize import open as open_source
 from typing import Literal
 
+from malachi_model.checker.checkouts import FOLDERS
 from malachi_model.checker.compare.results import SIDES, Gap, Subject
 from malachi_model.checker.exits import CommandError
 
-FOLDERS = ("spec", "reference", "checker")
 PACKAGE = "malachi_model"
 PROBE = "__probe__"
 """The function that a probe calls with its number."""
@@ -227,13 +227,14 @@ class Sources:
         """The probes that ran since this set was last cleared."""
         self.laws: set[str] = set()
         """The changed definitions of `spec/laws`, by name."""
-        self._declarations: list[Gap] = []
+        self.declarations: list[Gap] = []
+        """The changed signatures, constants and defaults."""
         for path in self.paths:
             if path.endswith(".py") and path.startswith("spec/laws/"):
                 self.laws.update(name for name, _, _ in self._changed(path))
             elif path.endswith(".py") and role_of(path) == "code":
                 for name, one, other in self._changed(path):
-                    self._declarations += redeclared(path, name, one, other)
+                    self.declarations += redeclared(path, name, one, other)
                     self._probe(0, path, name, one, other)
                     self._probe(1, path, name, other, one)
 
@@ -307,7 +308,7 @@ class Sources:
             what = "code" if first.event == "ran" else "a condition"
             where = f"{path}:{first.position[1]} of the {SIDES[first.side]} version"
             yield Gap("code", function, f"{what} at {where} never {first.event}")
-        yield from self._declarations
+        yield from self.declarations
         for path in self.paths:
             role = role_of(path)
             is_used = path.endswith(".py") and (path.startswith("spec/") or is_imported(path))

@@ -9,8 +9,9 @@ from contextlib import suppress
 from itertools import pairwise
 from operator import getitem
 
+from malachi_model.checker.checkouts import INSTALLED, working_copy
 from malachi_model.checker.compare.values import Values
-from malachi_model.checker.compare.versions import INSTALLED, git, opened, working_copy
+from malachi_model.checker.compare.versions import git, opened
 from malachi_model.checker.differences import changes, shown
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.search.breadth_first import Search

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from importlib import import_module
 from importlib.machinery import ModuleSpec, SourceFileLoader
@@ -23,13 +23,13 @@ from typing import Any
 from zipfile import ZipFile
 
 from malachi_model.checker.cases.kinds import World
+from malachi_model.checker.checkouts import FOLDERS, INSTALLED, is_version, working_copy
 from malachi_model.checker.compare.results import raised
-from malachi_model.checker.compare.sources import FOLDERS, PACKAGE, PROBE, Sources, source_of
+from malachi_model.checker.compare.sources import PACKAGE, PROBE, Sources, source_of
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.search import model as contract
 from malachi_model.checker.search.model import Model, Parts, Step
 
-INSTALLED = Path(__file__).resolve().parents[2]
 PACKAGES = ("malachi_older", "malachi_newer")
 """As long as the real name, so that no code changes its column."""
 NUMBERED = re.compile(r"[DF][0-9]{1,3}[a-z]?", re.IGNORECASE)
@@ -195,18 +195,6 @@ class Loader(SourceFileLoader):
         code = sources.probed(importer.side, path, source_of(self._file, importer.package))
         vars(module)[PROBE] = sources.note
         exec(compile(code, self._file, "exec"), vars(module))  # noqa: S102 - what an import does
-
-
-def is_version(folder: Path) -> bool:
-    """Whether a folder is a checkout, or the installed package."""
-    with suppress(OSError):
-        return all((folder / each / "__init__.py").is_file() for each in FOLDERS)
-    return False
-
-
-def working_copy() -> Path:
-    """The checkout that the current folder is in; else what is installed."""
-    return next(filter(is_version, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
 
 
 def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:

@@ -11,6 +11,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import NamedTuple
 
+from malachi_model.checker.checkouts import INSTALLED, MODELLED
 from malachi_model.checker.output import complain
 from malachi_model.checker.processes import side_by_side
 from malachi_model.checker.search.explore import Engine, Options, search
@@ -23,9 +24,6 @@ from malachi_model.checker.world.sizes import SIZE
 
 STARTED = time.time() - time.process_time()
 SWITCH = "MALACHI_MODEL_NO_CACHE"
-ROOT = Path(__file__).resolve().parents[2]
-MODELLED = ("spec", "reference", "checker/world")
-"""The folders that models are made of: their modules are fingerprinted as they are in memory."""
 SEARCHING = (
     "checker/*.py",
     "checker/search/**/*.py",
@@ -33,7 +31,7 @@ SEARCHING = (
     "checker/world/searches.py",
     "checker/world/sizes.py",
 )
-"""The code around models: its text is fingerprinted."""
+"""The code around models: its text is fingerprinted, and that of models as it is in memory."""
 CLAUSES = "malachi_model.spec.clauses."
 WATCHED = (
     CLAUSES,
@@ -79,7 +77,7 @@ class Searches(ExitStack):
         except UnknownValueError as error:
             complain(f"verdicts are not cached: {error}")
             return None
-        pages, files = sorted(ROOT.glob("spec/*.md")), _files()
+        pages, files = sorted(INSTALLED.glob("spec/*.md")), _files()
         chapters, self._hashed = _hash_of(pages), [*pages, *files]
         for name in found.bodies:
             found.bodies[name] += chapters if name.startswith(CLAUSES) else ""
@@ -169,7 +167,9 @@ def _load_machine_code() -> None:
 def _modules() -> list[str]:
     """The names of the modules of models."""
     paths = (
-        path.relative_to(ROOT) for each in MODELLED for path in sorted(ROOT.glob(f"{each}/**/*.py"))
+        path.relative_to(INSTALLED)
+        for each in MODELLED
+        for path in sorted(INSTALLED.glob(f"{each}/**/*.py"))
     )
     names = (path.with_suffix("").parts for path in paths if path.as_posix() not in SEARCHING)
     return [
@@ -181,7 +181,7 @@ def _modules() -> list[str]:
 
 def _files() -> list[Path]:
     """The code around models, and their data."""
-    beside = (path for folder in MODELLED for path in ROOT.glob(f"{folder}/**/[!.]*.*"))
+    beside = (path for folder in MODELLED for path in INSTALLED.glob(f"{folder}/**/[!.]*.*"))
     data = (
         path
         for path in beside
@@ -190,7 +190,7 @@ def _files() -> list[Path]:
         and "__pycache__" not in path.parts
         and path.is_file()
     )
-    return sorted([*data, *(path for pattern in SEARCHING for path in ROOT.glob(pattern))])
+    return sorted([*data, *(path for pattern in SEARCHING for path in INSTALLED.glob(pattern))])
 
 
 def _hash_of(paths: Sequence[Path]) -> str:
@@ -199,5 +199,5 @@ def _hash_of(paths: Sequence[Path]) -> str:
         content = path.read_bytes()
         if path.name == "scopes.toml":  # a recorded size changes no search
             content = SIZE.sub("", content.decode()).encode()
-        found.update(f"{path.relative_to(ROOT)} {len(content)} ".encode() + content)
+        found.update(f"{path.relative_to(INSTALLED)} {len(content)} ".encode() + content)
     return found.hexdigest()
