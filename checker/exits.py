@@ -1,11 +1,12 @@
 """How a command ends: exit codes, and errors as one line that says what to do."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
 
 import click
 
+from malachi_model.checker.checkouts import in_model
 from malachi_model.checker.processes import INTERRUPTED, EndedError
 from malachi_model.checker.search.report import (
     CheckpointError,
@@ -87,7 +88,27 @@ def explained(error: BaseException) -> tuple[str, Exit]:
         case MemoryError():
             return "out of memory: give it more, or a smaller scope", Exit.UNFINISHED
         case _:
-            return internal_line(error), Exit.INTERNAL
+            said = mistake_in_model(error)
+            return (said, Exit.USAGE) if said else (internal_line(error), Exit.INTERNAL)
+
+
+def mistake_in_model(error: BaseException) -> str | None:
+    """The line at which a model does not import, or at which one of its rules or laws raises."""
+    from traceback import extract_tb  # noqa: PLC0415 - slow to import, and rare
+
+    places: Sequence[tuple[str, int | None]] = ()
+    said, frames = str(error), extract_tb(error.__traceback__)
+    if isinstance(error, ModelError):
+        places = error.places
+    elif isinstance(error, SyntaxError):
+        places, said = [(error.filename or "", error.lineno)], f"no valid Python: {error.msg}"
+    elif not isinstance(error, ModuleNotFoundError) and any(
+        at.name == "<module>" and in_model(at.filename) for at in frames
+    ):
+        places = [(at.filename, at.lineno) for at in frames]
+        said = f"the import raises {type(error).__name__}: {error}"
+    own = [f"{path}:{line}: {said}" for file, line in places if (path := in_model(file))]
+    return " ".join(own[-1].split()) if own else None
 
 
 def internal_line(error: BaseException) -> str:

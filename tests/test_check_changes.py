@@ -162,3 +162,34 @@ def test_an_interrupt_keeps_the_scopes_that_finished_out_of_order(monkeypatch, c
 
 def test_the_audit_has_no_complaint_about_real_scopes():
     assert run(["check", "overlap", "read-overrun", "client-forgotten", "--audit"]) == 0
+
+
+@pytest.mark.parametrize(
+    ("line", "said"),
+    [
+        ("end_offset = end_ofset", "raises NameError"),
+        ("end_offset = (", "no valid Python"),
+        ("pass\nLIMIT = limit\ndef unused():", "the import raises NameError"),
+    ],
+)
+def test_a_slip_in_a_rule_is_told_by_its_line(copy, line, said):
+    text = copy.with_first_line(ROLLING, "record_seal", line)
+    at = text[: text.index(f"    {line}")].count("\n") + 1 + ("LIMIT" in line)
+
+    with copy.edited(ROLLING, text):
+        done = copy.run("check", WRITING, REFRESHING, "--workers", "2")
+
+    (told,) = done.stderr.splitlines()
+    assert (done.returncode, said in told) == (Exit.USAGE, True)
+    assert told.startswith(f"malachi-model: {ROLLING}:{at}: ")
+
+
+def test_a_checkout_whose_rules_are_not_those_that_run_is_warned_of(copy, monkeypatch, capsys):
+    monkeypatch.chdir(copy.root / "reference")
+    command = ["check", "fencecore-1-1-1"]
+    assert (run(command), capsys.readouterr().err) == (Exit.OK, "")
+
+    with copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", "end_offset += 1")):
+        run(command)
+
+    assert f"{copy.root / ROLLING} is not what runs" in capsys.readouterr().err

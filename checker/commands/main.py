@@ -8,6 +8,7 @@ from types import MappingProxyType
 
 import click
 
+from malachi_model.checker.checkouts import INSTALLED, unused_edit
 from malachi_model.checker.commands.options import OnDemand
 from malachi_model.checker.exits import PROGRAM, CommandError, Exit, explained, worst
 from malachi_model.checker.output import complain, settle
@@ -90,6 +91,8 @@ COMMANDS = MappingProxyType(
     }
 )
 """Every command, and where it stands."""
+OF_MODELS = frozenset({"check", "prove", "simulate", "defects", "findings", "assumptions"})
+"""The commands whose verdict people take for one on the checkout that they stand in."""
 
 
 @click.group(
@@ -108,6 +111,11 @@ def cli() -> None:
 
     Begin with `malachi-model check`, `malachi-model spec` or `malachi-model conform --help`.
     """
+    if click.get_current_context().invoked_subcommand in OF_MODELS and (edit := unused_edit()):
+        complain(
+            f"{edit} is not what runs: this command is installed from {INSTALLED}."
+            " To use this checkout, run `make setup` in it, and then its .venv/bin/malachi-model"
+        )
 
 
 assert isinstance(cli, OnDemand)

@@ -83,7 +83,9 @@ def seconds(text: str) -> float:
 OPTIONS = (
     number("--workers", said="How many cores to use; by default all. One search uses two at most."),
     click.option(
-        "--memory", type=size, help="Use so much memory (2G, 500M), and the disk for the rest."
+        "--memory",
+        type=size,
+        help="Use so much memory (2G; at least 100M), and the disk for the rest.",
     ),
     click.option(
         "--spill",

@@ -386,9 +386,10 @@ def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> It
         yield f"  stopped by {report.stopped_by}: what was searched holds, the rest is open"
     command = scope.command
     if report.trace is not None:
+        law = report.trace.law
+        yield f"  {law.name} [{law.clause}] is broken. {harm_of(law.clause).sentence}"
         if not seen.traces:
             yield told(scope, report.trace, command)
-        yield harm_of(report.trace.law.clause).sentence
         if scope.size is None:
             yield from known_of(report.trace.law.name)
     yield from seen.lines(scope, command)

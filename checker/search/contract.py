@@ -74,8 +74,12 @@ def call(who: str, function: Callable[..., object], *arguments: object, on: str 
 
 def blamed(who: str, error: BaseException, on: str = "") -> ModelError:
     """Say which function of a model raised an error, and on which step."""
+    from traceback import walk_tb  # noqa: PLC0415 - slow to import, and rare
+
     where = f" on {on}" if on else ""
-    return ModelError(f"{who} raises {type(error).__name__}{where}: {error}")
+    made = ModelError(f"{who} raises {type(error).__name__}{where}: {error}")
+    made.places = tuple((at.f_code.co_filename, line) for at, line in walk_tb(error.__traceback__))
+    return made
 
 
 def _names_given_twice(model: Model) -> Iterator[Fault]:

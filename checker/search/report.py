@@ -169,6 +169,9 @@ ProgressFun = Callable[[Progress], None]
 class ModelError(Exception):
     """The model breaks the contract of `checker.search.model`; the text names the step or law."""
 
+    places: tuple[tuple[str, int], ...] = ()
+    """Where a function of the model raised: file and line of each call, the innermost last."""
+
 
 class CheckpointError(Exception):
     """A checkpoint cannot be gone on from; the text says why and what to do."""
