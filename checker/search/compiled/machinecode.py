@@ -37,7 +37,9 @@ class Machine:
 
     def __init__(self, code: bytes) -> None:
         target = llvm.Target.from_default_triple().create_target_machine()
-        self._engine = llvm.create_mcjit_compiler(llvm.parse_assembly(""), target)
+        empty = llvm.parse_assembly("")
+        self._engine = llvm.create_mcjit_compiler(empty, target)
+        self._engine.remove_module(empty)  # to compile it would load 5 MB of the compiler
         self._engine.add_object_file(llvm.ObjectFileRef.from_data(code))
         self._engine.finalize_object()
 
