@@ -4,7 +4,7 @@ BIN := .venv/bin
 READY := .venv/.ready
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check test lint format bench clean
+.PHONY: help setup check test mutants lint format bench clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "  make %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -26,6 +26,9 @@ check: $(READY) ## search the default scopes: the main job
 # Tests start hundreds of programs: without byte code, each would compile every edited module again.
 test: $(READY) ## run the tests on two cores
 	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --numprocesses 2 --dist worksteal
+
+mutants: $(READY) ## see that tests or searches notice a fixed sample of changes to the reference
+	$(BIN)/malachi-model mutants --sample 100
 
 lint: $(READY) ## ruff, mypy, codespell
 	$(BIN)/ruff check .
