@@ -10,10 +10,12 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from functools import partial
-from itertools import chain, islice, product
+from itertools import islice, product
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Any
 
@@ -204,31 +206,46 @@ def losses(seeds: int, first: int, workers: int) -> None:
         print(f"{'yes' if expires else 'no':<11}{fate:<19}{row}")
 
 
+def rate_of(paths: Sequence[Path], filling: int) -> float:
+    """Events in a CPU second, over logs that are judged one by one, less their first events."""
+    seen, seconds = 0, 0.0
+    with rarely_collecting():
+        for path in paths:
+            report, begun = Report(), time.process_time()
+            judge, read = Judge(report), events_of([path], report)
+            for event in islice(read, filling):
+                judge.take(event)
+            if filling:
+                begun = time.process_time()
+            judge_events(read, judge)
+            seen, seconds = seen + report.events - filling, seconds + time.process_time() - begun
+            assert not report.impossible, report.impossible[0]
+    return seen / seconds
+
+
 @main.command()
 @number("--events", 50_000)
-def speed(events: int) -> None:
+@number("--rounds", 9)
+def speed(events: int, rounds: int) -> None:
     """Events that `judge` reads from a file and judges in a second of one core."""
-    logs: dict[str, list[Any]] = {
-        "runs of `cluster`": [log_of(run_of(seed)) for seed in range(events // 500)],
-        "one long run, 20 segments": [islice(endless_log(20), events)],
-        "one long run, 2,000 segments": [islice(endless_log(2000), 8000 + events // 4)],
+    filling = 8000  # so many events only tell the control plane and the stores of 2,000 segments
+    logs: dict[str, tuple[Iterable[Any], int]] = {
+        "runs of `cluster`": ((log_of(run_of(seed)) for seed in range(events // 500 + 1)), 0),
+        "one long run, 20 segments": ([islice(endless_log(20), events)], 0),
+        "one long run, 2,000 segments": ([islice(endless_log(2000), filling + events)], filling),
     }
-    with TemporaryDirectory() as folder:
-        path = Path(folder) / "events.jsonl"
-        for name, several in logs.items():
-            seen, seconds = 0, 0.0
-            for lines in several:
-                path.write_bytes(b"".join(map(write_line, lines)))
-                report = Report()
-                judge, read = Judge(report), events_of([path], report)
-                # What comes before the first frontend only fills the control plane.
-                while (event := next(read)).place.name != "open":
-                    judge.take(event)
-                seen, begun = seen - report.events, time.process_time()
-                judge_events(chain([event], read), judge)
-                seen, seconds = seen + report.events, seconds + time.process_time() - begun
-                assert not report.impossible, report.impossible[0]
-            print(f"{name}: {seen / seconds:,.0f} events a second")
+    rates: dict[str, list[float]] = {name: [] for name in logs}
+    # Each round has a new process, which remembers nothing of the logs.
+    with TemporaryDirectory() as folder, ProcessPoolExecutor(1, max_tasks_per_child=1) as fresh:
+        for row, (several, _) in enumerate(logs.values()):
+            for at, lines in enumerate(several):
+                Path(folder, f"{row}-{at}.jsonl").write_bytes(b"".join(map(write_line, lines)))
+        for _, (row, name) in product(range(rounds), enumerate(logs)):
+            paths = sorted(Path(folder).glob(f"{row}-*"))
+            rates[name].append(fresh.submit(rate_of, paths, logs[name][1]).result())
+    print(f"{'events a second':<30}{'least':>8}{'median':>8}{'most':>8}")
+    for name, some in rates.items():
+        print(f"{name:<30}{min(some):>8,.0f}{median(some):>8,.0f}{max(some):>8,.0f}")
 
 
 @main.command()

@@ -3,7 +3,7 @@
 UTF-8 and UTF-16 are read, with and without a byte order mark, and lines that end in a line feed, a
 carriage return or both. Windows PowerShell writes UTF-16 where a command's output goes to a file.
 
-Reading JSON lines takes the memory of one line, and a time in proportion to what was read. An
+Reading JSON lines takes the memory of a few lines, and a time in proportion to what was read. An
 object with equal keys is refused, since readers differ in what it means.
 """
 
@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from importlib.resources import files
 from math import isinf
 from pathlib import Path
-from typing import Any, BinaryIO, NoReturn
+from typing import Any, BinaryIO, NoReturn, cast
 
 import orjson
 
@@ -91,26 +91,35 @@ def undecodable(encoding: str, error: UnicodeDecodeError, line: int | None) -> U
 def read_lines(path: Path, longest: int = LINE_BYTES) -> Iterator[tuple[int, bytes]]:
     """The lines of a file that are not blank, in UTF-8, with their numbers from 1.
 
-    It takes the memory of one line, and reads a pipe as well. Raises UnreadableError.
+    It takes the memory of a few lines, and reads a pipe as well. Raises UnreadableError.
     """
+    for batch in read_batches(path, longest):
+        yield from batch
+
+
+def read_batches(
+    path: Path, longest: int = LINE_BYTES, size: int = io.DEFAULT_BUFFER_SIZE
+) -> Iterator[list[tuple[int, bytes]]]:
+    """The same lines, about so many bytes of them at once. No line of a pipe waits for the next."""
     number = 1
     try:
-        with path.open("rb") as file:
-            source, line = opened(file, longest)
-            while line:
-                if len(line) > longest:
+        with path.open("rb", buffering=size) as file:
+            source, first = opened(cast("io.BufferedReader", file), longest)
+            lines = [first]
+            while lines[0]:
+                if len(lines[0]) > longest:
                     raise UnreadableError(f"longer than {longest >> 20} MiB", number)
-                if not line.isspace():
-                    yield number, line
-                number += 1
-                line = source.readline(longest + 1)
+                yield [each for each in enumerate(lines, number) if not each[1].isspace()]
+                number += len(lines)
+                ready = source.read(source.peek().rfind(b"\n", 0, longest) + 1)
+                lines = io.BytesIO(ready).readlines() or [source.readline(longest + 1)]
     except OSError as error:
         raise UnreadableError(error.strerror or str(error)) from None
     except UnicodeDecodeError as error:
         raise undecodable("utf-16", error, number) from None
 
 
-def opened(file: BinaryIO, longest: int) -> tuple[BinaryIO, bytes]:
+def opened(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, bytes]:
     """A file whose lines are UTF-8 and end in line feeds, and its first line."""
     line = file.readline(longest + 1)
     encoding = encoding_of(line)

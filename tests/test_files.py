@@ -2,7 +2,7 @@
 
 import json
 import tomllib
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +17,7 @@ from malachi_model.checker.inputs import (
     WHOLE,
     UnreadableError,
     patient_value_of,
+    read_batches,
     read_lines,
     read_text,
     read_toml,
@@ -154,6 +155,21 @@ def test_what_is_no_toml_is_named_with_its_line(tmp_path: Path, content: bytes, 
         read_toml(path)
 
     assert error.value.located(path) == f"{path}{said}"
+
+
+@anywhere
+@given(lines=st.lists(st.text("ab ", max_size=12), max_size=30), size=st.integers(2, 64))
+@example(lines=["a", "b", "a" * 11, "b"], size=64)
+def test_batches_hold_each_line_once_up_to_one_that_is_too_long(tmp_path, lines, size):
+    path, read = put(tmp_path, "\n".join(lines).encode()), []
+    due = list(enumerate(path.read_bytes().splitlines(keepends=True), 1))
+    long = next((number for number, line in due if len(line) > 10), len(due) + 1)
+
+    with pytest.raises(UnreadableError, match="longer") if long <= len(due) else nullcontext():
+        for batch in read_batches(path, 10, size):
+            read += batch
+
+    assert read == [each for each in due[: long - 1] if each[1].strip()]
 
 
 def test_what_is_not_there_is_named(tmp_path: Path) -> None:

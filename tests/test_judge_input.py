@@ -14,9 +14,14 @@ from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.runs import history_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.spec import schema_text
-from malachi_model.checker.conform.faulty import faulty_broker_named
+from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
 from malachi_model.checker.exits import Exit
-from tests.cluster_logs import HIGH, judged, run_of, thinned
+from malachi_model.checker.judge.logs.events import range_id_of
+from malachi_model.checker.judge.logs.judging import Judge, judge_events
+from malachi_model.checker.judge.logs.lines import LogFile, Numbering
+from malachi_model.checker.judge.logs.report import Report
+from malachi_model.checker.protocol.terms import MalformedError
+from tests.cluster_logs import HIGH, judged, numbered, run_of, thinned
 
 
 def text_of(lines):
@@ -96,13 +101,14 @@ def test_each_node_may_have_its_own_file(tmp_path):
     assert run(["judge", *map(str, tmp_path.iterdir())]) == Exit.OK
 
 
-def test_a_pipe_is_judged_while_it_is_open():
+@pytest.mark.parametrize("unfinished", [b"", b'{"event": "fen'])
+def test_a_pipe_is_judged_while_it_is_open(unfinished):
     fence = {"event": "fence", "node": "b", "time": 0, "segment": [["t", 0], 0]}
     events = [fence | {"reply": {"ok": [end, 0]}} for end in (1, 2)]
     command = [sys.executable, "-m", "malachi_model.checker", "judge", "-"]
 
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
-        child.stdin.write(text_of([lines_of(correct())[0], *events]))
+        child.stdin.write(text_of([lines_of(correct())[0], *events]) + unfinished)
         child.stdin.flush()
 
         assert child.wait(120) == Exit.BROKEN
@@ -140,6 +146,49 @@ def test_damaged_events_are_told_and_never_crash_the_judge(seed):
     report = judged([header, *(damaged(each, random) for each in events)])
 
     assert any("cannot be read" in line for line in report.lines(1000))
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_reading_ahead_changes_no_report(seed):
+    random = Random(seed)
+    faulty = random.choice(FAULTY_BROKERS)
+    header, *events, footer = log_of(run_of(seed, faulty, actions=40))
+    for at in random.sample(range(len(events)), 4 * (seed % 2)):
+        events[at] = damaged(events[at], random)
+    half = len(events) // 2
+    text = text_of([header, *events[:half], footer, header, *events[half:], footer])
+    lines = list(enumerate(text.splitlines(keepends=True), 1))
+
+    def told(size, beyond):
+        report = Report()
+        numbering = Numbering(report)
+        batches = [lines[at : at + size] for at in range(0, len(lines), size)]
+        read = numbering.checked(LogFile("log", report, numbering).events(batches))
+        judge_events(read, Judge(report), beyond)
+        return report.content(), list(report.lines(100))
+
+    for beyond in (None, 0):
+        assert told(1, beyond) == told(7, beyond) == told(len(lines), beyond)
+
+
+def test_a_produce_is_held_to_the_options_of_its_turn():
+    header, *events, _ = log_of(run_of(2, actions=12, frontends=2, faults=()))
+    at, produce = next(each for each in enumerate(events) if "options" in each[1])
+    told = {name: produce[name] for name in ("node", "time", "incarnation")}
+    stamp = {"journal": produce["before"]["journal"]}
+    moved = {"event": "set_brokers", "args": {"brokers": ["other"]}, "before": stamp, **told}
+
+    assert not judged([header, *numbered([*events[:at], produce])]).impossible
+    wrong = judged([header, *numbered([*events[:at], moved, produce])]).impossible
+
+    assert [(each.law, each.place.line) for each in wrong] == [("produce", at + 3)]
+
+
+@pytest.mark.parametrize("number", [1.0, True])
+def test_a_term_that_only_equals_a_known_one_is_not_taken_for_it(number):
+    assert range_id_of(["t", 1], "range") == ("t", 1)
+    with pytest.raises(MalformedError):
+        range_id_of(["t", number], "range")
 
 
 def typed(value):

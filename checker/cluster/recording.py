@@ -13,7 +13,7 @@ from malachi_model.checker.judge.logs import stamps
 from malachi_model.checker.judge.logs.continuity import COUNTED, SETS
 from malachi_model.checker.judge.logs.effects import POLICY
 from malachi_model.checker.judge.logs.events import FORMAT, KINDS, Line
-from malachi_model.checker.judge.logs.frontends import PRODUCES
+from malachi_model.checker.judge.logs.stamped import PRODUCES
 from malachi_model.checker.protocol import environment
 from malachi_model.checker.protocol.calls import CALLS
 from malachi_model.checker.protocol.environment import CommandAnswer, Installed

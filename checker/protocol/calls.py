@@ -173,10 +173,12 @@ class Call:
 
     def answer(self, front: Frontend, args: Arguments, effects: Effects) -> Any:  # noqa: ANN401
         """What the function itself answers."""
-        known = {**self.later, **args} if self.later else args
-        given = {name: known[told] for name, told in self._told}
-        reached = {name: getattr(effects, kind) for name, kind in self._reached}
-        return self.function(front, **given, **reached)
+        known, given = {**self.later, **args} if self.later else args, {}
+        for name, told in self._told:
+            given[name] = known[told]
+        for name, kind in self._reached:
+            given[name] = getattr(effects, kind)
+        return self.function(front, **given)
 
     def run_with(
         self, other: Callable[..., Any], front: Frontend, args: Arguments, effects: Effects
@@ -231,8 +233,9 @@ class Call:
         if self.is_query:
             return lambda front, found: (front, found)
         if get_origin(answered) is not tuple:
+            done = Ok()
             return lambda front, found: (
-                (found, Ok()) if isinstance(found, Frontend) else (front, found)
+                (found, done) if isinstance(found, Frontend) else (front, found)
             )
         if get_args(answered)[0] is Frontend:
             return lambda _, found: found

@@ -29,7 +29,7 @@ class MalformedError(Exception):
 
 def whole(term: Term, name: str) -> int:
     """A whole number of a size that any broker can hold."""
-    if isinstance(term, int) and not isinstance(term, bool):
+    if type(term) is int or (isinstance(term, int) and not isinstance(term, bool)):
         if term.bit_length() <= BITS:
             return term
         raise wrong(name, f"one of at most {BITS} bits", term)
@@ -65,7 +65,7 @@ def flag(term: Term, name: str) -> bool:
 
 def items(term: Term, name: str, size: int | None = None) -> list[Term]:
     """A list, of a given size where one is given."""
-    if isinstance(term, list) and size in {None, len(term)}:
+    if isinstance(term, list) and (size is None or size == len(term)):
         return term
     raise wrong(name, "a list" if size is None else f"a list of {size}", term)
 

@@ -5,6 +5,7 @@ conformance tests allow: freedoms, and the remedies of findings.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -47,7 +48,7 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.freedoms import FREEDOMS, READS
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Eof, Failed, ReadReply, Records, Refusal
+from malachi_model.spec.replies import Eof, Failed, Ok, ReadReply, Records, Refusal
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
@@ -63,10 +64,12 @@ from malachi_model.spec.vocabulary import (
 UNSAID = "(absent)"
 UNANSWERED = Failed("never asked")
 PAGE = {"reply.ok[0]": "reply.records", "reply.ok[1]": "reply.cursor", "reply.ok[2]": "reply.skips"}
+NO_POLICIES: Map[PolicyName, TopicPolicy] = Map()
 WRITERS = {name: reply_writer(call.reply) for name, call in CALLS.items()}
 
 
-class Observed(NamedTuple):
+@dataclass(slots=True)
+class Observed:
     """What was seen of a call."""
 
     op: str
@@ -75,9 +78,11 @@ class Observed(NamedTuple):
     """Commands, batches and reads, each with its answer."""
     reply: Term
     mode: Mode
-    policies: Map[PolicyName, TopicPolicy] = Map()
+    policies: Map[PolicyName, TopicPolicy] = NO_POLICIES
     planned: frozenset[RangeId] = frozenset()
     """The ranges whose counters only plans may have raised."""
+    brings_view: bool = False
+    """Whether a log shows that another view came with the answer to a command."""
 
 
 class Mismatch(NamedTuple):
@@ -98,6 +103,8 @@ StateCheck = Callable[[Frontend], Mismatch | None]
 
 def reply_term(op: str, reply: object) -> Term:
     """The reply of a call as an event writes it."""
+    if type(reply) is Ok:
+        return "ok"
     return answer(reply) if isinstance(reply, Refusal) else WRITERS[op](reply)
 
 
@@ -129,6 +136,8 @@ class OtherEffectError(Exception):
 
 class Replay:
     """Answers the effects of the reference, as long as they are those that were seen."""
+
+    __slots__ = ("_seen", "left")
 
     def __init__(self, seen: Observed) -> None:
         self._seen = seen
@@ -173,8 +182,12 @@ def documented(front: Frontend, seen: Observed) -> Answered | None:
 def as_documented(front: Frontend, seen: Observed, check: StateCheck | None) -> Frontend | None:
     """The state after a call, if it did exactly what the reference does."""
     found = documented(front, seen)
-    is_same = found and not of_reply(found[1], seen) and not (check and check(found[0]))
-    return found[0] if found and is_same else None
+    if found is None:
+        return None
+    after, reply = found
+    if reply_term(seen.op, reply) != seen.reply and of_reply(reply, seen):
+        return None
+    return None if check and check(after) else after
 
 
 def judge_call(
@@ -304,7 +317,7 @@ def of_reply(reply: object, seen: Observed) -> Mismatch | None:
         return None
     path = found.path
     if seen.op in {"produce", "produce_plan"} and in_range_order(seen.reply) != seen.reply:
-        return of_reply(reply, seen._replace(reply=in_range_order(seen.reply)))
+        return of_reply(reply, replace(seen, reply=in_range_order(seen.reply)))
     for index, name in PAGE.items() if seen.op in {"read_consume", "stream_history"} else ():
         path = path.replace(index, name)
     clause = outcomes.clause_of_refusal(seen.op, [reply]) or outcomes.clause_of_reply(seen.op, path)

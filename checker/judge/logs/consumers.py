@@ -12,8 +12,8 @@ from typing import NamedTuple
 from malachi_model.checker.judge.logs.calls import Observed
 from malachi_model.checker.judge.logs.events import Event, Place
 from malachi_model.checker.judge.logs.facts import Facts
-from malachi_model.checker.judge.logs.frontends import before_of
 from malachi_model.checker.judge.logs.report import Report, Sign
+from malachi_model.checker.judge.logs.stamped import first_stamp
 from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.environment import ReadEffect
 from malachi_model.spec.replies import Records
@@ -98,7 +98,7 @@ class Consumers:
         """Note the keys and ancestors of the ranges in a produce or a page. Views may disagree."""
         if "before" not in event.fields:
             return
-        for range_id, one in before_of(event.fields["before"], "before")[0].ranges.items():
+        for range_id, one in first_stamp(event).ranges.items():
             if one.block and one.block.parents:
                 source = self._of(range_id)
                 block = one.block.key_start, one.block.key_end, one.block.parents
@@ -117,10 +117,8 @@ class Consumers:
         cursor = seen.args["cursor"]
         first, offset = cursor if isinstance(cursor, Cursor) else (0, 0)
         match event.fields:
-            case {"reply": {"ok": [_, [int(last), _], list(skips)]}, "before": term} if (
-                last > first
-            ):
-                stamp = before_of(term, "before")[0].ranges.get(seen.args["range"])
+            case {"reply": {"ok": [_, [int(last), _], list(skips)]}, "before": _} if last > first:
+                stamp = first_stamp(event).ranges.get(seen.args["range"])
             case _:
                 return
         is_shown = "effects" in event.fields

@@ -6,6 +6,7 @@ and how. Where the stamps give away all that a call depends on, the reference is
 
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from functools import cache
 from math import inf
 from typing import Any, NamedTuple
@@ -188,7 +189,7 @@ def can_list(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
     known = dict(last.segments)
     for each, new in now.segments:
         old = known.get(each, new)
-        opened = old != new and replace(new, state=State.ACTIVE, length=None)
+        opened = old is not new and old != new and replace(new, state=State.ACTIVE, length=None)
         if opened and not ("seal" in may.kinds and old == opened):
             return False
     was, top = ([each for each, _ in one.segments[-1:]] for one in (last, now))
@@ -263,7 +264,8 @@ def deduced(
     return None if stale and after_refresh(range_id, last, last, unseen(ALL)) else stale
 
 
-class Known(NamedTuple):
+@dataclass(slots=True)
+class Known:
     """The last stamp of a range."""
 
     stamp: RangeStamp
@@ -352,9 +354,12 @@ class LastStamps:
         views, counts = self._views, self._counts
         for range_id, one in after.ranges.items():
             known = self._ranges.get(range_id)
-            if known is None or known[0] is not one or known[2] != views or known[3] is not counts:
-                since = known.place if known and known.stamp[:HELD] == one[:HELD] else place
-                self._ranges[range_id] = Known(one, since, views, counts)
+            if known is None:
+                self._ranges[range_id] = Known(one, place, views, counts)
+                continue
+            if known.stamp is not one and known.stamp[:HELD] != one[:HELD]:
+                known.place = place
+            known.stamp, known.views, known.counts = one, views, counts
         while len(self._ranges) > RANGES:
             self._ranges.popitem(last=False)
 
@@ -366,7 +371,7 @@ class LastStamps:
 
 def is_sampled_refresh(event: Event, made: Counts) -> bool:
     """Whether an event may lie within a refresh whose other calls are not logged."""
-    return "refresh" in made and KIND_OF[event.place.name] == "refresh"
+    return "refresh" in made and KIND_OF[event.name] == "refresh"
 
 
 def journal_bounds(event: Event, held: int, made: Counts) -> tuple[float, float]:

@@ -16,7 +16,6 @@ from malachi_model.checker.judge.logs.events import (
     segment_of,
 )
 from malachi_model.checker.judge.logs.stamps import (
-    EMPTY,
     UNKNOWN_OPTIONS,
     Stamp,
     read_stamp,
@@ -37,9 +36,17 @@ from malachi_model.reference.frontend import Options
 from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.replies import Failed, Records, Sealed, Unexpected
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Broker, ByteSize, Offset, SegmentId, TopicPolicy
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    Offset,
+    PolicyName,
+    SegmentId,
+    TopicPolicy,
+)
 
 POLICY = form_of(TopicPolicy | None)
+policy_of = remembered(POLICY.decode)
 TO_STORE: dict[str, Any] = {"primary": text, "segment": segment_of}
 REQUESTS = {
     "replicate": TO_STORE
@@ -51,16 +58,18 @@ NEVER_FULL = ByteSize(1 << 128)
 
 def observed_in(event: Event) -> Observed:
     """The call of an event. Raises MalformedError."""
-    line, op = event.fields, event.place.name
+    line, op = event.fields, event.name
     args = arguments_in(op, line.get("args", {}))
-    effects, policies = [], EMPTY
+    effects: list[tuple[Effect, object]] = []
+    seen = Observed(op, args, effects, line.get("reply", UNSAID), event.header.mode)
     for each in effects_in(line) if "effects" in line else ():
         if each.get("kind") == "policy":
-            name = text(field(each, "request", "effects"), "effects.request")
-            policies = policies.set(name, POLICY.decode(each.get("reply"), "effects.reply"))
+            name = PolicyName(text(field(each, "request", "effects"), "effects.request"))
+            seen.policies = seen.policies.set(name, policy_of(each.get("reply"), "effects.reply"))
         else:
             effects.append(effect_of(each))
-    return Observed(op, args, effects, line.get("reply", UNSAID), event.header.mode, policies)
+            seen.brings_view |= "view" in each and each["kind"] == "command"
+    return seen
 
 
 def effect_of(term: Line) -> tuple[Effect, object]:
@@ -68,13 +77,11 @@ def effect_of(term: Line) -> tuple[Effect, object]:
     kind, request, reply = term.get("kind"), term.get("request"), field(term, "reply", "effects")
     if kind == "command":
         effect = CommandEffect(command_of(request, "effects.request"))
-        got = command_reply_of(reply, "effects.reply")
+        got = answer_of(reply, "effects.reply")
         if "view" in term:
             view = view_of(read_stamp(term["view"], "effects.view"))
-            return effect, CommandAnswer(got, Installed(view))
-        return effect, CommandAnswer(
-            got, "keep" if isinstance(got, Failed | Unexpected) else "apply"
-        )
+            return effect, CommandAnswer(got.reply, Installed(view))
+        return effect, got
     if not isinstance(kind, str) or kind not in REQUESTS:
         raise wrong("effects.kind", "command, replicate, read or policy", kind)
     given, name = fields(request, "effects.request"), "effects.request"
@@ -90,6 +97,13 @@ def effect_of(term: Line) -> tuple[Effect, object]:
     if isinstance(reply, dict) and "ok" in reply:
         return ReadEffect(*parts), Records(records_of(reply["ok"], "effects.reply"))
     return ReadEffect(*parts), recorded.ANSWERS["read"](reply, "effects.reply")
+
+
+@remembered
+def answer_of(term: Term, name: str) -> CommandAnswer:
+    """The answer to a command, with which no view came."""
+    got = command_reply_of(term, name)
+    return CommandAnswer(got, "keep" if isinstance(got, Failed | Unexpected) else "apply")
 
 
 @remembered

@@ -4,11 +4,12 @@ Arguments, effects and replies are written as in a recording.
 """
 
 import re
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime
-from marshal import dumps
 from typing import Any, NamedTuple, Self, TypeVar, cast
+
+from orjson import JSONEncodeError, dumps
 
 from malachi_model.checker.protocol import recorded, terms
 from malachi_model.checker.protocol.codecs import Reader
@@ -78,7 +79,7 @@ ROLE_OF = {kind: role for role, kinds in ROLES.items() for kind in kinds}
 RECOMMENDED = ("produce", "read", "seal", "roll", "refresh", "recover")
 """What to log first, the most valuable in front."""
 MODES: tuple[Mode, ...] = ("raft", "authoritative")
-KEPT = 512
+KEPT = 1024
 """So many terms of one sort are known again without being read."""
 
 Value = TypeVar("Value")
@@ -159,16 +160,23 @@ class Place(NamedTuple):
         return f"{self.file}:{self.line} ({self.name} at {self.node})"
 
 
-class Event(NamedTuple):
+@dataclass(eq=False, slots=True)
+class Event:
     """One event."""
 
+    name: str
+    node: str
     place: Place
     until: float
     """When it had ended."""
     fields: Line
     header: Header
-    is_behind_gap: bool
+    is_behind_gap: bool = False
     """Whether events of its node may be lost just before it."""
+    ahead: Collection["Event"] = ()
+    """Later events of its file that have been read already."""
+    prepared: object = None
+    """What the judge has worked out ahead of its turn."""
 
 
 def remembered(read: Reader[Value]) -> Reader[Value]:
@@ -176,15 +184,35 @@ def remembered(read: Reader[Value]) -> Reader[Value]:
     known: dict[bytes, Value] = {}
 
     def recall(term: Term, name: str) -> Value:
-        key = dumps(term, 2)  # the last version that writes equal values alike
+        try:
+            key = dumps(term)  # unlike `==`, it tells 1 from 1.0 and true
+        except JSONEncodeError:
+            return read(term, name)
         found = known.get(key)
         if found is None:
             if len(known) >= KEPT:
                 known.clear()
-            found = known[key] = read(term, name)
+            found = read(term, name)
+            known[bytes(memoryview(key))] = found  # a copy, as `dumps` leaves kilobytes of room
         return found
 
     return recall
+
+
+def quickly(kind: type[Value]) -> Callable[..., Value]:
+    """Makes values of a frozen class in half its own time. Fields that are not given are None."""
+    parts = [(name, object, None) for name in vars(kind)["__slots__"]]
+    twin = make_dataclass("Twin", parts, slots=True, repr=False, eq=False)
+
+    def make(*parts: object) -> Value:
+        made: Value = twin(*parts)
+        made.__class__ = kind
+        return made
+
+    return make
+
+
+new_roll = quickly(Roll)
 
 
 class Unshown(str):
@@ -294,7 +322,7 @@ def roll_of(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSON
         case {"primary": str(primary), "start_offset": int(start), "fence_sent_at": int() | None}:
             one = segment_of(term.get("segment_id"), f"{name}.segment_id")
             range_id = range_id_of(term.get("range_id"), f"{name}.range_id")
-            return Roll(range_id, one, Broker(primary), Offset(start), term["fence_sent_at"])
+            return new_roll(range_id, one, primary, start, term["fence_sent_at"])
         case _:
             found: Roll = form_of(Roll).decode(term, name)
             return found
@@ -319,7 +347,7 @@ READERS = {
 
 def arguments_in(call: str, term: Term) -> dict[str, Any]:
     """The arguments of a call as values."""
-    given, found = terms.fields(term, "args"), {}
+    given, found = term if type(term) is dict else terms.fields(term, "args"), {}
     for name, said_as, path, read in READERS[call]:
         if said_as in given:
             value = given[said_as]

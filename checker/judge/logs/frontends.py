@@ -4,9 +4,8 @@ The function runs on the event's stamp. Without stamps it runs on the state that
 have led to, which is known while every call since `open` is logged.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
-from typing import Any
 
 from malachi_model.checker.conform.outcomes import clause_of_call, clause_of_state
 from malachi_model.checker.conform.ways import planned_after
@@ -25,24 +24,31 @@ from malachi_model.checker.judge.logs.calls import (
 )
 from malachi_model.checker.judge.logs.continuity import RANGES, SETS, LastStamps, unseen
 from malachi_model.checker.judge.logs.controlplane import Version
-from malachi_model.checker.judge.logs.effects import options_of, placing_as_seen, rolling_as_seen
+from malachi_model.checker.judge.logs.effects import placing_as_seen
 from malachi_model.checker.judge.logs.events import (
     KIND_OF,
     Event,
     Place,
     command_of,
     named_by,
-    remembered,
 )
 from malachi_model.checker.judge.logs.report import Report, Violation
-from malachi_model.checker.judge.logs.stamps import FIELDS, HELD, UNKNOWN_OPTIONS, Selection, Stamp
+from malachi_model.checker.judge.logs.stamped import (
+    INSTALLS,
+    PRODUCES,
+    Stamped,
+    is_placement_known,
+    lacks_range,
+    producing,
+    stamped_in,
+    state_mismatch,
+    told_options,
+)
+from malachi_model.checker.judge.logs.stamps import FIELDS, UNKNOWN_OPTIONS, Stamp
 from malachi_model.checker.protocol.calls import CALLS
-from malachi_model.checker.protocol.codecs import key_text
-from malachi_model.checker.protocol.environment import CommandAnswer, Installed
-from malachi_model.checker.protocol.terms import Term
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options, is_end_known
-from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.freedoms import LEAST, is_documented
 from malachi_model.spec.maps import Map
@@ -54,8 +60,6 @@ STATES = 64
 """In so many possible states a frontend without stamps is followed at most."""
 JOURNAL = 4096
 """So many commands of a journal are followed at most."""
-INSTALLS = frozenset({"open", "put_cache"})
-PRODUCES = frozenset({"produce", "produce_plan"})
 TELLING = frozenset({"seed_range_state", "adopt_offsets", "forget_sealed", "produce"})
 """The calls by which a frontend may hear where a range ends."""
 CHANGING = frozenset({*SETS, "start"})
@@ -68,25 +72,18 @@ Outcome = list[Frontend] | Mismatch | str
 """The states after a call; or what is wrong with it; or why it cannot be judged."""
 
 
-@remembered
-def before_of(term: Term, name: str) -> tuple[Stamp, Frontend]:
-    """A stamp, and the frontend that holds it."""
-    stamp = stamps.read_stamp(term, name)
-    return stamp, stamps.frontend_of(stamp)
-
-
 class FrontendLog:
     """What is known of one frontend."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
-        self._incarnation: Term = None
+        self._incarnation: object = None
         self.forget()
 
     def forget(self) -> None:
         """Anything may have happened to it."""
         self._last = LastStamps()
-        self._options: Options | None = None
+        self.options: Options | None = None
         self._journal: tuple[Command, ...] | None = None
         """The commands in its journal, where they are known. Unlogged calls add others."""
         self._learned: set[RangeId] = set()
@@ -114,31 +111,31 @@ class FrontendLog:
 
     def pass_over(self, event: Event, reason: str) -> None:
         """Count a call that cannot be judged."""
-        self._report.tally[KIND_OF[event.place.name], reason] += 1
-        if event.is_behind_gap or not CALLS[event.place.name].is_query:
+        self._report.tally[KIND_OF[event.name], reason] += 1
+        if event.is_behind_gap or not CALLS[event.name].is_query:
             self.forget()
 
     def _take_stamped(self, event: Event, seen: Observed, read: Read | None) -> None:
-        line, op, may = event.fields, seen.op, unseen(event.header.kinds)
-        before, front = before_of(line["before"], "before")
-        after = stamps.read_stamp(line["after"], "after", before) if "after" in line else before
+        call = event.prepared if type(event.prepared) is Stamped else stamped_in(event, seen)
+        op, before = seen.op, call.before
         if broken := self._last.compare(event, before, self._learned):
             part = {**FIELDS, "journal": "journal"}.get(broken[0], "view")
             clause = clause_of_state("", f"state.{part}", seen.mode)
             self._refuse(event, "continuity", broken[1]._replace(clause=clause), (broken[2],))
-        held, is_open = len(self._journal or ()), "journal" in may.sets
         if not before.journal or "refresh" not in event.header.kinds:
             self._journal = () if before.journal == 0 else None
-        elif held > before.journal or (held < before.journal and not is_open):
+        elif (held := len(self._journal or ())) != before.journal and (
+            held > before.journal or "journal" not in unseen(event.header.kinds).sets
+        ):
             self._journal = None
-        outcome = self._run_stamped(event, seen, front, (before, after), read)
+        outcome = self._run_stamped(event, call, read)
         if op in INSTALLS:
             self._count_view(read)
         if isinstance(outcome, list):
             self._report.tally[KIND_OF[op], lack_of_reply(seen)] += 1
             self._follow(event, seen, outcome[0])
             if op in TELLING and not self._learned >= before.ranges.keys():
-                self._learn(seen, replace(front, options=outcome[0].options), before)
+                self._learn(seen, replace(call.front, options=outcome[0].options), before)
         elif isinstance(outcome, str):
             self.pass_over(event, outcome)
         else:
@@ -146,43 +143,36 @@ class FrontendLog:
             versions = tuple(each.place for each in (read or {}).values() if each)
             self._refuse(event, KIND_OF[op], outcome, versions or self._last.places(before))
             self._journal = None
-        self._last.keep(after, event.place, is_new_view=op in INSTALLS or brings_view(seen))
-        if not CALLS[op].is_query:
+        self._last.keep(call.after, event.place, is_new_view=op in INSTALLS or seen.brings_view)
+        if self._states and not CALLS[op].is_query:
             self._states = []
 
-    def _run_stamped(
-        self,
-        event: Event,
-        seen: Observed,
-        front: Frontend,
-        both: tuple[Stamp, Stamp],
-        read: Read | None,
-    ) -> Outcome:
-        (before, after), op = both, seen.op
-        one = seen.args["roll"].range_id if "roll" in seen.args else seen.args.get("range")
-        if one is not None and one not in before.ranges:
+    def _run_stamped(self, event: Event, call: Stamped, read: Read | None) -> Outcome:
+        if call.documented and event.name not in PRODUCES:
+            return [call.documented]
+        seen, front, before, after, op = call.seen, call.front, call.before, call.after, event.name
+        if lacks_range(call):
             return "a stamp lacks a range or a topic that its call concerns"
         if op in PRODUCES:
-            told = event.fields.get("options")
-            options = self._options or (None if told is None else options_of(told, "options"))
-            known = options or rolling_as_seen(
-                UNKNOWN_OPTIONS, event.header.segment_max_bytes, before, after
-            )
-            is_known = options is not None and is_placement_known(event, seen, front)
-            front = stamps.frontend_of(before, known if is_known else placing_as_seen(known, seen))
+            options = self.options or told_options(event)
+            if call.documented and (call.options is options or call.options == options):
+                return [call.documented]
+            front = producing(event, call, options)
         elif op in INSTALLS:
             ring = event.header.ring
             if ring.ring != front.view.ring:
                 front = replace(front, view=stamps.view_of(before, ring))
-            view = stamps.view_of(after, ring) if read is None else sliced(ring, read, both)
-            seen = seen._replace(args={**seen.args, "view": view})
+            view = (
+                stamps.view_of(after, ring) if read is None else sliced(ring, read, (before, after))
+            )
+            seen.args = {**seen.args, "view": view}
         elif op == "take_journal" and before.journal:
             if self._journal is None or len(self._journal) < before.journal:
                 return taken(front, seen, before, after, self._journal or ())
             front = replace(front, journal=self._journal)
-        elif KIND_OF[op] == "start" and self._options:
-            front = replace(front, options=self._options)
-        check = partial(state_mismatch, event, seen, front, before, after)
+        elif KIND_OF[op] == "start" and self.options:
+            front = replace(front, options=self.options)
+        check = partial(state_mismatch, event, call, front)
         found = as_documented(front, seen, check)
         return [found] if found else self._run_otherwise(event, seen, front, before, check)
 
@@ -191,7 +181,7 @@ class FrontendLog:
     ) -> Outcome:
         """Try the other ways that are allowed, and the states that no stamp tells apart."""
         outcome = judge_call([front], seen, check)
-        seen = seen._replace(planned=frozenset(before.ranges.keys() - self._learned))
+        seen = replace(seen, planned=frozenset(before.ranges.keys() - self._learned))
         fronts = with_guesses(front, seen.planned)
         if isinstance(outcome, Mismatch):
             outcome = judge_call(fronts, seen, check)
@@ -206,11 +196,11 @@ class FrontendLog:
         """Keep of a call what stamps do not show."""
         op = seen.op
         if KIND_OF[op] == "start" and "start" in event.header.kinds:
-            self._options = front.options if op == "open" or self._options else None
+            self.options = front.options if op == "open" or self.options else None
         if op == "take_journal":
             self._journal = ()
         elif seen.effects and self._journal is not None:
-            is_kept = not brings_view(seen) and len(self._journal) < JOURNAL
+            is_kept = not seen.brings_view and len(self._journal) < JOURNAL
             self._journal = self._journal + (front.journal or ()) if is_kept else None
 
     def _learn(self, seen: Observed, front: Frontend, before: Stamp) -> None:
@@ -237,7 +227,7 @@ class FrontendLog:
             begun = (self._states or outcome)[0]
             self._planned = planned_after(seen.op, seen.args, begun, outcome[0], self._planned)
             self._last, self._journal = LastStamps(), None
-            self._changed, self._options = changed[-2:], outcome[0].options
+            self._changed, self.options = changed[-2:], outcome[0].options
             is_small = len(outcome) <= STATES and len(outcome[0].journal or ()) < JOURNAL
             self._states = outcome if is_small else []
 
@@ -246,16 +236,16 @@ class FrontendLog:
         fronts = [BLANK] if op == "open" else self._states
         if not fronts or not event.header.kinds >= CHANGING or seen.mode != "raft":
             return "no stamp, and the state does not follow from earlier events"
-        if (op in INSTALLS and read is None) or brings_view(seen):
+        if (op in INSTALLS and read is None) or seen.brings_view:
             return "no stamp, and the view that came is not known"
         if op in INSTALLS and read is not None:
-            seen = seen._replace(args={**seen.args, "view": sliced(event.header.ring, read)})
+            seen.args = {**seen.args, "view": sliced(event.header.ring, read)}
         options = fronts[0].options
         is_free = op in PRODUCES and not is_placement_known(event, seen, fronts[0])
         if is_free:
             placing = placing_as_seen(options, seen)
             fronts = [replace(each, options=placing) for each in fronts]
-        outcome = judge_call(fronts, seen._replace(planned=self._planned), None)
+        outcome = judge_call(fronts, replace(seen, planned=self._planned), None)
         if isinstance(outcome, Mismatch):
             return lack_of_event(event, seen, fronts[0]) or outcome
         return [replace(each, options=options) for each in outcome] if is_free else outcome
@@ -267,22 +257,6 @@ class FrontendLog:
     def _refuse(self, event: Event, law: str, found: Mismatch, others: tuple[Place, ...]) -> None:
         about = frozenset(named_by(event.fields))
         self._report.refuse(Violation(event.place, law, found.clause, str(found), others, about))
-
-
-def brings_view(seen: Observed) -> bool:
-    """Whether another view came with the answer to a command."""
-    for _, got in seen.effects:
-        if type(got) is CommandAnswer and type(got.view) is Installed:
-            return True
-    return False
-
-
-def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
-    """Whether the options say where a produce places a segment."""
-    name = seen.args["topic"]
-    topic = metadata_of(front.view, name).topics.get(name)
-    is_told = topic is None or topic.policy is None or topic.policy in seen.policies
-    return is_told and not event.header.is_placement_own
 
 
 def taken(
@@ -297,8 +271,8 @@ def taken(
         if not all(each in given for each in known):
             due = {"in this order, among others,": reply_term(seen.op, known)}
             return Mismatch("reply", due, seen.reply, clause)
-    if after != before._replace(journal=0):
-        allowed = stamps.written(before._replace(journal=0))
+    if after != replace(before, journal=0):
+        allowed = stamps.written(replace(before, journal=0))
         return Mismatch("the stamp after the call", allowed, stamps.written(after), clause)
     return [front]
 
@@ -322,7 +296,7 @@ def lack_of_stamp(event: Event, before: Stamp, front: Frontend) -> str:
     line = event.fields
     due = stamps.ranges_due(line, named_by(line), front.view)
     topics = stamps.topics_due(line, due)
-    if event.place.name == "take_journal" or (
+    if event.name == "take_journal" or (
         due <= before.ranges.keys() and topics <= before.topics.keys()
     ):
         return ""
@@ -346,56 +320,3 @@ def lack_of_reply(seen: Observed) -> str:
     """Only a call that always answers `ok` is judged whole without its reply."""
     is_lacking = seen.reply == UNSAID and CALLS[seen.op].reply is not Ok
     return "an event has no reply" if is_lacking else ""
-
-
-def state_mismatch(
-    event: Event, seen: Observed, begun: Frontend, before: Stamp, after: Stamp, front: Frontend
-) -> Mismatch | None:
-    """Where the stamp after a call differs from a state of the reference."""
-    if front is begun and after is before:
-        return None
-    journal = None if front.journal is None else len(front.journal)
-    if journal is not None:
-        journal += (before.journal or 0) - len(begun.journal or ())
-    if front.view is begun.view:
-        listed = before.ranges
-        ranges: Any = {
-            each: stamps.held_of(front, each) + listed.get(each, stamps.NOTHING)[HELD:]
-            for each in after.ranges
-        }
-        due = Stamp(ranges, before.topics, journal)
-    else:
-        ids: dict[RangeId, list[Any]] = {each: [] for each in after.ranges}
-        for each in {one for known in front.view.vnodes.values() for one in known.segments}:
-            ids.get(each.range_id, []).append(each)
-        selection = Selection(ids, after.topics, stamps.has_positions(event.fields))
-        due = stamps.stamp_of(front, selection)._replace(journal=journal)
-    if brings_view(seen):
-        # The view may have changed outside the stamp, and the journal follows that.
-        due = due._replace(journal=after.journal)
-    if due == after:
-        return None
-    return stamp_mismatch(due, after, lambda part: clause_of_state(seen.op, part, seen.mode))
-
-
-def stamp_mismatch(due: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
-    """The first part in which two stamps differ."""
-    pairs: list[tuple[Any, ...]] = [
-        (
-            key_text(each),
-            *(stamps.written_range(each, stamps.RangeStamp(*x)) for x in (due.ranges[each], one)),
-        )
-        for each, one in after.ranges.items()
-    ]
-    pairs += [
-        (name, *(stamps.written_topic(name, x) for x in (due.topics.get(name, one), one)))
-        for name, one in after.topics.items()
-    ]
-    for name, allowed, observed in pairs:
-        for part in allowed | observed:
-            if allowed.get(part) != observed.get(part):
-                path, field = f"after the call, {part} of {name}", FIELDS.get(part, "view")
-                return Mismatch(path, allowed.get(part), observed.get(part), clause(field))
-    if due.journal == after.journal:
-        return None
-    return Mismatch("the length of the journal", due.journal, after.journal, clause("journal"))

@@ -23,9 +23,10 @@ from malachi_model.checker.judge.logs.events import (
     named_by,
     segment_of,
 )
-from malachi_model.checker.judge.logs.frontends import INSTALLS, FrontendLog, Read, before_of
+from malachi_model.checker.judge.logs.frontends import FrontendLog, Read
 from malachi_model.checker.judge.logs.report import Report, Violation
 from malachi_model.checker.judge.logs.segments import Segments
+from malachi_model.checker.judge.logs.stamped import INSTALLS, Stamped, first_stamp, prepare
 from malachi_model.checker.judge.logs.stamps import read_stamp
 from malachi_model.checker.judge.logs.stores import Store
 from malachi_model.checker.judge.logs.views import Views
@@ -33,6 +34,7 @@ from malachi_model.checker.protocol.environment import CommandEffect, ReadEffect
 from malachi_model.checker.protocol.recorded import ARGUMENTS
 from malachi_model.checker.protocol.terms import MalformedError, count, field, text, wrong
 from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Options
 from malachi_model.spec.replies import Appended, Eof, Failed, Records, Sealed, Unexpected
 from malachi_model.spec.vocabulary import VnodeId
 
@@ -41,6 +43,7 @@ WAITING = 10_000
 NODES = 1024
 """So many frontends are remembered, and as many stores."""
 ROUTING = frozenset({"produce", "produce_plan", "read_consume"})
+UNHEARD = (Failed, Unexpected)
 Indexes = list[tuple[VnodeId, int]]
 
 
@@ -59,15 +62,20 @@ class Judge:
     def take(self, event: Event) -> None:
         """Judge an event, now or once what it refers to has come."""
         self.report.events += 1
-        kind = KIND_OF[event.place.name]
+        if event.ahead:
+            prepare(event.ahead, self._options_at)
+            event.ahead = ()
+        kind = KIND_OF[event.name]
         if kind == "command":
             self._guarded(self._take_entry, event)
             for node in list(self._waiting):
                 self._release(node)
         elif kind in STORE_KINDS:
             self._guarded(self._take_stored, event)
-        else:
+        elif self._waiting or "index" in event.fields or "effects" in event.fields:
             self._queue(event)
+        else:
+            self._guarded(self._take_call, event)
 
     def end(self) -> None:
         """Judge what still waits."""
@@ -75,15 +83,18 @@ class Judge:
             self._release(node, WAITING + 1)
         self.segments.end()
 
+    def _options_at(self, node: str) -> Options | None:
+        return self._frontends[node].options if node in self._frontends else None
+
     def _guarded(self, take: Callable[[Event], None], event: Event) -> None:
         """An event that cannot be read counts as lost."""
         try:
             take(event)
         except (MalformedError, RecursionError) as error:
             self.report.flawed("malformed", Exit.USAGE, f"{event.place} cannot be read: {error}")
-            self._frontends.pop(event.place.node, None)
-            if event.place.node in self._stores:
-                self._stores[event.place.node].lose(event)
+            self._frontends.pop(event.node, None)
+            if event.node in self._stores:
+                self._stores[event.node].lose(event)
 
     def _take_entry(self, event: Event) -> None:
         line, ring = event.fields, event.header.ring
@@ -96,7 +107,7 @@ class Judge:
         log = self._logs.get(vnode) or self._logs.setdefault(vnode, CommandLog(self.report))
         last, since = log.index, log.time
         found = None
-        if event.place.name == "snapshot":
+        if event.name == "snapshot":
             self.segments.restored(event, log.restore(event))
         else:
             found = log.take(event)
@@ -106,7 +117,7 @@ class Judge:
             self.segments.applied(event, *found)
 
     def _take_stored(self, event: Event) -> None:
-        node = event.place.node
+        node = event.node
         if node not in self._stores:
             self._stores[node] = Store(self.report, event)
         store = self._stores[node]
@@ -115,11 +126,11 @@ class Judge:
             store.lose(event)
         if copy := store.take(event):
             self.segments.answered(event, copy)
-        elif event.place.name == "drop":
+        elif event.name == "drop":
             self.segments.dropped(event, segment_of(event.fields["segment"], "segment"))
 
     def _queue(self, event: Event) -> None:
-        node, line = event.place.node, event.fields
+        node, line = event.node, event.fields
         needed: Indexes = []
         if ("index" in line or line.get("effects")) and "command" in self.report.kinds:
             try:
@@ -149,7 +160,7 @@ class Judge:
             del self._waiting[node]
 
     def _take_call(self, event: Event) -> None:
-        node, op = event.place.node, event.place.name
+        node, op = event.node, event.name
         frontend = self._frontends.get(node)
         if frontend is None:
             frontend = self._frontends[node] = FrontendLog(self.report)
@@ -158,12 +169,11 @@ class Judge:
         if "args" not in event.fields and ARGUMENTS[op]:
             frontend.pass_over(event, "an event does not give the arguments of its call")
             return
-        seen = observed_in(event)
+        seen = event.prepared.seen if type(event.prepared) is Stamped else observed_in(event)
         read = self._read_by(event, seen) if op in INSTALLS else None
         frontend.take(event, seen, read)
         if op in INSTALLS and read is None and "before" in event.fields:
-            before = before_of(event.fields["before"], "before")[0]
-            after = read_stamp(event.fields.get("after", {}), "after", before)
+            after = read_stamp(event.fields.get("after", {}), "after", first_stamp(event))
             self._views.installed(event, after, indexes_reached(event, seen))
         if op in ROUTING:
             self.segments.consumers.routed(event)
@@ -190,7 +200,7 @@ class Judge:
             if effect["kind"] != "command":
                 continue
             entry = [effect["request"], effect["reply"]]
-            if isinstance(command_reply_of(entry[1], "reply"), (Failed, Unexpected)):
+            if entry[1] != "ok" and isinstance(command_reply_of(entry[1], "reply"), UNHEARD):
                 continue
             vnode, index = entry_of(event.header, effect)
             version = self._logs[vnode].versions.get(index) if vnode in self._logs else None

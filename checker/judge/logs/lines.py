@@ -2,13 +2,18 @@
 
 import heapq
 import re
+from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from io import DEFAULT_BUFFER_SIZE
+from itertools import islice
+from operator import attrgetter
 from pathlib import Path
 
 import orjson
 
 from malachi_model.checker.exits import CommandError, Exit
-from malachi_model.checker.inputs import UnreadableError, read_lines
+from malachi_model.checker.inputs import UnreadableError, read_batches
 from malachi_model.checker.judge.formats import OURS, PACKED
 from malachi_model.checker.judge.logs.events import (
     FORMAT,
@@ -31,11 +36,29 @@ from malachi_model.spec.values import replace
 STANDARD_INPUT = Path("-")
 NODES = 4096
 """Of so many nodes the number of the last event is kept."""
+AHEAD = 1 << 18
+"""So many bytes of all files together are read at once, at most."""
+LINE = 512
+"""About so many bytes has an event with stamps."""
 ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
 """One node may be a frontend, a store and a replica of the log. Each counts its own events."""
 OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
 """How an object of JSON begins, also one that is cut off. Terms of Elixir begin otherwise."""
+TIME = attrgetter("place.time")
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
+Batch = Sequence[tuple[int, bytes]]
+"""Lines with their numbers."""
+
+
+@dataclass(slots=True)
+class Last:
+    """The last event of a node in one role."""
+
+    incarnation: object
+    number: int | None
+    damaged: int
+    """How many lines could not be read before it."""
+    header: Header
 
 
 class Numbering:
@@ -43,43 +66,56 @@ class Numbering:
 
     def __init__(self, report: Report) -> None:
         self._report = report
-        self._last: dict[tuple[str, str], tuple[object, int | None, int, Header]] = {}
+        self._last: OrderedDict[tuple[str, str], Last] = OrderedDict()
         self.damaged = 0
         """How many lines could not be read. Each may have been an event of any node."""
 
     def checked(self, events: Iterable[Event]) -> Iterator[Event]:
         """The events without repetitions, each marked if something is lost before it."""
         for event in events:
-            place, line = event.place, event.fields
-            incarnation, number = line.get("incarnation"), line.get("n")
-            role = place.node, ROLES[place.name]
-            known = self._last.pop(role, None)
-            before, last, damaged, header = known or (incarnation, 0, 0, event.header)
-            if known is None or header is not event.header:
-                self._report.meet(role[1], place, event.header)
-            if before != incarnation or (number == 1 and incarnation is None):
-                # A node that started again may have lost its last lines.
-                is_lost = known is not None or number not in {1, None}
-            elif number is None or last is None:
-                is_lost = damaged != self.damaged
-                if header is not event.header:
-                    is_lost = True
-                    said = (
-                        f"{place} goes on behind another header; without `n`, lines may be missing"
-                    )
-                    self._report.flawed("seam", Exit.UNDETERMINED, said)
-            elif known and number <= last:
-                said = f"{place} is skipped: it is event {number} of its node, behind {last}"
-                self._report.flawed("repeated", Exit.UNDETERMINED, said)
-                self._last[role] = known
+            line, role = event.fields, (event.node, ROLES[event.name])
+            number, last = line.get("n"), self._last.get(role)
+            if (
+                last is not None
+                and last.number is not None
+                and last.number + 1 == number != 1
+                and last.header is event.header
+                and last.incarnation == line.get("incarnation")
+            ):
+                last.number, last.damaged = number, self.damaged
+            elif not self._goes_on(event, role, last):
                 continue
-            elif (is_lost := number > last + 1) and known:
-                said = f"{place} is event {number} of its node, behind {last}: lines are missing"
-                self._report.flawed("gap", Exit.UNDETERMINED, said)
-            self._last[role] = incarnation, number, self.damaged, event.header
-            if len(self._last) > NODES:
-                del self._last[next(iter(self._last))]
-            yield event._replace(is_behind_gap=True) if is_lost else event
+            self._last.move_to_end(role)
+            yield event
+
+    def _goes_on(self, event: Event, role: tuple[str, str], known: Last | None) -> bool:
+        """Take an event that does not simply follow the last one. False for a repetition."""
+        place, incarnation, number = event.place, *map(event.fields.get, ("incarnation", "n"))
+        last = known or Last(incarnation, 0, 0, event.header)
+        if known is None or last.header is not event.header:
+            self._report.meet(role[1], place, event.header)
+        if last.incarnation != incarnation or (number == 1 and incarnation is None):
+            # A node that started again may have lost its last lines.
+            is_lost = known is not None or number not in {1, None}
+        elif number is None or last.number is None:
+            is_lost = last.damaged != self.damaged
+            if last.header is not event.header:
+                is_lost = True
+                said = f"{place} goes on behind another header; without `n`, lines may be missing"
+                self._report.flawed("seam", Exit.UNDETERMINED, said)
+        elif known and number <= last.number:
+            said = f"{place} is skipped: it is event {number} of its node, behind {last.number}"
+            self._report.flawed("repeated", Exit.UNDETERMINED, said)
+            self._last.move_to_end(role)
+            return False
+        elif (is_lost := number > last.number + 1) and known:
+            said = f"{place} is event {number} of its node, behind {last.number}: lines are missing"
+            self._report.flawed("gap", Exit.UNDETERMINED, said)
+        self._last[role] = Last(incarnation, number, self.damaged, event.header)
+        if len(self._last) > NODES:
+            self._last.popitem(last=False)
+        event.is_behind_gap = is_lost
+        return True
 
 
 class LogFile:
@@ -99,17 +135,29 @@ class LogFile:
         if self._header:
             report.begin(self._header)
 
-    def events(self, lines: Iterable[tuple[int, bytes]]) -> Iterator[Event]:
-        """The events of numbered lines. Raises CommandError for a file of another format."""
+    def events(self, batches: Iterable[Batch]) -> Iterator[Event]:
+        """The events of numbered lines. Raises CommandError for a file of another format.
+
+        Events that follow each other in a batch are read at once. Any other line takes effect only
+        when the events before it have been handed on.
+        """
         number = 0
-        for number, raw in lines:
-            try:
-                for line in self._objects(number, raw):
-                    if event := self._take(number, raw, line):
-                        yield event
-            except (MalformedError, RecursionError) as error:
-                self._numbering.damaged += 1
-                self._flawed("damaged", Exit.USAGE, number, str(error))
+        ahead: list[Event] = []
+        for batch in batches:
+            for number, raw in batch:
+                try:
+                    for line in self._objects(number, raw):
+                        name = line.get("event")
+                        if type(name) is str and name in KIND_OF:
+                            ahead.append(self._event(number, name, line))
+                        else:
+                            yield from handed_on(ahead)
+                            self._take_other(number, raw, line)
+                except (MalformedError, RecursionError) as error:
+                    yield from handed_on(ahead)
+                    self._numbering.damaged += 1
+                    self._flawed("damaged", Exit.USAGE, number, str(error))
+            yield from handed_on(ahead)
         if self._header is None:
             said = f"{self._name} holds no event of {FORMAT}; --mapping reads other logs"
             self._report.flawed("empty", Exit.USAGE, said)
@@ -147,10 +195,9 @@ class LogFile:
         if b"\0" in raw:
             raise MalformedError("damaged or in another encoding, and taken for a lost event")
 
-    def _take(self, number: int, raw: bytes, line: Line) -> Event | None:
+    def _take_other(self, number: int, raw: bytes, line: Line) -> None:
+        """Take a line that is no event."""
         name = line.get("event")
-        if type(name) is str and name in KIND_OF:
-            return self._event(number, name, line)
         if str(line.get("format")).startswith("malachi-"):
             self._begin(number, line)
         elif isinstance(line.get("footer"), dict) and self._header is not None:
@@ -171,7 +218,6 @@ class LogFile:
             self._flawed("other", Exit.OK, number, "a record is skipped, as it is no event")
         else:
             self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
-        return None
 
     def _begin(self, number: int, line: Line) -> None:
         for ours, said in OTHERS.items():
@@ -205,11 +251,20 @@ class LogFile:
             )
         until = time_of(line["until"], "until") if "until" in line else time
         self._header.is_ended, self._header.until = False, time
-        place = Place(time, self._name, number, node, name)
-        return Event(place, until, line, self._header, False)
+        place = tuple.__new__(Place, (time, self._name, number, node, name))  # in half the time
+        return Event(name, node, place, until, line, self._header)
 
     def _flawed(self, sort: str, code: Exit, number: int, said: str) -> None:
         self._report.flawed(sort, code, f"{self._name}:{number}: {said}")
+
+
+def handed_on(ahead: list[Event]) -> list[Event]:
+    """Take all events out of a list. The first tells which were read with it."""
+    events = ahead.copy()
+    ahead.clear()
+    if events:
+        events[0].ahead = events[1:]
+    return events
 
 
 def object_in(raw: bytes) -> Line | None:
@@ -237,10 +292,10 @@ def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
     return f"not JSON, and taken for a lost event: {error.msg}, column {error.colno}"
 
 
-def numbered(path: Path) -> Iterator[tuple[int, bytes]]:
+def batches_of(path: Path, size: int) -> Iterator[Batch]:
     """The lines of a file or of standard input. Raises CommandError."""
     try:
-        yield from read_lines(Path("/dev/stdin") if path == STANDARD_INPUT else path)
+        yield from read_batches(Path("/dev/stdin") if path == STANDARD_INPUT else path, size=size)
     except UnreadableError as error:
         raise CommandError(error.located(path)) from None
 
@@ -249,14 +304,17 @@ def events_of(
     paths: Sequence[Path], report: Report, mapping: LogMapping | None = None
 ) -> Iterator[Event]:
     """The events of some files, merged by time. Those of one file keep their order."""
-    numbering = Numbering(report)
+    numbering, size = Numbering(report), max(AHEAD // (len(paths) or 1), DEFAULT_BUFFER_SIZE)
     files = [
-        LogFile(str(path), report, numbering, mapping).events(numbered(path)) for path in paths
+        LogFile(str(path), report, numbering, mapping).events(batches_of(path, size))
+        for path in paths
     ]
-    return numbering.checked(heapq.merge(*files, key=lambda event: event.place.time))
+    return numbering.checked(heapq.merge(*files, key=TIME))
 
 
-def events_in(lines: Iterable[bytes], report: Report) -> Iterator[Event]:
+def events_in(lines: Iterable[bytes], report: Report, name: str = "log") -> Iterator[Event]:
     """The events of lines that are in memory."""
     numbering = Numbering(report)
-    return numbering.checked(LogFile("log", report, numbering).events(enumerate(lines, 1)))
+    left = (each for each in enumerate(lines, 1) if not each[1].isspace())
+    batches = iter(lambda: list(islice(left, AHEAD // LINE)), [])
+    return numbering.checked(LogFile(name, report, numbering).events(batches))

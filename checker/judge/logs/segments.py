@@ -124,7 +124,7 @@ class Segments:
         if isinstance(command, commands.RegisterSegment | commands.SetSegmentReplicas):
             facts = self.of(command.segment_id, event.until)
             facts.replicas.update(command.replica_set)
-            if event.place.name == "command" and isinstance(reply, Ok):
+            if event.name == "command" and isinstance(reply, Ok):
                 facts.listed = command.replica_set
             if isinstance(command, commands.RegisterSegment):
                 facts.starts.add(command.start_offset)
@@ -177,7 +177,7 @@ class Segments:
     def dropped(self, event: Event, segment_id: SegmentId) -> None:
         """A store has removed or cut its copy."""
         if segment_id in self._facts and event.header.kinds >= GROWING:
-            self.of(segment_id, event.until).dropped[event.place.node] = event.place
+            self.of(segment_id, event.until).dropped[event.node] = event.place
 
     def answered(self, event: Event, copy: Copy) -> None:
         """Learn from what a store answered."""

@@ -78,12 +78,10 @@ class Store:
         self.last = event
         segment_id = segment_of(field(event.fields, "segment", ""), "segment")
         before = self._copies.pop(segment_id, None)
-        after = None if event.place.name == "drop" else copy_after(event, segment_id)
+        after = None if event.name == "drop" else copy_after(event, segment_id)
         if after is None:
-            if before is not None and event.place.name != "drop":
-                self._copies[segment_id] = before._replace(
-                    failed=before.failed | {event.place.name}
-                )
+            if before is not None and event.name != "drop":
+                self._copies[segment_id] = before._replace(failed=before.failed | {event.name})
             return None
         if before is not None:
             self._judge(event, before, after)
@@ -117,7 +115,7 @@ class Store:
 
 def departure(event: Event, kinds: frozenset[str], before: Copy, after: Copy) -> Mismatch | None:
     """Run the reference on the possible copy that is nearest to what the event says."""
-    name = event.place.name
+    name = event.name
     if name == "copy":
         if after.end == before.end or (after.end > before.end and not before.is_fenced):
             return None

@@ -22,9 +22,9 @@ from malachi_model.checker.judge.logs.events import (
     segment_of,
 )
 from malachi_model.checker.judge.logs.facts import Facts
-from malachi_model.checker.judge.logs.frontends import before_of
 from malachi_model.checker.judge.logs.judging import Judge
 from malachi_model.checker.judge.logs.report import Report, Sign, Violation
+from malachi_model.checker.judge.logs.stamped import first_stamp
 from malachi_model.checker.judge.logs.stamps import EMPTY, read_stamp
 from malachi_model.checker.judge.records import Anomaly
 from malachi_model.checker.protocol.codecs import key_text
@@ -95,7 +95,7 @@ class Tracer:
         for event in events:
             with suppress(MalformedError):  # the judge tells it
                 self._see_writes(event)
-                if KIND_OF[event.place.name] == "read":
+                if KIND_OF[event.name] == "read":
                     self._see_page(event)
                 elif self._of_groups:
                     self._see_positions(event)
@@ -131,7 +131,7 @@ class Tracer:
             range_id_of(args.get("range"), "range"),
             POSITION.decode(args.get("cursor"), ""),
         )
-        stamp = before_of(event.fields["before"], "before")[0].ranges.get(range_id)
+        stamp = first_stamp(event).ranges.get(range_id)
         block = stamp and stamp.block
         for trail in self._trails if block else ():
             at = trail.position
@@ -149,7 +149,7 @@ class Tracer:
         line = event.fields
         if "after" not in line or "before" not in line:
             return
-        before = before_of(line["before"], "before")[0]
+        before = first_stamp(event)
         for name, topic in read_stamp(line["after"], "after").topics.items():
             held = before.topics[name].committed if name in before.topics else EMPTY
             for group, positions in topic.committed.items():
@@ -178,7 +178,7 @@ class Tracer:
 
 def note_position(trail: Trail, event: Event, *, is_back: bool) -> None:
     """Keep an event that puts the position of an anomaly into a view."""
-    if event.place.name == "commit_offset" and event.fields.get("reply", "ok") != "ok":
+    if event.name == "commit_offset" and event.fields.get("reply", "ok") != "ok":
         keep(trail.passed, (event.place, "this commit is refused, and changes the frontend's view"))
     elif is_back:
         keep(trail.passed, (event.place, "the position goes back to it here"))

@@ -21,7 +21,7 @@ from malachi_model.checker.judge.logs.events import (
     range_of,
 )
 from malachi_model.checker.judge.logs.judging import WAITING, Judge, judge_events
-from malachi_model.checker.judge.logs.lines import LogFile, Numbering
+from malachi_model.checker.judge.logs.lines import events_in
 from malachi_model.checker.judge.logs.report import Report, Violation
 from malachi_model.checker.judge.logs.stamps import ranges_due, view_of
 from malachi_model.checker.pages.explorer.excerpts import Excerpt, Frame
@@ -75,13 +75,8 @@ def excerpt_of(name: str, read: Reading) -> Excerpt:
 
 def excerpt_of_text(name: str, text: str) -> Excerpt:
     """The excerpt of a log that is in memory."""
-    lines = [each for each in enumerate(text.encode().splitlines(True), 1) if each[1].strip()]
-
-    def read(report: Report) -> Iterable[Event]:
-        numbering = Numbering(report)
-        return numbering.checked(LogFile(name, report, numbering).events(lines))
-
-    return excerpt_of(name, read)
+    lines = text.encode().splitlines(keepends=True)
+    return excerpt_of(name, lambda report: events_in(lines, report, name))
 
 
 def judged(read: Reading) -> tuple[Report, Violation | None, Event]:

@@ -1,0 +1,205 @@
+"""A call with stamps, and what follows from its event alone.
+
+That needs no order among events. So it is worked out for many at once, sorted by the name of the
+call: the processor then runs the same code many times in a row, which is much quicker.
+"""
+
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from malachi_model.checker.conform.outcomes import clause_of_state
+from malachi_model.checker.judge.logs import stamps
+from malachi_model.checker.judge.logs.calls import Mismatch, Observed, as_documented
+from malachi_model.checker.judge.logs.effects import (
+    observed_in,
+    options_of,
+    placing_as_seen,
+    rolling_as_seen,
+)
+from malachi_model.checker.judge.logs.events import KIND_OF, KINDS, Event, Value, remembered
+from malachi_model.checker.judge.logs.stamps import FIELDS, HELD, UNKNOWN_OPTIONS, Selection, Stamp
+from malachi_model.checker.protocol.calls import CALLS
+from malachi_model.checker.protocol.codecs import key_text
+from malachi_model.checker.protocol.terms import MalformedError, Term
+from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec.freedoms import LEAST, is_documented
+from malachi_model.spec.values import replace
+
+INSTALLS = frozenset({"open", "put_cache"})
+PRODUCES = frozenset({"produce", "produce_plan"})
+UNREADABLE = (MalformedError, RecursionError)
+ALONE = frozenset(CALLS.keys() & KIND_OF) - INSTALLS - {*KINDS["start"]}
+"""The calls whose stamps and arguments are all that they depend on, but for options and journal."""
+
+
+@dataclass(slots=True)
+class Stamped:
+    """A call between its stamps."""
+
+    seen: Observed
+    before: Stamp
+    front: Frontend
+    """The frontend that holds the first stamp."""
+    after: Stamp
+    documented: Frontend | None = None
+    """The state behind the call, where it is known to be just what the reference does."""
+    options: Options | None = None
+    """The options that a produce was taken to have for that."""
+
+
+@remembered
+def before_of(term: Term, name: str) -> tuple[Stamp, Frontend]:
+    """A stamp, and the frontend that holds it."""
+    stamp = stamps.read_stamp(term, name)
+    return stamp, stamps.frontend_of(stamp)
+
+
+def first_stamp(event: Event) -> Stamp:
+    """The stamp before a call. Raises MalformedError."""
+    if type(event.prepared) is Stamped:
+        return event.prepared.before
+    return before_of(event.fields["before"], "before")[0]
+
+
+def stamped_in(event: Event, seen: Observed) -> Stamped:
+    """The call of an event that has stamps. Raises MalformedError."""
+    line = event.fields
+    before, front = before_of(line["before"], "before")
+    after = stamps.read_stamp(line["after"], "after", before) if "after" in line else before
+    return Stamped(seen, before, front, after)
+
+
+def prepare(events: Collection[Event], options_at: Callable[[str], Options | None]) -> None:
+    """Read the calls with stamps, and try the documented way. What fails is left for its turn.
+
+    `options_at` tells those that a frontend is known to have now. Its produces likely keep them.
+    """
+    opened: dict[str, Options] = {}
+    calls: list[tuple[Event, Options | None]] = []
+    for event in events:
+        if event.name == "open":
+            with suppress(*UNREADABLE):
+                opened[event.node] = options_of(event.fields.get("args"), "args")
+        if "before" in event.fields and event.name in CALLS:
+            is_placing = event.name in PRODUCES
+            likely = (opened.get(event.node) or options_at(event.node)) if is_placing else None
+            calls.append((event, likely))
+    calls.sort(key=lambda pair: pair[0].name)
+    observed = [or_none(observed_in, event) for event, _ in calls]
+    stamped = [
+        or_none(stamped_in, event, seen) if seen else None
+        for (event, _), seen in zip(calls, observed, strict=True)
+    ]
+    for (event, known), call in zip(calls, stamped, strict=True):
+        if call:
+            event.prepared = call
+            call.documented = or_none(tried, event, call, known)
+
+
+def or_none(work: Callable[..., Value], *given: object) -> Value | None:
+    """What comes of some work, or none where the event cannot be read."""
+    try:
+        return work(*given)
+    except UNREADABLE:
+        return None
+
+
+def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | None:
+    """The state behind a call that its event shows whole, if it did what the reference does."""
+    seen, front, op = call.seen, call.front, event.name
+    if op not in ALONE or (op == "take_journal" and call.before.journal) or lacks_range(call):
+        return None
+    if op in LEAST and not is_documented(op, seen.args):
+        return None
+    if op in PRODUCES:
+        call.options = options or told_options(event)
+        front = producing(event, call, call.options)
+    return as_documented(front, seen, partial(state_mismatch, event, call, front))
+
+
+def lacks_range(call: Stamped) -> bool:
+    """Whether the first stamp lacks the range that an argument names."""
+    args = call.seen.args
+    one = args["roll"].range_id if "roll" in args else args.get("range")
+    return one is not None and one not in call.before.ranges
+
+
+def told_options(event: Event) -> Options | None:
+    """The options that a produce says it had."""
+    told = event.fields.get("options")
+    return None if told is None else options_of(told, "options")
+
+
+def producing(event: Event, call: Stamped, options: Options | None) -> Frontend:
+    """The frontend before a produce: with its options, or else with some that explain it."""
+    seen, front, limit = call.seen, call.front, event.header.segment_max_bytes
+    known = options or rolling_as_seen(UNKNOWN_OPTIONS, limit, call.before, call.after)
+    is_known = options is not None and is_placement_known(event, seen, front)
+    return replace(front, options=known if is_known else placing_as_seen(known, seen))
+
+
+def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
+    """Whether the options say where a produce places a segment."""
+    name = seen.args["topic"]
+    topic = metadata_of(front.view, name).topics.get(name)
+    is_told = topic is None or topic.policy is None or topic.policy in seen.policies
+    return is_told and not event.header.is_placement_own
+
+
+def state_mismatch(
+    event: Event, call: Stamped, begun: Frontend, front: Frontend
+) -> Mismatch | None:
+    """Where the stamp after a call differs from a state of the reference."""
+    seen, before, after = call.seen, call.before, call.after
+    if front is begun and after is before:
+        return None
+    journal = None if front.journal is None else len(front.journal)
+    if journal is not None:
+        journal += (before.journal or 0) - len(begun.journal or ())
+    if front.view is begun.view:
+        listed = before.ranges
+        ranges: Any = {
+            each: stamps.held_of(front, each) + listed.get(each, stamps.NOTHING)[HELD:]
+            for each in after.ranges
+        }
+        due = Stamp(ranges, before.topics, journal)
+    else:
+        ids: dict[Any, list[Any]] = {each: [] for each in after.ranges}
+        for each in {one for known in front.view.vnodes.values() for one in known.segments}:
+            ids.get(each.range_id, []).append(each)
+        selection = Selection(ids, after.topics, stamps.has_positions(event.fields))
+        due = stamps.stamp_of(front, selection)
+        due.journal = journal
+    if seen.brings_view:
+        # The view may have changed outside the stamp, and the journal follows that.
+        due.journal = after.journal
+    if due == after:
+        return None
+    return stamp_mismatch(due, after, lambda part: clause_of_state(seen.op, part, seen.mode))
+
+
+def stamp_mismatch(due: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
+    """The first part in which two stamps differ."""
+    pairs: list[tuple[Any, ...]] = [
+        (
+            key_text(each),
+            *(stamps.written_range(each, stamps.RangeStamp(*x)) for x in (due.ranges[each], one)),
+        )
+        for each, one in after.ranges.items()
+    ]
+    pairs += [
+        (name, *(stamps.written_topic(name, x) for x in (due.topics.get(name, one), one)))
+        for name, one in after.topics.items()
+    ]
+    for name, allowed, observed in pairs:
+        for part in allowed | observed:
+            if allowed.get(part) != observed.get(part):
+                path, field = f"after the call, {part} of {name}", FIELDS.get(part, "view")
+                return Mismatch(path, allowed.get(part), observed.get(part), clause(field))
+    if due.journal == after.journal:
+        return None
+    return Mismatch("the length of the journal", due.journal, after.journal, clause("journal"))
