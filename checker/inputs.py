@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from importlib.resources import files
 from math import isinf
 from pathlib import Path
-from typing import Any, BinaryIO, NoReturn, cast
+from typing import Any, NoReturn, cast
 
 import orjson
 
@@ -85,7 +85,9 @@ def encoding_of(begin: bytes) -> str:
 def undecodable(encoding: str, error: UnicodeDecodeError, line: int | None) -> UnreadableError:
     """The complaint about bytes that are no text."""
     name = encoding[:6].upper().rstrip("-")
-    return UnreadableError(f"not {name} at byte {error.start}: save the file as UTF-8", line)
+    is_cut_off = error.reason == "truncated data"
+    advice = "the file was cut off there" if is_cut_off else "save the file as UTF-8"
+    return UnreadableError(f"not {name} at byte {error.start}: {advice}", line)
 
 
 def read_lines(path: Path, longest: int = LINE_BYTES) -> Iterator[tuple[int, bytes]]:
@@ -121,7 +123,9 @@ def read_batches(
 
 def opened(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, bytes]:
     """A file whose lines are UTF-8 and end in line feeds, and its first line."""
-    line = file.readline(longest + 1)
+    # Lines that end in carriage returns may never bring the line feed that `readline` waits for.
+    lone = LONE_RETURN.search(file.peek(), 0, longest)
+    line = file.readline(lone.end() if lone else longest + 1)
     encoding = encoding_of(line)
     if encoding != "utf-8" or LONE_RETURN.search(line):
         file = io.BufferedReader(Recoded(line, file, encoding))
@@ -132,12 +136,15 @@ def opened(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, by
 class Recoded(io.RawIOBase):
     """A file in UTF-16, or with carriage returns as line ends, as UTF-8 with line feeds."""
 
-    def __init__(self, begin: bytes, file: BinaryIO, encoding: str) -> None:
+    def __init__(self, begin: bytes, file: io.BufferedReader, encoding: str) -> None:
         # Bytes that are UTF-8 already pass as they are: one letter of Latin-1 is one byte.
-        self._encoding = "utf-8" if encoding != "utf-8" else "latin-1"
-        decoder = codecs.getincrementaldecoder(encoding if encoding != "utf-8" else "latin-1")()
-        self._decoder = io.IncrementalNewlineDecoder(decoder, translate=True)
+        self._from, self._to = (encoding, "utf-8") if encoding != "utf-8" else ("latin-1",) * 2
+        self._decoder = codecs.getincrementaldecoder(self._from)()
         self._file = file
+        self._taken = 0
+        self._is_behind_return = False
+        self._error: UnicodeDecodeError | None = None
+        """It is raised once all that stands before it has been read."""
         self._ready = begin and self._recoded(begin)
 
     def readable(self) -> bool:
@@ -145,11 +152,13 @@ class Recoded(io.RawIOBase):
         return True
 
     def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
-        """Fill a buffer with what comes next."""
+        """Fill a buffer with what comes next. Of a pipe, that is what has come."""
         while not self._ready:
-            chunk = self._file.read(CHUNK)
+            if self._error:
+                raise self._error
+            chunk = self._file.read1(CHUNK)
             self._ready = self._recoded(chunk)
-            if not chunk:
+            if not chunk and not self._error:
                 break
         size = min(len(buffer), len(self._ready))
         buffer[:size], self._ready = self._ready[:size], self._ready[size:]
@@ -157,7 +166,16 @@ class Recoded(io.RawIOBase):
 
     def _recoded(self, chunk: bytes) -> bytes:
         """What a part of the file says; the empty part is its end."""
-        return self._decoder.decode(chunk, final=not chunk).encode(self._encoding)
+        self._taken += len(chunk)
+        try:
+            text = self._decoder.decode(chunk, final=not chunk)
+        except UnicodeDecodeError as error:
+            text, self._error = error.object[: error.start].decode(self._from), error
+            error.start += self._taken - len(error.object)
+        if text:
+            is_second_half = self._is_behind_return and text[0] == "\n"
+            text, self._is_behind_return = text[is_second_half:], text[-1] == "\r"
+        return text.replace("\r\n", "\n").replace("\r", "\n").encode(self._to)
 
 
 PLACE = re.compile(r" \(at line (\d+), column (\d+)\)$")

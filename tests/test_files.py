@@ -172,6 +172,17 @@ def test_batches_hold_each_line_once_up_to_one_that_is_too_long(tmp_path, lines,
     assert read == [each for each in due[: long - 1] if each[1].strip()]
 
 
+@pytest.mark.parametrize("good", [0, 3, CHUNK // 5])
+def test_damaged_utf_16_is_read_up_to_its_line_and_byte(tmp_path, good):
+    before = ("text\r\n" * good + "te").encode("utf-16")
+    path, read = put(tmp_path, before + b"\0\xdc" + "xt\r\n".encode("utf-16-le")), []
+
+    with pytest.raises(UnreadableError, match=f"not UTF-16 at byte {len(before)}:") as error:
+        read.extend(read_lines(path))
+
+    assert (read, error.value.line) == (list(enumerate([b"text\n"] * good, 1)), good + 1)
+
+
 def test_what_is_not_there_is_named(tmp_path: Path) -> None:
     for read in (read_text, lambda path: list(read_lines(path))):
         with pytest.raises(UnreadableError, match="No such file or directory"):

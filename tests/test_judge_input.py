@@ -40,6 +40,9 @@ def lines_of(text):
 LOST = '{"event": "drop", "node": "b1", "time": 9, "segment": [["t", 0], 0]}'
 
 
+CHINESE = "日志代理已经启动并且正在等待生产者和消费者的连接请求以及来自控制平面的命令" * 3
+
+
 def before_the_footer(log, line):
     return log[: log.rindex(b'{"footer')] + line + b'\n{"footer": {}}\n'
 
@@ -74,6 +77,12 @@ def judge(tmp_path, capsys):
         (lambda log: log[: log.rindex(b'{"footer')] + log.partition(b"\n")[0], 3, "another"),
         (lambda log: before_the_footer(log, LOST.encode("utf-16-le")), 2, "another encoding"),
         (lambda log: before_the_footer(log, json.dumps({"log": LOST}).encode()), 2, "wrapped"),
+        (lambda log: log.decode().encode("utf-16") + log * 2, 2, "another encoding"),
+        (lambda log: log.decode().encode("utf-16-be") + log * 2, 2, "another encoding"),
+        (lambda log: before_the_footer(log, CHINESE.encode()), 0, "is no event"),
+        (lambda log: before_the_footer(log, f"╔{'═' * 30}╦{'═' * 30}╗".encode()), 0, "is no event"),
+        (lambda log: log.decode().encode("utf-16")[:-201], 2, "was cut off there"),
+        (lambda log: log[:3000] + log[3000:].replace(b"\n", b"\r"), 2, "carriage returns"),
         (gzip.compress, 2, "unpack it first"),
         (lambda _: b"", 2, "holds no event"),
         (lambda _: b'{"format": "malachi-history/1"}\n', 2, "--history"),
@@ -101,14 +110,18 @@ def test_each_node_may_have_its_own_file(tmp_path):
     assert run(["judge", *map(str, tmp_path.iterdir())]) == Exit.OK
 
 
-@pytest.mark.parametrize("unfinished", [b"", b'{"event": "fen'])
-def test_a_pipe_is_judged_while_it_is_open(unfinished):
+@pytest.mark.parametrize(
+    ("unfinished", "end", "encoding"),
+    [("", "\n", "utf-8"), ('{"ev', "\n", "utf-8"), ("", "\r\n", "utf-16"), ("", "\r", "utf-8")],
+)
+def test_a_pipe_is_judged_while_it_is_open(unfinished, end, encoding):
     fence = {"event": "fence", "node": "b", "time": 0, "segment": [["t", 0], 0]}
     events = [fence | {"reply": {"ok": [end, 0]}} for end in (1, 2)]
     command = [sys.executable, "-m", "malachi_model.checker", "judge", "-"]
 
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
-        child.stdin.write(text_of([lines_of(correct())[0], *events]) + unfinished)
+        text = text_of([lines_of(correct())[0], *events]).decode().replace("\n", end)
+        child.stdin.write((text + unfinished).encode(encoding))
         child.stdin.flush()
 
         assert child.wait(120) == Exit.BROKEN

@@ -71,7 +71,7 @@ def judge(
     # In a file, a later line may show an earlier event to be impossible. A pipe is not waited for.
     beyond = WAITING if all(each != STANDARD_INPUT and each.is_file() for each in paths) else 0
     if not beyond:
-        report.announce = partial(announce, is_all=is_all)
+        report.announce = partial(announce, is_all=is_all or bool(anomalies))
     try:
         with rarely_collecting():
             watched = tracer.watching(events) if anomalies else events

@@ -44,6 +44,9 @@ ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
 """One node may be a frontend, a store and a replica of the log. Each counts its own events."""
 OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
 """How an object of JSON begins, also one that is cut off. Terms of Elixir begin otherwise."""
+PLAIN = re.compile(rb"[ -~]{40,}")
+VARIED = 16
+"""No writing in UTF-16 has so many different printable bytes in such a row; a drawn box has few."""
 TIME = attrgetter("place.time")
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
 Batch = Sequence[tuple[int, bytes]]
@@ -192,7 +195,7 @@ class LogFile:
                 raise CommandError(f"{self._name} is {said}")
         if b"\0" in raw and self._header is None:
             raise CommandError(f"{self._name} is neither UTF-8 nor UTF-16: save it as UTF-8")
-        if b"\0" in raw:
+        if b"\0" in raw or is_misread(raw):
             raise MalformedError("damaged or in another encoding, and taken for a lost event")
 
     def _take_other(self, number: int, raw: bytes, line: Line) -> None:
@@ -279,10 +282,20 @@ def object_in(raw: bytes) -> Line | None:
     return found
 
 
+def is_misread(raw: bytes) -> bool:
+    """Whether a line is plain text that was taken for UTF-16, as in files joined with `cat`."""
+    if raw.isascii():
+        return False
+    rows = PLAIN.findall(raw.decode(errors="replace").encode("utf-16-le"))
+    return any(len(set(each)) >= VARIED for each in rows)
+
+
 def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
     """Why a line is no JSON."""
     if raw.strip() == b"{" or re.match(rb"\[\s*\{", raw):
         return "not one object a line: `jq -c .` rewrites objects so, and `jq -c '.[]'` a list"
+    if b"}\r{" in raw:
+        return "carriage returns end the lines from here on: `tr '\\r' '\\n'` mends that"
     if not raw.endswith(b"\n"):
         return "the log was cut off in the middle of this line"
     try:
