@@ -109,6 +109,16 @@ def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_
     assert run(["run", hole["case"]]) == Exit.BROKEN
 
 
+def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys):
+    run(["cluster", "--seed", "134", "--out", str(tmp_path)])
+    said, (case,) = capsys.readouterr().out, tmp_path.iterdir()
+
+    assert "Harm, position" in said
+    assert "F64" in said
+    assert "committed_offsets" in case.read_text("utf-8")
+    assert ("finds no law broken" in said) == (run(["run", str(case)]) == Exit.OK)
+
+
 def test_a_broker_that_closes_a_hole_does_not_depart():
     calls = {op: several[-1].operation.run for op, several in remedied().items()}
     runs = [run_of(seed, FaultyBroker("mended", "", calls), actions=50) for seed in range(3)]

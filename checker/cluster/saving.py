@@ -30,6 +30,8 @@ from malachi_model.spec.vocabulary import Record
 
 OF_REFRESH = frozenset({"take_journal", "replay_journal", "drop_stale_active_segments"})
 """A case has one step for these and `put_cache`."""
+ANSWERING = frozenset({*READS.calls, "committed_offsets"})
+"""The calls that change nothing, and whose replies clients see."""
 
 
 def case_of(run: Run, about: str, clause: str, steps: tuple[AnyStep, ...]) -> CallCase:
@@ -90,10 +92,10 @@ def case_of_hole(run: Run) -> tuple[CallCase, Broken | None]:
 
 
 def steps_of_all(run: Run) -> Iterator[AnyStep]:
-    """Every step that changes something or reads records."""
+    """Every step that changes something, or reads records or positions."""
     batches: dict[int, tuple[str, int]] = {}
     for at, step in enumerate(run.steps):
-        if isinstance(step, Called) and (step.op in READS.calls or not CALLS[step.op].is_query):
+        if isinstance(step, Called) and (step.op in ANSWERING or not CALLS[step.op].is_query):
             sent = step.reply.dispatches if isinstance(step.reply, Planned) else ()
             batches |= {id(each): (f"plan {at}", item) for item, each in enumerate(sent)}
             for each in steps_of_call(step, has_replicas=True):

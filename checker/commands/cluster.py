@@ -27,6 +27,7 @@ from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.conform.processes import StartError
 from malachi_model.checker.conform.reports.summary import pasted
+from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.exits import PROGRAM, CommandError, Exit, unknown_name, worst
 from malachi_model.checker.judge.logs.events import KINDS, MODES
 from malachi_model.checker.output import progress_line, say, writable, write_file, write_json
@@ -130,7 +131,7 @@ class Asked:
 @click.option("--out", type=FOLDER, help="Save each failure in this folder as a case.")
 @click.option("--events", type=FILE, help="Write the run's event log, for `judge`.")
 @click.option("--history", type=FILE, help="Write the run's client history.")
-@click.option("--kinds", metavar="A,B,...", help="Log only these kinds of events.")
+@click.option("--kinds", metavar="A,B,...", help=f"Log only these events: {', '.join(KINDS)}.")
 @number("--skew-ms", default=0, least=0, most=10**9, said="Let clocks in the log be so far off.")
 @format_option
 def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
@@ -303,6 +304,7 @@ def saved(asked: Asked, campaign: Campaign, run: Run) -> dict[str, Any]:
     if run.departure is None:
         hole, broken = case_of_hole(run)
         content = {"finding": broken and broken.finding, "remedies": remedies_for(run)}
+        content["law"] = broken and broken.law
     if asked.out is None:
         return content
     if run.departure is None:
@@ -358,16 +360,19 @@ def details_of(failure: dict[str, Any], command: str) -> Iterator[str]:
         clause = harm["clause"] and f" [{harm['clause']}]"
         yield f"  Harm, {harm['kind']}{clause}: {harm['text']}"
     else:
-        yield "  No harm to clients was seen; more --runs may show some."
+        yield "  No harm to clients was seen; other seeds may show some."
     if finding := failure.get("finding"):
         yield f"  This is {finding}: see `{PROGRAM} findings {finding.partition(' ')[0]}`"
     elif remedies := failure.get("remedies"):
-        see = f"see `{PROGRAM} findings {remedies[0]}`"
-        yield f"  The remedy of {' or '.join(remedies)} prevents it: {see}"
+        closed = {one.findings[0]: one.findings for some in remedied().values() for one in some}
+        named = " or of ".join("/".join(closed[each]) for each in remedies)
+        yield f"  The remedy of {named} prevents it: see `{PROGRAM} findings`"
     elif "finding" in failure:
         yield f"  It is not recognised as one of `{PROGRAM} findings`."
     if failure.get("case"):
         yield f"  Saved for `{PROGRAM} {command}`: {failure['case']}"
+        if failure.get("law", "") is None:
+            yield "  `run` finds no law broken in it: it takes the client history to see this harm."
     elif "case" in failure:
         yield "  Not saved: `conform run` has one log for each segment, and does not see it there."
     yield f"  See it again: {failure['again']}"

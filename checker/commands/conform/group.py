@@ -226,7 +226,8 @@ def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
         return say_where_caught()
     if wrong:
         for broker in FAULTY_BROKERS:
-            say(f"{broker.name:<5} {broker.title} ({', '.join(broker.calls)})")
+            hole = f": the reference itself, with its hole {broker.hole}" if broker.hole else ""
+            say(f"{broker.name:<5} {broker.title} ({', '.join(broker.calls)}){hole}")
         return Exit.OK
     if is_covered:
         for kind in coverage(shipped()):
