@@ -174,8 +174,8 @@ def test_batches_hold_each_line_once_up_to_one_that_is_too_long(tmp_path, lines,
 
 @pytest.mark.parametrize("good", [0, 3, CHUNK // 5])
 def test_damaged_utf_16_is_read_up_to_its_line_and_byte(tmp_path, good):
-    before = ("text\r\n" * good + "te").encode("utf-16")
-    path, read = put(tmp_path, before + b"\0\xdc" + "xt\r\n".encode("utf-16-le")), []
+    before = ("text\r\n" * good + "a").encode("utf-16")
+    path, read = put(tmp_path, before + b"\0\xdc" + "b\r\n".encode("utf-16-le")), []
 
     with pytest.raises(UnreadableError, match=f"not UTF-16 at byte {len(before)}:") as error:
         read.extend(read_lines(path))
