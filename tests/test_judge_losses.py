@@ -13,7 +13,7 @@ from malachi_model.checker.judge.logs.judging import Judge, judge_events
 from malachi_model.checker.judge.logs.lines import events_in
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.reference.hashing import position_of
-from tests.cluster_logs import judged, run_of, thinned
+from tests.cluster_logs import judged, run_of, run_with_holes, thinned
 from tests.more_brokers import FAULTY_BROKERS
 from tests.test_judge import (
     DROP,
@@ -258,3 +258,44 @@ def test_a_history_decides_what_the_log_leaves_open(tmp_path, capsys):
 
         assert run(["judge", str(events), "--history", str(clients)]) == code
         assert "cause: unknown" not in capsys.readouterr().out
+
+
+REFUSED = (
+    *OPENED,
+    entry(3, "register_segment", S0[0], S1, ["c"], 2, reply={"error": "active_segment_exists"}),
+    append(1, {"ok": 2}, node="c", segment=S1),
+    adopted(2) | {"args": {"range": S0[0], "segment": S1, "last": 2}},
+)
+LATER = entry(4, "create_topic", "u", 1, reply={"ok": ["u", 0]})
+AT_ITS_START = (fence(2), entry(4, "seal_segment", S0, 2, 9, 0))
+SPLIT = entry(5, "split_range", S0[0], reply={"ok": [["t", 1], ["t", 2]]})
+
+
+@pytest.mark.parametrize(
+    ("behind", "is_whole", "is_harm"),
+    [
+        ([LATER], False, False),
+        ([LATER], True, True),
+        ([LATER | {"time": 700_000}], False, True),
+        (AT_ITS_START, False, False),
+        ([fence(3), entry(4, "seal_segment", S0, 3, 9, 0)], False, True),
+        ([*AT_ITS_START, SPLIT], False, True),
+    ],
+)
+def test_a_refused_segment_is_no_harm_while_a_cut_log_may_still_register_it(
+    behind, is_whole, is_harm
+):
+    report = log(*REFUSED, *behind, kinds=KINDS, is_whole=is_whole)
+
+    printed = "\n".join(report.lines())
+    assert not report.impossible, printed
+    assert (bool(report.harm), "may still be registered" in printed) == (is_harm, not is_harm)
+    assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
+
+
+def test_a_run_that_registers_a_refused_segment_behind_the_cut_raises_no_alarm():
+    run, lines = run_with_holes(114508)
+    report = judged(lines)
+
+    assert (run.harm, report.harm, report.impossible) == ([], [], [])
+    assert "may still be registered" in "\n".join(report.lines())

@@ -81,6 +81,8 @@ class Segments:
         """The times between which commands are missing."""
         self._created: OrderedDict[RangeId, float] = OrderedDict()
         """When the newest ranges were created."""
+        self._edges: OrderedDict[RangeId, float] = OrderedDict()
+        """Below which offset no segment of a range can begin any more."""
         self._last_entry: Event | None = None
         self._batches: OrderedDict[tuple[SegmentId, int], Batch] = OrderedDict()
         """By a batch's last offset, where it was first appended and first acknowledged."""
@@ -151,19 +153,30 @@ class Segments:
                 facts.is_reused |= facts.registered is None
                 if facts.registered and not facts.sealed:
                     facts.sealed = facts.registered[0] + length, event.place
+                    self._raise_edge(one.range_id, facts.sealed[0])
                 self.claim(event, one, "length", length)
             case commands.DeleteSegment(one), Ok():
                 self.of(one, event.until).deleted = event.place
             case commands.DeleteTopic(topic), Ok():
                 self._delete_topic(event, topic)
             case _, Created(ranges):
-                self._create(event, ranges)
+                self._create(event, command, ranges)
             case _:
                 pass
         for one in sorted(self._suspects):
             self._suspect(one, self._facts[one])
 
-    def _create(self, event: Event, ranges: tuple[RangeId, ...]) -> None:
+    def _raise_edge(self, range_id: RangeId, edge: float) -> None:
+        self._edges[range_id] = max(edge, self._edges.pop(range_id, edge))
+        if len(self._edges) > SEGMENTS:
+            self._edges.popitem(last=False)
+
+    def _create(self, event: Event, command: Command, ranges: tuple[RangeId, ...]) -> None:
+        if isinstance(command, commands.SplitRange):
+            self._raise_edge(command.range_id, inf)
+        elif isinstance(command, commands.MergeRanges):
+            self._raise_edge(command.first, inf)
+            self._raise_edge(command.second, inf)
         self._created.update(dict.fromkeys(ranges, event.place.time))
         while len(self._created) > SEGMENTS:
             self._created.popitem(last=False)
@@ -397,6 +410,10 @@ class Segments:
             is_over = last.header.is_ended and last.place.file == place.file
             if not is_over and last.until <= place.time + self._report.margin:
                 return "the replicated log ends before that"
+            is_early = not last.header.is_ended and last.until < place.time + STALE
+            is_free = self._edges.get(segment_id.range_id, -inf) <= loss.offset
+            if facts.refused and not facts.registered and is_early and is_free:
+                return "the log is cut off, and the segment may still be registered"
         return ""
 
     def _close(self, segment_id: SegmentId, facts: Facts) -> None:
