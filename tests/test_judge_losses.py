@@ -293,6 +293,16 @@ def test_a_refused_segment_is_no_harm_while_a_cut_log_may_still_register_it(
     assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
 
 
+def test_a_policy_that_comes_within_a_produce_and_is_not_logged_raises_no_alarm():
+    _, lines = run_with_holes(204419)
+    placing = lines[200]
+    stamps = placing["before"], placing["effects"][0]["view"]
+
+    assert [each["topics"][0]["topic"]["policy"] for each in stamps] == ["x", "racks"]
+    assert [each["request"] for each in placing["effects"] if each["kind"] == "policy"] == ["x"]
+    assert not judged(lines).impossible
+
+
 def test_a_run_that_registers_a_refused_segment_behind_the_cut_raises_no_alarm():
     run, lines = run_with_holes(114508)
     report = judged(lines)

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime
 from typing import Any, NamedTuple, Self, TypeVar, cast
 
-from orjson import JSONEncodeError, dumps
+from orjson import dumps
 
 from malachi_model.checker.protocol import recorded, terms
 from malachi_model.checker.protocol.codecs import Reader
@@ -186,7 +186,7 @@ def remembered(read: Reader[Value]) -> Reader[Value]:
     def recall(term: Term, name: str) -> Value:
         try:
             key = dumps(term)  # unlike `==`, it tells 1 from 1.0 and true
-        except JSONEncodeError:
+        except TypeError:  # nested too deep, or a number of more than 64 bits
             return read(term, name)
         found = known.get(key)
         if found is None:

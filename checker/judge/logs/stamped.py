@@ -23,6 +23,7 @@ from malachi_model.checker.judge.logs.events import KIND_OF, KINDS, Event, Value
 from malachi_model.checker.judge.logs.stamps import FIELDS, HELD, UNKNOWN_OPTIONS, Selection, Stamp
 from malachi_model.checker.protocol.calls import CALLS
 from malachi_model.checker.protocol.codecs import key_text
+from malachi_model.checker.protocol.environment import CommandAnswer, Installed
 from malachi_model.checker.protocol.terms import MalformedError, Term
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import metadata_of
@@ -143,11 +144,17 @@ def producing(event: Event, call: Stamped, options: Options | None) -> Frontend:
 
 
 def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
-    """Whether the options say where a produce places a segment."""
-    name = seen.args["topic"]
-    topic = metadata_of(front.view, name).topics.get(name)
-    is_told = topic is None or topic.policy is None or topic.policy in seen.policies
-    return is_told and not event.header.is_placement_own
+    """Whether the options, and the policies that the event shows, say where a produce places."""
+    name, views = seen.args["topic"], [front.view]
+    # A view that comes with one registration may name another policy for the next.
+    for _, got in seen.effects if seen.brings_view else ():
+        if isinstance(got, CommandAnswer) and isinstance(got.view, Installed):
+            views.append(got.view.view)
+    for view in views:
+        topic = metadata_of(view, name).topics.get(name)
+        if topic and topic.policy is not None and topic.policy not in seen.policies:
+            return False
+    return not event.header.is_placement_own
 
 
 def state_mismatch(
