@@ -293,6 +293,17 @@ def test_a_refused_segment_is_no_harm_while_a_cut_log_may_still_register_it(
     assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
 
 
+def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge():
+    again = [each | {"index": each["index"] + 4} if "index" in each else each for each in REFUSED]
+    old = (*OPENED, fence(9), entry(3, "seal_segment", S0, 9, 9, 0), entry(4, "delete_topic", "t"))
+    later = LATER | {"index": 8}
+
+    report = log(*old, *again, later, kinds=KINDS, is_whole=False)
+
+    assert (report.impossible, report.harm) == ([], [])
+    assert "may still be registered" in "\n".join(report.lines())
+
+
 def test_a_policy_that_comes_within_a_produce_and_is_not_logged_raises_no_alarm():
     _, lines = run_with_holes(204419)
     placing = lines[200]

@@ -29,7 +29,7 @@ class MalformedError(Exception):
 
 def whole(term: Term, name: str) -> int:
     """A whole number of a size that any broker can hold."""
-    if type(term) is int or (isinstance(term, int) and not isinstance(term, bool)):
+    if isinstance(term, int) and not isinstance(term, bool):
         if term.bit_length() <= BITS:
             return term
         raise wrong(name, f"one of at most {BITS} bits", term)

@@ -4,8 +4,8 @@ Arguments, effects and replies are written as in a recording.
 """
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass, field, make_dataclass
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, NamedTuple, Self, TypeVar, cast
 
@@ -199,22 +199,6 @@ def remembered(read: Reader[Value]) -> Reader[Value]:
     return recall
 
 
-def quickly(kind: type[Value]) -> Callable[..., Value]:
-    """Makes values of a frozen class in half its own time. Fields that are not given are None."""
-    parts = [(name, object, None) for name in vars(kind)["__slots__"]]
-    twin = make_dataclass("Twin", parts, slots=True, repr=False, eq=False)
-
-    def make(*parts: object) -> Value:
-        made: Value = twin(*parts)
-        made.__class__ = kind
-        return made
-
-    return make
-
-
-new_roll = quickly(Roll)
-
-
 class Unshown(str):
     """Stands for a key or a value that the log leaves out."""
 
@@ -322,7 +306,7 @@ def roll_of(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSON
         case {"primary": str(primary), "start_offset": int(start), "fence_sent_at": int() | None}:
             one = segment_of(term.get("segment_id"), f"{name}.segment_id")
             range_id = range_id_of(term.get("range_id"), f"{name}.range_id")
-            return new_roll(range_id, one, primary, start, term["fence_sent_at"])
+            return Roll(range_id, one, Broker(primary), Offset(start), term["fence_sent_at"])
         case _:
             found: Roll = form_of(Roll).decode(term, name)
             return found
@@ -347,7 +331,7 @@ READERS = {
 
 def arguments_in(call: str, term: Term) -> dict[str, Any]:
     """The arguments of a call as values."""
-    given, found = term if type(term) is dict else terms.fields(term, "args"), {}
+    given, found = terms.fields(term, "args"), {}
     for name, said_as, path, read in READERS[call]:
         if said_as in given:
             value = given[said_as]

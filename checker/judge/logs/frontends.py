@@ -122,11 +122,10 @@ class FrontendLog:
             part = {**FIELDS, "journal": "journal"}.get(broken[0], "view")
             clause = clause_of_state("", f"state.{part}", seen.mode)
             self._refuse(event, "continuity", broken[1]._replace(clause=clause), (broken[2],))
+        held, is_open = len(self._journal or ()), "journal" in unseen(event.header.kinds).sets
         if not before.journal or "refresh" not in event.header.kinds:
             self._journal = () if before.journal == 0 else None
-        elif (held := len(self._journal or ())) != before.journal and (
-            held > before.journal or "journal" not in unseen(event.header.kinds).sets
-        ):
+        elif held > before.journal or (held < before.journal and not is_open):
             self._journal = None
         outcome = self._run_stamped(event, call, read)
         if op in INSTALLS:
@@ -144,7 +143,7 @@ class FrontendLog:
             self._refuse(event, KIND_OF[op], outcome, versions or self._last.places(before))
             self._journal = None
         self._last.keep(call.after, event.place, is_new_view=op in INSTALLS or seen.brings_view)
-        if self._states and not CALLS[op].is_query:
+        if not CALLS[op].is_query:
             self._states = []
 
     def _run_stamped(self, event: Event, call: Stamped, read: Read | None) -> Outcome:

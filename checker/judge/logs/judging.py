@@ -43,7 +43,6 @@ WAITING = 10_000
 NODES = 1024
 """So many frontends are remembered, and as many stores."""
 ROUTING = frozenset({"produce", "produce_plan", "read_consume"})
-UNHEARD = (Failed, Unexpected)
 Indexes = list[tuple[VnodeId, int]]
 
 
@@ -72,10 +71,8 @@ class Judge:
                 self._release(node)
         elif kind in STORE_KINDS:
             self._guarded(self._take_stored, event)
-        elif self._waiting or "index" in event.fields or "effects" in event.fields:
-            self._queue(event)
         else:
-            self._guarded(self._take_call, event)
+            self._queue(event)
 
     def end(self) -> None:
         """Judge what still waits."""
@@ -200,7 +197,7 @@ class Judge:
             if effect["kind"] != "command":
                 continue
             entry = [effect["request"], effect["reply"]]
-            if entry[1] != "ok" and isinstance(command_reply_of(entry[1], "reply"), UNHEARD):
+            if isinstance(command_reply_of(entry[1], "reply"), (Failed, Unexpected)):
                 continue
             vnode, index = entry_of(event.header, effect)
             version = self._logs[vnode].versions.get(index) if vnode in self._logs else None

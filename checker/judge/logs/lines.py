@@ -39,14 +39,14 @@ NODES = 4096
 AHEAD = 1 << 18
 """So many bytes of all files together are read at once, at most."""
 LINE = 512
-"""About so many bytes has an event with stamps."""
+"""The usual size of an event with stamps, in bytes."""
 ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
 """One node may be a frontend, a store and a replica of the log. Each counts its own events."""
 OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
 """How an object of JSON begins, also one that is cut off. Terms of Elixir begin otherwise."""
 PLAIN = re.compile(rb"[ -~]{40,}")
 VARIED = 16
-"""No writing in UTF-16 has so many different printable bytes in such a row; a drawn box has few."""
+"""A PLAIN run with so many different bytes is ASCII. Chinese text and drawn boxes stay below."""
 TIME = attrgetter("place.time")
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
 Batch = Sequence[tuple[int, bytes]]
@@ -80,8 +80,8 @@ class Numbering:
             number, last = line.get("n"), self._last.get(role)
             if (
                 last is not None
-                and last.number is not None
-                and last.number + 1 == number != 1
+                and last.number
+                and number == last.number + 1
                 and last.header is event.header
                 and last.incarnation == line.get("incarnation")
             ):

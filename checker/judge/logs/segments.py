@@ -177,6 +177,8 @@ class Segments:
         elif isinstance(command, commands.MergeRanges):
             self._raise_edge(command.first, inf)
             self._raise_edge(command.second, inf)
+        for each in ranges:
+            self._edges.pop(each, None)  # a deleted topic had a range with this id
         self._created.update(dict.fromkeys(ranges, event.place.time))
         while len(self._created) > SEGMENTS:
             self._created.popitem(last=False)
@@ -411,8 +413,8 @@ class Segments:
             if not is_over and last.until <= place.time + self._report.margin:
                 return "the replicated log ends before that"
             is_early = not last.header.is_ended and last.until < place.time + STALE
-            is_free = self._edges.get(segment_id.range_id, -inf) <= loss.offset
-            if facts.refused and not facts.registered and is_early and is_free:
+            can_begin = self._edges.get(segment_id.range_id, -inf) <= loss.offset
+            if facts.refused and not facts.registered and is_early and can_begin:
                 return "the log is cut off, and the segment may still be registered"
         return ""
 

@@ -18,9 +18,7 @@ from malachi_model.checker.judge.logs.events import (
     Line,
     brokers_of,
     named_by,
-    new_roll,
     position_of,
-    quickly,
     range_id_of,
     range_of,
     remembered,
@@ -119,9 +117,6 @@ class Selection(NamedTuple):
 UNKNOWN_OPTIONS = Options((), position_fun=position_of)
 ONE_VNODE = vnodes.single()
 EMPTY: Map[Any, Any] = Map()
-NONE: frozenset[Any] = frozenset()
-new_frontend, new_view, new_metadata = quickly(Frontend), quickly(View), quickly(Metadata)
-new_segment, new_head = quickly(Segment), quickly(Head)
 
 
 # From a stamp to a frontend, and back
@@ -133,24 +128,22 @@ VIEWS: dict[tuple[int, ...], tuple[View, object]] = {}
 
 def view_of(stamp: Stamp, ring: View = ONE_VNODE) -> View:
     """The view that lists what a stamp shows."""
-    key = (id(ring), *map(id, stamp.topics.values())) if stamp.topics else (id(ring),)
+    key = (id(ring), *map(id, stamp.topics.values()))
     for one in stamp.ranges.values():
         key += id(one.block), id(one.segments)
     if known := VIEWS.get(key):
         return known[0]
-    topics, blocks, segments, committed, migrating = EMPTY, EMPTY, EMPTY, EMPTY, NONE
+    topics, blocks, segments, committed, migrating = EMPTY, EMPTY, EMPTY, EMPTY, set()
     for each, one in stamp.ranges.items():
         blocks = blocks.set(each, one.block) if one.block else blocks
         segments = segments.update(one.segments)
     for name, (topic, is_migrating, groups) in stamp.topics.items():
         topics = topics.set(name, topic) if topic else topics
-        migrating = migrating | {name} if is_migrating else migrating
+        migrating |= {name} if is_migrating else set()
         for group, positions in groups.items():
             committed = committed.set((group, name), positions)
-    metadata, owners = new_metadata(topics, blocks, segments, committed, migrating), EMPTY
-    for vnode in ring.vnodes:
-        owners = owners.set(vnode, metadata)
-    view = new_view(ring.ring, owners, vnodes.RING_BITS)
+    metadata = Metadata(topics, blocks, segments, committed, frozenset(migrating))
+    view = View(ring.ring, Map(dict.fromkeys(ring.vnodes, metadata)))
     if len(VIEWS) >= KEPT:
         VIEWS.clear()
     VIEWS[key] = view, (stamp, ring)
@@ -160,7 +153,7 @@ def view_of(stamp: Stamp, ring: View = ONE_VNODE) -> View:
 def frontend_of(stamp: Stamp) -> Frontend:
     """The frontend that holds what a stamp shows. Its journal is empty."""
     offsets = sequences = heads = rolling = fencing = EMPTY
-    waiting = NONE
+    waiting: frozenset[RangeId] = frozenset()
     for each, (counter, sequence, head, roll, fence, waits, _, _) in stamp.ranges.items():
         offsets = offsets if counter is None else offsets.set(each, counter)
         sequences = sequences if sequence is None else sequences.set(each, sequence)
@@ -169,8 +162,8 @@ def frontend_of(stamp: Stamp) -> Frontend:
         fencing = fencing if fence is None else fencing.set(each, fence)
         waiting = waiting | {each} if waits else waiting
     journal, view = None if stamp.journal is None else (), view_of(stamp)
-    return new_frontend(
-        UNKNOWN_OPTIONS, view, offsets, heads, sequences, rolling, fencing, waiting, journal, NONE
+    return Frontend(
+        UNKNOWN_OPTIONS, view, offsets, heads, sequences, rolling, fencing, waiting, journal
     )
 
 
@@ -206,7 +199,7 @@ def bare(one: Segment) -> Segment:
     """A segment without its size and its times, which no frontend looks at."""
     if one.byte_size is None and one.opened_at is None:
         return one
-    return new_segment(one.range_id, one.replica_set, one.start_offset, one.state, one.length)
+    return Segment(one.range_id, one.replica_set, one.start_offset, one.state, one.length)
 
 
 # What a stamp has to show
@@ -391,9 +384,9 @@ def row_of(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
     one = SegmentId(range_id, row[0])
     match part:
         case "head":
-            return new_head(one, row[1], row[2], brokers_of(row[3], name))
+            return Head(one, row[1], row[2], brokers_of(row[3], name))
         case "roll":
-            return new_roll(range_id, one, row[2], row[1], row[3])
+            return Roll(range_id, one, row[2], row[1], row[3])
         case "fence":
             return Fencing(one, row[1])
         case "block":
@@ -403,7 +396,7 @@ def row_of(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
             )
         case _:
             state = State.ACTIVE if row[2] is None else State.SEALED
-            return one, new_segment(range_id, brokers_of(row[3], name), row[1], state, row[2])
+            return one, Segment(range_id, brokers_of(row[3], name), row[1], state, row[2])
 
 
 @remembered
@@ -455,7 +448,7 @@ def read_topic(term: Term, name: str) -> tuple[TopicName, TopicStamp]:
 
 def read_stamp(term: Term, name: str, before: Stamp | None = None) -> Stamp:
     """A stamp. What it leaves out is as it was before."""
-    given = term if type(term) is dict else fields(term, name)
+    given = fields(term, name)
     ranges, topics = ({}, {}) if before is None else ({**before.ranges}, {**before.topics})
     for each in items(given["ranges"], name) if "ranges" in given else ():
         range_id, ranges[range_id] = read_range(each, name)
