@@ -92,6 +92,18 @@ def test_each_kind_of_anomaly_is_seen(lines: list[Line], kind: str) -> None:
     assert kind in kinds(*lines)
 
 
+@pytest.mark.parametrize(
+    ("lines", "why"),
+    [(sent("1", "2"), "was sent later"), ([produce(0, "1", "2"), {"ok": 0}], "same produce")],
+)
+def test_a_reordering_names_both_records_and_the_stream(lines, why):
+    (found,) = judged(*lines, consume(9), page(9, 2, "2", "1")).anomalies
+
+    assert found.text.startswith("'1' of key")
+    assert "is delivered behind '2' of key" in found.text
+    assert found.text.endswith(f"{why}, in stream 0")
+
+
 def test_a_cursor_that_points_before_the_end_of_its_page_is_a_duplicate() -> None:
     read_on = [consume(8), page(8, 2, "1", "2"), consume(9), page(9, 2, "1")]
 

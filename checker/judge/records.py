@@ -187,6 +187,21 @@ def said(record: Record) -> str:
     return f"{value!r} {of} in {topic} (sent by {record.client} on line {record.begun}{when})"
 
 
+def sent_later(latest: dict[Queue, Record], record: Record) -> Record | None:
+    """Note a delivery. Answers an earlier one of its key that was sent after this one had ended."""
+    other = latest.setdefault(record.queue, record)
+    if record.begun > other.begun:
+        latest[record.queue] = record
+    return other if record.ended < other.begun else None
+
+
+def overtaken(record: Record, other: Record) -> str:
+    """That a record is delivered behind one that it should precede."""
+    is_together = record.batch >= 0 and record.batch == other.batch
+    why = "of the same produce" if is_together else "which was sent later"
+    return f"{said(record)} is delivered behind {said(other)}, {why}"
+
+
 def times(count: int) -> str:
     """`once`, `twice`."""
     return {1: "once", 2: "twice"}.get(count, f"{count:,} times")

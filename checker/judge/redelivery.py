@@ -22,8 +22,10 @@ from malachi_model.checker.judge.records import (
     Readings,
     Record,
     Stream,
+    overtaken,
     phantom,
     said,
+    sent_later,
 )
 
 SEARCHES = 100
@@ -100,7 +102,7 @@ class Redelivery(Readings):
         self._queues: defaultdict[Queue, list[Record]] = defaultdict(list)
         self._places: dict[Record, int] = {}
         self._passed: dict[Record, int] = {}
-        self._latest: dict[Queue, int] = {}
+        self._latest: dict[Queue, Record] = {}
         self._seen: dict[Queue, int] = {}
         self._missing: list[tuple[Record, Record, int]] = []
         self._searches = SEARCHES
@@ -218,11 +220,8 @@ class Redelivery(Readings):
 
     def _look_before(self, line: int, record: Record) -> Iterator[tuple[Record, Anomaly]]:
         """Whether a record that is new in its queue comes behind all that it has to."""
-        latest = self._latest.get(record.queue, 0)
-        if record.ended < latest:
-            text = f"{said(record)} is delivered behind one that was sent later"
-            yield record, Anomaly("reordered", line, text)
-        self._latest[record.queue] = max(latest, record.begun)
+        if other := sent_later(self._latest, record):
+            yield record, Anomaly("reordered", line, overtaken(record, other))
         each = record.previous if record.batch >= 0 else None
         while each is not None and each not in self._places:
             self._missing.append((each, record, line))
@@ -239,8 +238,7 @@ class Redelivery(Readings):
         for each, record, line in self._missing:
             if each in self._places:
                 if each.batch >= 0 and each.batch == record.batch:
-                    text = f"{said(each)} is delivered behind {said(record)}, of the same produce"
-                    yield each, Anomaly("reordered", line, text)
+                    yield each, Anomaly("reordered", line, overtaken(each, record))
             elif each.acknowledged:
                 text = f"{said(each)} is missing before {said(record)}, which was sent later"
                 yield each, Anomaly("lost", line, text)

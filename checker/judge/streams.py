@@ -14,8 +14,10 @@ from malachi_model.checker.judge.records import (
     Readings,
     Record,
     Stream,
+    overtaken,
     phantom,
     said,
+    sent_later,
     times,
 )
 
@@ -64,11 +66,12 @@ class Row:
     """How many missing records reported skips still excuse."""
     forgiven: set[Record] = field(default_factory=set)
     """The missing records that were excused so."""
-    latest: dict[Queue, int] = field(default_factory=dict)
-    """For each key the latest beginning of a record in the row."""
+    latest: dict[Queue, Record] = field(default_factory=dict)
+    """For each key the record in the row that was sent last."""
     seen: dict[Queue, int] = field(default_factory=dict)
     """For each key how many of the acknowledged records were looked for."""
-    indexes: dict[tuple[int, Queue], int] = field(default_factory=dict)
+    furthest: dict[tuple[int, Queue], Record] = field(default_factory=dict)
+    """For each batch and key the record in the row that stood last in the batch."""
     missing: list[tuple[Record, int, Record, int]] = field(default_factory=list)
     """A missing record, how often it should stand there, the record that came without it, and
     the line that shows it."""
@@ -110,12 +113,8 @@ class Row:
             elif count > 1:
                 record.more_delivered = [line]
         record.delivered = min(record.delivered, line)
-        latest = self.latest.get(record.queue, 0)
-        if record.ended < latest or self._is_out_of_batch(record):
-            text = f"{said(record)} is delivered behind one that was sent later"
-            yield Anomaly("reordered", line, text)
-        if record.begun > latest:
-            self.latest[record.queue] = record.begun
+        if other := sent_later(self.latest, record) or self._later_in_batch(record):
+            yield Anomaly("reordered", line, f"{overtaken(record, other)}, in stream {self.stream}")
         self._look_for_missing(line, record)
 
     def count(self, record: Record) -> int:
@@ -142,14 +141,16 @@ class Row:
                 self.repeats[record] = count - 1
         del self.records[at:]
 
-    def _is_out_of_batch(self, record: Record) -> bool:
-        """Whether a later record of the same batch and key came before."""
+    def _later_in_batch(self, record: Record) -> Record | None:
+        """A later record of the same batch and key that came before."""
         if record.batch < 0:
-            return False
+            return None
         place = record.batch, record.queue
-        before = self.indexes.get(place, -1)
-        self.indexes[place] = max(before, record.index)
-        return record.index < before
+        other = self.furthest.get(place, record)
+        if record.index < other.index:
+            return other
+        self.furthest[place] = record
+        return None
 
     def _look_for_missing(self, line: int, record: Record) -> None:
         """What was acknowledged before this record was sent stands before it."""
