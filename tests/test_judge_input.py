@@ -6,6 +6,7 @@ import subprocess
 import sys
 from functools import cache
 from random import Random
+from select import select
 
 import jsonschema
 import pytest
@@ -21,6 +22,7 @@ from malachi_model.checker.judge.logs.judging import Judge, judge_events
 from malachi_model.checker.judge.logs.lines import LogFile, Numbering
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.protocol.terms import MalformedError
+from tests.client_histories import consume, page, produce, whole
 from tests.cluster_logs import HIGH, judged, numbered, run_of, thinned
 
 
@@ -126,6 +128,27 @@ def test_a_pipe_is_judged_while_it_is_open(unfinished, end, encoding):
 
         assert child.wait(120) == Exit.BROKEN
         assert b"-:3 (fence at b): impossible" in child.stdout.read()
+
+
+@pytest.mark.parametrize("option", ["--all", "--history=clients"])
+def test_a_judge_that_reads_on_announces_an_event_while_the_pipe_is_open(tmp_path, option):
+    lost = whole(produce(0, "1"), {"ok": 0}, consume(9, final=True), page(9, 0))
+    (tmp_path / "clients").write_bytes(text_of(lost))
+    fence = {"event": "fence", "node": "b", "time": 0, "segment": [["t", 0], 0]}
+    events = [fence | {"reply": {"ok": [end, 0]}} for end in (1, 2)]
+    command = [sys.executable, "-m", "malachi_model.checker", "judge", "-", option]
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+
+    with subprocess.Popen(command, cwd=tmp_path, **pipes) as child:
+        child.stdin.write(text_of([lines_of(correct())[0], *events]))
+        child.stdin.flush()
+
+        assert select([child.stderr], [], [], 120)[0]
+        assert b"-:3 (fence at b): impossible" in child.stderr.readline()
+        assert child.poll() is None
+        child.communicate()
+
+    assert child.returncode == Exit.BROKEN
 
 
 def test_what_a_cluster_writes_keeps_to_the_schema():
