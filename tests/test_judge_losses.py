@@ -304,13 +304,19 @@ def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge():
     assert "may still be registered" in "\n".join(report.lines())
 
 
-def test_a_policy_that_comes_within_a_produce_and_is_not_logged_raises_no_alarm():
+def test_a_policy_that_comes_within_a_produce_counts_only_where_it_is_logged():
     _, lines = run_with_holes(204419)
     placing = lines[200]
     stamps = placing["before"], placing["effects"][0]["view"]
 
     assert [each["topics"][0]["topic"]["policy"] for each in stamps] == ["x", "racks"]
-    assert [each["request"] for each in placing["effects"] if each["kind"] == "policy"] == ["x"]
+    assert [each["request"] for each in placing["effects"][-2:]] == ["x", "racks"]
+    assert not judged(lines).impossible
+
+    placing["effects"][-1]["reply"] = {"spread_by": None}
+    assert [each.place.line for each in judged(lines).impossible] == [201]
+
+    del placing["effects"][-1]
     assert not judged(lines).impossible
 
 

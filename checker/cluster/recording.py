@@ -13,7 +13,7 @@ from malachi_model.checker.judge.logs import stamps
 from malachi_model.checker.judge.logs.continuity import COUNTED, SETS
 from malachi_model.checker.judge.logs.effects import POLICY
 from malachi_model.checker.judge.logs.events import FORMAT, KINDS, Line
-from malachi_model.checker.judge.logs.stamped import PRODUCES
+from malachi_model.checker.judge.logs.stamped import PRODUCES, policies_named
 from malachi_model.checker.protocol import environment
 from malachi_model.checker.protocol.calls import CALLS
 from malachi_model.checker.protocol.environment import CommandAnswer, Installed
@@ -21,7 +21,7 @@ from malachi_model.checker.protocol.forms import SEGMENT, form_of
 from malachi_model.checker.protocol.recorded import ARGUMENTS, answer, write_args, written_effect
 from malachi_model.reference.frontend import PositionFun
 from malachi_model.reference.producing import encoded_size
-from malachi_model.reference.vnodes import metadata_of
+from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import InsufficientDomains
 from malachi_model.spec.values import replace
@@ -147,12 +147,18 @@ def fields_of_call(step: Called) -> Line:
     if step.effects or CALLS[step.op].effects:
         found["effects"] = [effect_of(each) for each in step.effects]
     if "policy" in CALLS[step.op].effects and step.before and step.effects:
-        name = step.args["topic"]
-        topic = metadata_of(step.before.view, name).topics.get(name)
-        if topic and topic.policy:
-            reply = POLICY.encode(POLICIES.get(topic.policy))
-            found["effects"].append({"kind": "policy", "request": topic.policy, "reply": reply})
+        views = [step.before.view, *filter(None, map(view_brought, step.effects))]
+        found["effects"] += [
+            {"kind": "policy", "request": each, "reply": POLICY.encode(POLICIES.get(each))}
+            for each in policies_named(step.args["topic"], views)
+        ]
     return found
+
+
+def view_brought(one: Exchanged) -> View | None:
+    """The view that came with the answer to a command."""
+    came = one.answer.view if isinstance(one.answer, CommandAnswer) else None
+    return came.view if isinstance(came, Installed) else None
 
 
 def effect_of(one: Exchanged) -> Line:
@@ -167,9 +173,9 @@ def stamps_of(step: Called, event: Line) -> Line:
     if step.before is None or step.after is None:
         return {}
     brought = [
-        (term, replace(step.before, view=one.answer.view.view))
+        (term, replace(step.before, view=view))
         for one, term in zip(step.effects, event.get("effects", ()), strict=False)
-        if isinstance(getattr(one.answer, "view", None), Installed)
+        if (view := view_brought(one))
     ]
     selection = stamps.selection_of(event, step.before, step.after, *(one for _, one in brought))
     for term, front in brought:

@@ -4,7 +4,7 @@ That needs no order among events. So it is worked out for many at once, sorted b
 call: the processor then runs the same code many times in a row, which is much quicker.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -26,9 +26,10 @@ from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.environment import CommandAnswer, Installed
 from malachi_model.checker.protocol.terms import MalformedError, Term
 from malachi_model.reference.frontend import Frontend, Options
-from malachi_model.reference.vnodes import metadata_of
+from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.freedoms import LEAST, is_documented
 from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import PolicyName, TopicName
 
 INSTALLS = frozenset({"open", "put_cache"})
 PRODUCES = frozenset({"produce", "produce_plan"})
@@ -145,16 +146,23 @@ def producing(event: Event, call: Stamped, options: Options | None) -> Frontend:
 
 def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
     """Whether the options, and the policies that the event shows, say where a produce places."""
-    name, views = seen.args["topic"], [front.view]
+    views = [front.view]
     # A view that comes with one registration may name another policy for the next.
     for _, got in seen.effects if seen.brings_view else ():
         if isinstance(got, CommandAnswer) and isinstance(got.view, Installed):
             views.append(got.view.view)
+    is_shown = all(each in seen.policies for each in policies_named(seen.args["topic"], views))
+    return is_shown and not event.header.is_placement_own
+
+
+def policies_named(name: TopicName, views: Iterable[View]) -> list[PolicyName]:
+    """The policies that a topic has in some views, each once."""
+    found = []
     for view in views:
         topic = metadata_of(view, name).topics.get(name)
-        if topic and topic.policy is not None and topic.policy not in seen.policies:
-            return False
-    return not event.header.is_placement_own
+        if topic and topic.policy is not None and topic.policy not in found:
+            found.append(topic.policy)
+    return found
 
 
 def state_mismatch(
