@@ -78,7 +78,8 @@ def test_a_departure_is_shrunk_and_its_case_fails_that_broker_alone(tmp_path, ca
     assert (code, found["frontend"], found["call"]) == (Exit.BROKEN, "f1", "read_consume")
     assert found["harm"]["clause"]
     assert sum(line.endswith("<- not allowed") for line in found["story"]) == 1
-    scenario = ["conform", "run", "--scenarios", found["case"]]
+    scenario = ["conform", "run", "--scenarios", str(tmp_path / "departures")]
+    assert found["case"].startswith(scenario[-1])
     assert run([*scenario, "--reference"]) == Exit.OK
     assert run([*scenario, "--", *MODEL, "conform", "serve", "--wrong", "D58"]) == Exit.BROKEN
 
@@ -111,8 +112,9 @@ def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_
 
 def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys):
     run(["cluster", "--seed", "134", "--out", str(tmp_path)])
-    said, (case,) = capsys.readouterr().out, tmp_path.iterdir()
+    said, (case,) = capsys.readouterr().out, tmp_path.glob("holes/*")
 
+    assert "never reached: " in said
     assert "Harm, position" in said
     assert "F64" in said
     assert "committed_offsets" in case.read_text("utf-8")
@@ -201,6 +203,9 @@ def test_steering_mutates_seeds_and_tells_what_it_never_reached():
         ("--frontends adapter", "go together"),
         ("--faults loose", "did you mean lose"),
         ("--runs 2 --events x", "hold one run"),
+        ("--kinds produce", "add --events"),
+        ("--skew-ms 5 --history x", "add --events"),
+        ("--events x --history ./x", "give two files"),
         ("-- ./no-such-adapter", "no broker was judged"),
     ],
 )

@@ -162,7 +162,7 @@ def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_pat
     shape = ["--frontends", "D02,reference", "--actions", "12", "--faults", "none"]
     main(["cluster", "--seed", "9", *shape, "--out", str(tmp_path)])
 
-    screen = look(link_to(str(next(tmp_path.glob("departure-*")))))
+    screen = look(link_to(str(next(tmp_path.glob("departures/*")))))
 
     (found,) = screen.sides[0].violations
     assert "calls fences_to_send" in screen.labels[screen.at]

@@ -324,7 +324,7 @@ class Run:
         for number, step in enumerate(self.case.steps, 1):
             if isinstance(step, ReplicaStep):
                 said = "a broker is tested over one log for each segment: leave out the replica"
-                raise StepError(number, said)
+                raise StepError(number, f"{said}, or give this case to `malachi-model run`")
             try:
                 self.take(step)
             except MalformedError as error:

@@ -99,6 +99,15 @@ class Asked:
             raise CommandError("--events and --history hold one run: leave out --runs")
         return self.runs or (1 if is_written or self.seed else RUNS)
 
+    def check_files(self) -> None:
+        """Raise CommandError where what is asked for would not be written."""
+        if self.events is None and (self.kinds is not None or self.skew_ms):
+            raise CommandError("--kinds and --skew-ms shape the event log: add --events FILE")
+        if self.events and self.history and self.events.resolve() == self.history.resolve():
+            raise CommandError(f"--events and --history both name {self.events}: give two files")
+        if self.out is not None:
+            writable(self.out)
+
     def again(self, seed: str) -> str:
         """The command that plays one seed."""
         words = [PROGRAM, "cluster", "--seed", seed]
@@ -128,7 +137,9 @@ class Asked:
 @click.option(
     "-v", "--verbose", is_flag=True, help="Tell holes whole, and list unreached branches."
 )
-@click.option("--out", type=FOLDER, help="Save each failure in this folder as a case.")
+@click.option(
+    "--out", type=FOLDER, help="Save failures as cases, in `departures` and `holes` here."
+)
 @click.option("--events", type=FILE, help="Write the run's event log, for `judge`.")
 @click.option("--history", type=FILE, help="Write the run's client history.")
 @click.option("--kinds", metavar="A,B,...", help=f"Log only these events: {', '.join(KINDS)}.")
@@ -146,8 +157,7 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
     faults = chosen("fault", asked.faults, FAULTS)
     kinds = chosen("kind of event", asked.kinds, KINDS)
     shape = Shape(len(asked.names), asked.actions, asked.mode, faults)
-    if asked.out is not None:
-        writable(asked.out)
+    asked.check_files()
     adapter, limits = adapter_of(asked)
     remotes: list[Remote] = []
     with ExitStack() as stack, rarely_collecting():
@@ -308,15 +318,15 @@ def saved(asked: Asked, campaign: Campaign, run: Run) -> dict[str, Any]:
     if asked.out is None:
         return content
     if run.departure is None:
-        name, case = f"hole-{run.harm[0].kind}", hole
+        name, case = f"holes/{run.harm[0].kind}", hole
     else:
-        name = f"departure-{run.departure.op}"
+        name = f"departures/{run.departure.op}"
         member = campaign.members[int(run.departure.node[1:]) - 1]
         if (shown := case_of_departure(run, member)) is None:
             return {"case": None}
         case = shown
     path = asked.out / f"{name}-{run.schedule.seed}.toml"
-    write_file(path, files.written(case))
+    write_file(path, files.written(case), parents=True)
     return content | {"case": str(path)}
 
 
@@ -345,6 +355,8 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     if is_verbose or report["runs"] >= RUNS:
         hint = "" if is_verbose else " (-v lists the branches)"
         yield f"never reached: {', '.join(clauses) or 'no clause'}{hint}"
+    else:
+        yield f"never reached: {counted(len(clauses), 'clause')} (-v lists them, and the branches)"
     yield from (f"  {each}" for each in branches if is_verbose)
     wrong, harmed = (sum(each["runs"] for each in report[key]) for key in ("departures", "holes"))
     yield (
