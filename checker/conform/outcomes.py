@@ -37,6 +37,11 @@ PLACES = 12
 ALLOWED = 6
 """So many allowed messages are told whole."""
 WIDTH = 400
+REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
+    "read_consume": {"records": "RDG-14", "cursor": "RDG-11", "skips": "RDG-20"},
+    "produce_plan": {"placements": "PRD-16", "dispatches": "PRD-15"},
+}
+"""The parts of replies in their order, each with its clause."""
 
 
 class Cause(NamedTuple):
@@ -177,10 +182,8 @@ def clause_of_call(op: str) -> str:
 
 
 def clause_of_reply(op: str, path: str) -> str:
-    """What a reply breaks; a page has parts of its own."""
-    if op != "read_consume":
-        return clause_of_call(op)
-    for part, clause in (("records", "RDG-14"), ("cursor", "RDG-11"), ("skips", "RDG-20")):
+    """What a reply breaks; a page and a plan have parts of their own."""
+    for part, clause in REPLY_PARTS.get(op, {}).items():
         if path.startswith(f"reply.{part}"):
             return clause
     return clause_of_call(op)

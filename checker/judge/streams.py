@@ -20,6 +20,7 @@ from malachi_model.checker.judge.records import (
     sent_later,
     times,
 )
+from malachi_model.checker.wording import counted
 
 
 @dataclass(frozen=True, slots=True)
@@ -471,5 +472,6 @@ class Walk:
         elif known.at > self.at:
             self._pass(min(known.at, len(self.row.records)))
         elif known.at + known.left < self.at:
-            text = f"its cursor lies {self.at - known.at} records before its end"
+            again = counted(self.at - known.at, "record")
+            text = f"in stream {self.row.stream}, a page's cursor lies {again} before its end"
             yield Anomaly("duplicated", self._line, text)

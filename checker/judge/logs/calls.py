@@ -63,7 +63,6 @@ from malachi_model.spec.vocabulary import (
 
 UNSAID = "(absent)"
 UNANSWERED = Failed("never asked")
-PAGE = {"reply.ok[0]": "reply.records", "reply.ok[1]": "reply.cursor", "reply.ok[2]": "reply.skips"}
 NO_POLICIES: Map[PolicyName, TopicPolicy] = Map()
 WRITERS = {name: reply_writer(call.reply) for name, call in CALLS.items()}
 
@@ -318,8 +317,9 @@ def of_reply(reply: object, seen: Observed) -> Mismatch | None:
     path = found.path
     if seen.op in {"produce", "produce_plan"} and in_range_order(seen.reply) != seen.reply:
         return of_reply(reply, replace(seen, reply=in_range_order(seen.reply)))
-    for index, name in PAGE.items() if seen.op in {"read_consume", "stream_history"} else ():
-        path = path.replace(index, name)
+    parts = outcomes.REPLY_PARTS.get("read_consume" if seen.op == "stream_history" else seen.op, ())
+    for index, name in enumerate(parts):
+        path = path.replace(f"reply.ok[{index}]", f"reply.{name}")
     clause = outcomes.clause_of_refusal(seen.op, [reply]) or outcomes.clause_of_reply(seen.op, path)
     return found._replace(path=path, clause=clause)
 

@@ -38,6 +38,7 @@ FOLLOWED = 20
 """So many anomalies are traced."""
 SIGHTINGS = 50
 """Of each sort, so many events are kept for one anomaly."""
+PROBABLY = "probably it follows from this event, which names that {} and"
 Cause = tuple[Place, str]
 
 
@@ -199,7 +200,11 @@ def likely_cause(trail: Trail, report: Report) -> Cause | None:
         own = at.segment_id.range_id
         signs = [each for each in signs if each.range_id.topic == own.topic]
         signs.sort(key=lambda each: each.range_id != own)
-    return (signs[0].place, f"probably it follows from this: {signs[0].text}") if signs else None
+    if signs:
+        return signs[0].place, f"probably it follows from this: {signs[0].text}"
+    if at is not None and trail.anomaly.kind == "reordered":
+        return at.place, "the log shows no other cause than that it came there in this event"
+    return None
 
 
 def keep(kept: list[Any], one: object) -> None:
@@ -256,7 +261,7 @@ def mechanisms(trail: Trail) -> Iterator[Cause]:
     stored = {each[1:3]: each.place for each in trail.positions if each.is_certain}
     if kind == "duplicated" and len(stored) > 1:
         yield max(stored.values()), "this event stores it once more"
-    if at is not None and kind in {"reordered", "phantom"}:
+    if at is not None and kind == "phantom":
         yield at.place, "this event puts it there"
 
 
@@ -266,10 +271,12 @@ def cause_of(trail: Trail, impossible: list[Violation]) -> Cause | None:
     handled = {*trail.delivered, *(each[0] for each in (*trail.passed, *trail.positions))}
     how = "" if direct is None else direct[1].replace("here", f"at {direct[0]}") + "; "
     for each in impossible:
-        if each.place in handled or (at is not None and at.segment_id in each.about):
+        is_certain = each.place in handled or (direct is not None and direct[0] == each.place)
+        if is_certain or (at is not None and at.segment_id in each.about):
             how = how if direct and " here" in direct[1] and direct[0] != each.place else ""
-            return each.place, f"{how}this event is impossible ({each.clause})"
+            what = "this event" if is_certain else PROBABLY.format("segment")
+            return each.place, f"{how}{what} is impossible ({each.clause})"
     for each in impossible if direct is None and at is not None else ():
         if at is not None and at.segment_id.range_id in map(range_of, each.about):
-            return each.place, f"this event of the same range is impossible ({each.clause})"
+            return each.place, f"{PROBABLY.format('range')} is impossible ({each.clause})"
     return direct
