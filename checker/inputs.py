@@ -85,8 +85,9 @@ def encoding_of(begin: bytes) -> str:
 def undecodable(encoding: str, error: UnicodeDecodeError, line: int | None) -> UnreadableError:
     """The complaint about bytes that are no text."""
     name = encoding[:6].upper().rstrip("-")
-    is_cut_off = error.reason == "truncated data"
-    advice = "the file was cut off there" if is_cut_off else "save the file as UTF-8"
+    advice = "save the file as UTF-8"
+    if error.reason == "truncated data":
+        advice = "the file was cut off there, or another encoding stands before that"
     return UnreadableError(f"not {name} at byte {error.start}: {advice}", line)
 
 

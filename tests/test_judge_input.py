@@ -49,6 +49,10 @@ def before_the_footer(log, line):
     return log[: log.rindex(b'{"footer')] + line + b'\n{"footer": {}}\n'
 
 
+def joined(log, *encodings):
+    return b"".join(log.decode().encode(each) for each in encodings)
+
+
 @pytest.fixture
 def judge(tmp_path, capsys):
     def judge(content, *options):
@@ -81,6 +85,11 @@ def judge(tmp_path, capsys):
         (lambda log: before_the_footer(log, json.dumps({"log": LOST}).encode()), 2, "wrapped"),
         (lambda log: log.decode().encode("utf-16") + log * 2, 2, "another encoding"),
         (lambda log: log.decode().encode("utf-16-be") + log * 2, 2, "another encoding"),
+        (lambda log: joined(log, "utf-16-le", "utf-16-be"), 2, "another encoding"),
+        (lambda log: joined(log, "utf-16-be", "utf-16-le"), 2, "another encoding"),
+        (lambda log: joined(log, "utf-8", "cp500"), 2, "another encoding"),
+        (lambda log: log + LOST.replace('"', '""').join('""').encode(), 2, "wrapped"),
+        (lambda log: log + "caf\xe9 is ferm\xe9\n".encode("latin-1"), 0, "is no event"),
         (lambda log: before_the_footer(log, CHINESE.encode()), 0, "is no event"),
         (lambda log: before_the_footer(log, f"╔{'═' * 30}╦{'═' * 30}╗".encode()), 0, "is no event"),
         (lambda log: log.decode().encode("utf-16")[:-201], 2, "was cut off there"),
@@ -149,6 +158,35 @@ def test_a_judge_that_reads_on_announces_an_event_while_the_pipe_is_open(tmp_pat
         child.communicate()
 
     assert child.returncode == Exit.BROKEN
+
+
+def test_damage_is_announced_once_while_the_pipe_is_open():
+    command = [sys.executable, "-m", "malachi_model.checker", "judge", "-"]
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+
+    with subprocess.Popen(command, **pipes) as child:
+        child.stdin.write(text_of(lines_of(correct())[:1]) + b'noise\n{"event": \n' * 2)
+        child.stdin.flush()
+
+        assert select([child.stderr], [], [], 120)[0]
+        assert child.stderr.readline().startswith(b"-:3: not JSON")
+        assert child.poll() is None
+        assert child.communicate()[1] == b""
+
+    assert child.returncode == Exit.USAGE
+
+
+@pytest.mark.parametrize("is_numbered", [True, False])
+def test_a_listed_kind_that_never_comes_is_named_where_no_number_would_show_it(judge, is_numbered):
+    header, *events, footer = thinned(lines_of(correct()), ["command", "append"])
+    for each in () if is_numbered else events:
+        del each["n"]
+
+    _, printed = judge(
+        text_of([header | {"kinds": ["command", "append", "heal"]}, *events, footer])
+    )
+
+    assert ("no event of these kinds came: heal." in printed) != is_numbered
 
 
 def test_what_a_cluster_writes_keeps_to_the_schema():
@@ -282,6 +320,26 @@ reply.ok = "$last:int"
 
 
 @pytest.mark.parametrize(
+    ("end", "skip", "code"),
+    [
+        ('3 wrote [warn] slow\nup to 0\n{"footer": {}}', "", Exit.UNDETERMINED),
+        ('3 wrote [warn] slow\nup to 0\n{"footer": {}}', "warn", Exit.UNDETERMINED),
+        ('{"footer": {"events": 2}}\n3 wrote up', "", Exit.UNDETERMINED),
+        ('[warn] slow\n{"footer": {}}', "warn", Exit.OK),
+        ('[warn] slow\n{"footer": {"events": 2}}', "", Exit.OK),
+        ('{"warn": "slow"}\n{"footer": {}}', "", Exit.OK),
+    ],
+)
+def test_text_that_fits_no_rule_may_be_a_damaged_event(judge, tmp_path, end, skip, code):
+    (tmp_path / "map").write_text(f"skip = '{skip}'\n" * bool(skip) + APPENDS, "utf-8")
+    log = f"1 wrote up to 0\n2 wrote up to 1\n{end}\n".encode()
+
+    ended, printed = judge(log, "--mapping", tmp_path / "map", "--require", "stores")
+
+    assert (ended, "fits no rule" in printed) == (code, code != Exit.OK), printed
+
+
+@pytest.mark.parametrize(
     ("end", "code", "said"),
     [
         (b'2 wrote up to 91\n{"footer": {}}', 0, "2 events"),
@@ -335,3 +393,24 @@ def test_a_lost_record_is_traced_to_its_cause(judge, tmp_path, faulty, faults, e
     jsonschema.validate(report, json.loads(schema_text("judge")))
     first = report["anomalies"][0]
     assert (code, first["cause"]["name"], how in first["how"]) == (Exit.BROKEN, event, True)
+
+
+def test_an_impossible_event_that_only_names_the_segment_is_a_probable_cause(judge, tmp_path):
+    played = run_of(2, faulty_broker_named("D34"), frontends=2)
+    (tmp_path / "clients").write_bytes(text_of(history_of(played)))
+
+    _, printed = judge(text_of(log_of(played)), "--history", tmp_path / "clients")
+
+    assert run_of(2, frontends=2).harm[0].text == played.harm[0].text
+    assert "(replay_journal at f1)" in printed.splitlines()[1]
+    assert "probably" in printed.splitlines()[1]
+
+
+def test_a_plan_at_wrong_offsets_is_told_by_the_clause_that_reserves_them():
+    lines = lines_of(correct())
+    plan = next(each for each in lines if each.get("event") == "produce_plan")
+    plan["reply"]["ok"][0][0][1] = [0, 1]
+
+    (found,) = judged(lines).impossible
+
+    assert (found.clause, found.text.partition("[")[0]) == ("PRD-16", "reply.placements")

@@ -20,6 +20,9 @@ from malachi_model.checker.judge.records import Anomaly
 from malachi_model.checker.output import say, write_json
 from malachi_model.checker.protocol.terms import printable
 
+AT_THE_END = frozenset({"open", "empty", "end"})
+"""Flaws behind which the report usually follows at once."""
+
 
 @click.command()
 @click.argument("paths", nargs=-1, type=click.Path(path_type=Path), metavar="FILE...")
@@ -72,6 +75,7 @@ def judge(
     beyond = WAITING if all(each != STANDARD_INPUT and each.is_file() for each in paths) else 0
     if not beyond:
         report.announce = partial(announce, is_all=is_all or bool(anomalies))
+        report.warn = warn
     try:
         with rarely_collecting():
             watched = tracer.watching(events) if anomalies else events
@@ -95,6 +99,12 @@ def announce(word: str, found: Violation, *, is_all: bool) -> None:
     """Tell at once what does not end the judge: a pipe may stay open for months."""
     if is_all or word == "harm":
         click.echo(printable(f"{found.place}: {word}: {found.text}"), err=True)
+
+
+def warn(sort: str, text: str) -> None:
+    """Tell at once of damage, which on an open pipe would look like a healthy cluster."""
+    if sort not in AT_THE_END:
+        click.echo(printable(text), err=True)
 
 
 def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:

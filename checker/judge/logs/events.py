@@ -133,7 +133,7 @@ def header_of(line: Line) -> Header:
 
 def holds_event(said: str) -> bool:
     """Whether a text has the beginning of an event in it, quoted or not."""
-    return any(name in KIND_OF for name in re.findall(r'"event\\*"\s*:\s*\\*"(\w+)', said))
+    return any(name in KIND_OF for name in re.findall(r'"event[\\"]*"\s*:\s*[\\"]*"(\w+)', said))
 
 
 def time_of(term: Any, name: str) -> float:  # noqa: ANN401 # any value of JSON

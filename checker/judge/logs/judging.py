@@ -65,6 +65,7 @@ class Judge:
             prepare(event.ahead, self._options_at)
             event.ahead = ()
         kind = KIND_OF[event.name]
+        self.report.seen.add(kind)
         if kind == "command":
             self._guarded(self._take_entry, event)
             for node in list(self._waiting):
@@ -79,6 +80,11 @@ class Judge:
         for node in list(self._waiting):
             self._release(node, WAITING + 1)
         self.segments.end()
+        absent = sorted(self.report.kinds - self.report.seen)
+        if absent and self.report.has_unnumbered:
+            said = f"no event of these kinds came: {', '.join(absent)}. If they were filtered out,"
+            said += " take them out of the header's kinds: without `n`, no gap shows that"
+            self.report.flawed("absent", Exit.OK, said)
 
     def _options_at(self, node: str) -> Options | None:
         return self._frontends[node].options if node in self._frontends else None

@@ -45,8 +45,10 @@ ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
 OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
 """How an object of JSON begins, also one that is cut off. Terms of Elixir begin otherwise."""
 PLAIN = re.compile(rb"[ -~]{40,}")
+SWAPPED = re.compile("[" + "".join(chr(each << 8) for each in range(0x20, 0x7F)) + "]{40,}")
+"""What PLAIN becomes in UTF-16 that is read in the other byte order."""
 VARIED = 16
-"""A PLAIN run with so many different bytes is ASCII. Chinese text and drawn boxes stay below."""
+"""Such a run with so many different letters is ASCII. Chinese text and drawn boxes stay below."""
 TIME = attrgetter("place.time")
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
 Batch = Sequence[tuple[int, bytes]]
@@ -94,6 +96,7 @@ class Numbering:
     def _goes_on(self, event: Event, role: tuple[str, str], known: Last | None) -> bool:
         """Take an event that does not simply follow the last one. False for a repetition."""
         place, incarnation, number = event.place, *map(event.fields.get, ("incarnation", "n"))
+        self._report.has_unnumbered |= number is None
         last = known or Last(incarnation, 0, 0, event.header)
         if known is None or last.header is not event.header:
             self._report.meet(role[1], place, event.header)
@@ -135,6 +138,8 @@ class LogFile:
         self._count = 0
         """How many events came since the last footer."""
         self._has_footer = False
+        self._unfit = 0
+        """The first line since the last footer that may be a damaged event of a mapping."""
         if self._header:
             report.begin(self._header)
 
@@ -161,6 +166,7 @@ class LogFile:
                     self._numbering.damaged += 1
                     self._flawed("damaged", Exit.USAGE, number, str(error))
             yield from handed_on(ahead)
+        self._tell_unfit()
         if self._header is None:
             said = f"{self._name} holds no event of {FORMAT}; --mapping reads other logs"
             self._report.flawed("empty", Exit.USAGE, said)
@@ -204,23 +210,41 @@ class LogFile:
         if str(line.get("format")).startswith("malachi-"):
             self._begin(number, line)
         elif isinstance(line.get("footer"), dict) and self._header is not None:
-            counted, self._count, self._has_footer = self._count, 0, True
-            if (due := line["footer"].get("events", counted)) != counted:
-                said = f"the footer counts {due} events, and there are {counted}"
-                said += "; without `n`, lost or repeated lines can make an event look impossible"
-                self._flawed("footer", Exit.USAGE, number, said)
-            self._header.is_ended = due == counted
+            self._header.is_ended = self._end(number, line["footer"])
         elif isinstance(name, str) and "node" in line:
             said = unknown("event", name, KIND_OF, "malachi-model schema events")
             self._flawed("unknown", Exit.UNDETERMINED, number, f"skipped, as {said}")
         elif "resourceLogs" in line:
             self._flawed("otlp", Exit.USAGE, number, "this is OpenTelemetry: add --mapping otlp")
         elif self._mapping is None and self._header and holds_event(raw.decode(errors="replace")):
-            raise MalformedError("an event is wrapped in other JSON; --mapping reads such lines")
+            raise MalformedError(
+                "an event is wrapped in other JSON or CSV; --mapping reads such lines"
+            )
         elif self._mapping and self._mapping.is_otlp:
             self._flawed("other", Exit.OK, number, "a record is skipped, as it is no event")
         else:
             self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
+            if self._mapping and not self._unfit and self._mapping.may_be_damaged(raw):
+                self._unfit = number
+
+    def _end(self, number: int, footer: Line) -> bool:
+        """Take a footer, and answer whether its count is right."""
+        counted, self._count, self._has_footer = self._count, 0, True
+        if "events" not in footer:
+            self._tell_unfit()
+        self._unfit = 0
+        if (due := footer.get("events", counted)) != counted:
+            said = f"the footer counts {due} events, and there are {counted}"
+            if self._report.has_unnumbered:
+                said += "; without `n`, lost or repeated lines can make an event look impossible"
+            self._flawed("footer", Exit.USAGE, number, said)
+        return bool(due == counted)
+
+    def _tell_unfit(self) -> None:
+        if self._unfit and self._has_footer:
+            said = "this text fits no rule, and may be a damaged event: name other lines in the"
+            said += " mapping's `skip`, or give the footer the number of events"
+            self._flawed("unfit", Exit.UNDETERMINED, self._unfit, said)
 
     def _begin(self, number: int, line: Line) -> None:
         for ours, said in OTHERS.items():
@@ -283,11 +307,13 @@ def object_in(raw: bytes) -> Line | None:
 
 
 def is_misread(raw: bytes) -> bool:
-    """Whether a line is plain text that was taken for UTF-16, as in files joined with `cat`."""
+    """Whether a line has another encoding than its file, as in files joined with `cat`."""
     if raw.isascii():
         return False
-    rows = PLAIN.findall(raw.decode(errors="replace").encode("utf-16-le"))
-    return any(len(set(each)) >= VARIED for each in rows)
+    said = raw.decode(errors="replace")
+    rows = PLAIN.findall(said.encode("utf-16-le")) + SWAPPED.findall(said)
+    is_binary = said.count("\N{REPLACEMENT CHARACTER}") > max(len(said) // 3, VARIED)
+    return is_binary or any(len(set(each)) >= VARIED for each in rows)
 
 
 def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:

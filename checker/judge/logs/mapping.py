@@ -18,6 +18,7 @@ from malachi_model.checker.wording import unknown
 
 FORMAT = "malachi-mapping/1"
 PACKAGE = "malachi_model.checker.judge.logs"
+PARTS = frozenset({"format", "envelope", "skip", "header", "fields", "events"})
 MISSING = object()
 CONVERSIONS: Mapping[str, Callable[[Any], Any]] = {
     "int": lambda value: orjson.loads(str(int(str(value)))),
@@ -119,6 +120,16 @@ class LogMapping:
     header: Header | None
     is_otlp: bool
     rules: tuple[Rule, ...]
+    skip: re.Pattern[str] | None = None
+    """Lines of text that are known to be no events."""
+
+    def may_be_damaged(self, raw: bytes) -> bool:
+        """Whether a line that fits no rule may be a piece of one that did."""
+        said = raw.decode(errors="replace").strip()
+        if not any(rule.pattern and not rule.when for rule in self.rules):
+            return False
+        is_whole = said.startswith("{") and said.endswith("}")
+        return not is_whole and not (self.skip and self.skip.search(said))
 
     def lines_of(self, value: Line | None, raw: bytes) -> list[Line]:
         """What a line of the log stands for; an empty object for each record that is no event."""
@@ -207,11 +218,15 @@ def rule_of(given: Line) -> Rule:
     name = text(given.get("event", "$" if "from" in given else None), "event")
     if not name.startswith("$") and name not in KIND_OF:
         raise MalformedError(unknown("event", name, KIND_OF, "malachi-model schema events"))
+    return Rule(dict(flattened(when)), pattern_of(pattern, "match"), template_of(given))
+
+
+def pattern_of(term: Any, name: str) -> re.Pattern[str] | None:  # noqa: ANN401 # any value of JSON
+    """A regular expression, if one is given."""
     try:
-        compiled = None if pattern is None else re.compile(text(pattern, "match"))
+        return None if term is None else re.compile(text(term, name))
     except re.error as error:
-        raise MalformedError(f"match is no regular expression: {error}") from None
-    return Rule(dict(flattened(when)), compiled, template_of(given))
+        raise MalformedError(f"{name} is no regular expression: {error}") from None
 
 
 def mapping_of(content: Line) -> LogMapping:
@@ -219,7 +234,7 @@ def mapping_of(content: Line) -> LogMapping:
     content = orjson.loads(orjson.dumps(content))  # dates become text
     if content.get("format") != FORMAT:
         raise wrong("format", FORMAT, content.get("format"))
-    only(content, frozenset({"format", "envelope", "header", "fields", "events"}), "the mapping")
+    only(content, PARTS, "the mapping")
     if content.get("envelope", "otlp") != "otlp":
         raise wrong("envelope", "otlp", content["envelope"])
     header = None
@@ -229,7 +244,7 @@ def mapping_of(content: Line) -> LogMapping:
     rules = tuple(rule_of(shared | each) for each in objects(content, "events"))
     if not rules:
         raise MalformedError("it has no [[events]]")
-    return LogMapping(header, "envelope" in content, rules)
+    return LogMapping(header, "envelope" in content, rules, pattern_of(content.get("skip"), "skip"))
 
 
 def read_mapping(name: str) -> LogMapping:

@@ -127,6 +127,12 @@ class Report:
     """Whether a client history that was read to the end is judged beside the log."""
     announce: Callable[[str, Violation], None] | None = None
     """Is told of each impossible event and each harm at once."""
+    warn: Callable[[str, str], None] | None = None
+    """Is told at once of the first flaw of each sort that rules out exit code 0."""
+    seen: set[str] = field(default_factory=set)
+    """The kinds of which an event came."""
+    has_unnumbered: bool = False
+    """Whether an event came without `n`."""
 
     def begin(self, header: Header) -> None:
         """Note what a header promises."""
@@ -164,7 +170,10 @@ class Report:
     def flawed(self, sort: str, code: Exit, text: str) -> None:
         """Note a flaw of the log."""
         self.counts[sort] += 1
-        self.flaws.setdefault(sort, (code, text))
+        if sort not in self.flaws:
+            self.flaws[sort] = code, text
+            if self.warn and code is not Exit.OK:
+                self.warn(sort, text)
 
     def doubt(self, sort: str, sign: Sign) -> None:
         """Note a sign that consumers missed a record. A whole client history overrules it."""
