@@ -89,7 +89,7 @@ def judge(tmp_path, capsys):
         (lambda log: joined(log, "utf-16-be", "utf-16-le"), 2, "another encoding"),
         (lambda log: joined(log, "utf-8", "cp500"), 2, "another encoding"),
         (lambda log: log + LOST.replace('"', '""').join('""').encode(), 2, "wrapped"),
-        (lambda log: log + "caf\xe9 is ferm\xe9\n".encode("latin-1"), 0, "is no event"),
+        (lambda log: log + "le café est fermé\n".encode("latin-1"), 0, "is no event"),
         (lambda log: before_the_footer(log, CHINESE.encode()), 0, "is no event"),
         (lambda log: before_the_footer(log, f"╔{'═' * 30}╦{'═' * 30}╗".encode()), 0, "is no event"),
         (lambda log: log.decode().encode("utf-16")[:-201], 2, "was cut off there"),
