@@ -189,6 +189,15 @@ def test_a_listed_kind_that_never_comes_is_named_where_no_number_would_show_it(j
     assert ("no event of these kinds came: heal." in printed) != is_numbered
 
 
+def test_a_listed_kind_that_never_comes_is_named_where_a_broken_law_needs_it(judge):
+    header, *events, _ = lines_of(correct())
+    left = numbered(each for each in events if each["event"] != "append")
+
+    code, printed = judge(text_of([header, *left, {"footer": {}}]))
+
+    assert (code, "no event of these kinds came: append." in printed) == (Exit.BROKEN, True)
+
+
 def test_what_a_cluster_writes_keeps_to_the_schema():
     schema = jsonschema.Draft202012Validator(json.loads(schema_text("events")))
     lines = list(log_of(run_of(1)))
@@ -323,9 +332,16 @@ reply.ok = "$last:int"
     ("end", "skip", "code"),
     [
         ('3 wrote [warn] slow\nup to 0\n{"footer": {}}', "", Exit.UNDETERMINED),
-        ('3 wrote [warn] slow\nup to 0\n{"footer": {}}', "warn", Exit.UNDETERMINED),
+        ('3 wrote [warn] slow\nup to 0\n{"footer": {}}', ".*slow", Exit.UNDETERMINED),
+        ('3 wrote up{"footer": {}}', "", Exit.UNDETERMINED),
+        ('3 wrote up to 0{"footer": {}}', "", Exit.UNDETERMINED),
+        ('3 wrote 4 wrote up to 2\n{"footer": {}}', "", Exit.UNDETERMINED),
+        ('3 wrote upINFO beat\n{"footer": {}}', "INFO beat", Exit.UNDETERMINED),
+        ('INFO 3 wrote up to 2\n{"footer": {}}', "INFO", Exit.OK),
+        ('{"said": "3 wrote up to 2"}\n{"footer": {}}', "", Exit.OK),
+        ('{\nINFO {"a": 1} b\n{"footer": {}}', "[{]|INFO.*", Exit.OK),
         ('{"footer": {"events": 2}}\n3 wrote up', "", Exit.UNDETERMINED),
-        ('[warn] slow\n{"footer": {}}', "warn", Exit.OK),
+        ('[warn] slow\n{"footer": {}}', ".warn.*", Exit.OK),
         ('[warn] slow\n{"footer": {"events": 2}}', "", Exit.OK),
         ('{"warn": "slow"}\n{"footer": {}}', "", Exit.OK),
     ],

@@ -80,11 +80,7 @@ class Judge:
         for node in list(self._waiting):
             self._release(node, WAITING + 1)
         self.segments.end()
-        absent = sorted(self.report.kinds - self.report.seen)
-        if absent and self.report.has_unnumbered:
-            said = f"no event of these kinds came: {', '.join(absent)}. If they were filtered out,"
-            said += " take them out of the header's kinds: without `n`, no gap shows that"
-            self.report.flawed("absent", Exit.OK, said)
+        self.report.note_absent_kinds()
 
     def _options_at(self, node: str) -> Options | None:
         return self._frontends[node].options if node in self._frontends else None

@@ -182,6 +182,8 @@ class LogFile:
             try:
                 found = object_in(raw)
             except orjson.JSONDecodeError as error:
+                if self._mapping and self._mapping.skips(raw.decode(errors="replace")):
+                    return [{}]
                 self._refuse_packed(number, raw)
                 raise MalformedError(why_unread(raw, error)) from None
         if found is None:
@@ -189,6 +191,8 @@ class LogFile:
         if self._mapping is None:
             return [found or {}]
         lines = self._mapping.lines_of(found, raw) or [{}]
+        if not self._unfit and self._mapping.has_unfit_text(found, raw):
+            self._unfit = number
         if found is None and any(lines) and not raw.endswith(b"\n"):
             said = "not judged: this line has no line end, so it may be cut off in the middle"
             self._flawed("cut", Exit.UNDETERMINED, number, said)
@@ -224,8 +228,6 @@ class LogFile:
             self._flawed("other", Exit.OK, number, "a record is skipped, as it is no event")
         else:
             self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
-            if self._mapping and not self._unfit and self._mapping.may_be_damaged(raw):
-                self._unfit = number
 
     def _end(self, number: int, footer: Line) -> bool:
         """Take a footer, and answer whether its count is right."""
@@ -242,7 +244,7 @@ class LogFile:
 
     def _tell_unfit(self) -> None:
         if self._unfit and self._has_footer:
-            said = "this text fits no rule, and may be a damaged event: name other lines in the"
+            said = "text here fits no rule, and may be a damaged event: name other text in the"
             said += " mapping's `skip`, or give the footer the number of events"
             self._flawed("unfit", Exit.UNDETERMINED, self._unfit, said)
 

@@ -95,6 +95,11 @@ class Rule:
     pattern: re.Pattern[str] | None
     template: Template
 
+    @property
+    def text_pattern(self) -> re.Pattern[str] | None:
+        """Its pattern, if the rule also fits lines that hold no JSON."""
+        return None if self.when else self.pattern
+
     def applied(self, line: Line, raw: str) -> Line | None:
         """The event that a line stands for; none where the rule is not for it."""
         for path, wanted in self.when.items():
@@ -121,19 +126,30 @@ class LogMapping:
     is_otlp: bool
     rules: tuple[Rule, ...]
     skip: re.Pattern[str] | None = None
-    """Lines of text that are known to be no events."""
+    """Text that is known to be no event."""
 
-    def may_be_damaged(self, raw: bytes) -> bool:
-        """Whether a line that fits no rule may be a piece of one that did."""
-        said = raw.decode(errors="replace").strip()
-        if not any(rule.pattern and not rule.when for rule in self.rules):
+    def skips(self, said: str) -> bool:
+        """Whether all of a text is known to be no event."""
+        said = said.strip()
+        return not said or bool(self.skip and self.skip.fullmatch(said))
+
+    def has_unfit_text(self, value: Line | None, raw: bytes) -> bool:
+        """Whether a line has text that no rule reads, which may be a piece of a damaged event."""
+        if self.is_otlp or not any(rule.text_pattern for rule in self.rules):
             return False
-        is_whole = said.startswith("{") and said.endswith("}")
-        return not is_whole and not (self.skip and self.skip.search(said))
+        said = raw.decode(errors="replace").rstrip("\r\n")
+        start, end = (0, 0) if value is None else (said.find("{"), said.rfind("}") + 1)
+        if (start, end) != (0, len(said)) and not is_footer(value):
+            rule = next((each for each in self.rules if each.applied(value or {}, said)), None)
+            if rule is None and self.skips(said):
+                return False
+            if rule and rule.text_pattern and (found := rule.text_pattern.search(said)):
+                start, end = found.span()
+        return not (self.skips(said[:start]) and self.skips(said[end:]))
 
     def lines_of(self, value: Line | None, raw: bytes) -> list[Line]:
         """What a line of the log stands for; an empty object for each record that is no event."""
-        if value and value.keys() == {"footer"}:
+        if value and is_footer(value):
             return [value]
         if self.is_otlp:
             return [self._mapped(*each) for each in log_records(value or {})]
@@ -144,13 +160,18 @@ class LogMapping:
 
     def _has_two(self, said: str) -> bool:
         """Whether a line of text fits a rule, and what is left of it fits one too."""
-        patterns = [rule.pattern for rule in self.rules if rule.pattern and not rule.when]
+        patterns = [each for rule in self.rules if (each := rule.text_pattern)]
         found = next(filter(None, (each.search(said) for each in patterns)), None)
         rests = filter(None, (said[: found.start()], said[found.end() :]) if found else ())
         return any(each.search(rest) for rest in rests for each in patterns)
 
     def _mapped(self, line: Line, raw: str) -> Line:
         return next(filter(None, (rule.applied(line, raw) for rule in self.rules)), {})
+
+
+def is_footer(value: Line | None) -> bool:
+    """Whether an object is the footer, which needs no rule."""
+    return value is not None and value.keys() == {"footer"}
 
 
 def log_records(request: Line) -> Iterator[tuple[Line, str]]:

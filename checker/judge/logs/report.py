@@ -175,6 +175,15 @@ class Report:
             if self.warn and code is not Exit.OK:
                 self.warn(sort, text)
 
+    def note_absent_kinds(self) -> None:
+        """Name the listed kinds of which nothing came, if no `n` would show that or a law broke."""
+        absent = self.kinds - self.seen
+        if not self.has_unnumbered:
+            absent &= {kind for each in self.impossible for kind in LAWS[each.law].kinds}
+        if absent:
+            said = f"no event of these kinds came: {', '.join(sorted(absent))}. If they were"
+            self.flawed("absent", Exit.OK, f"{said} filtered out, take them out of the header")
+
     def doubt(self, sort: str, sign: Sign) -> None:
         """Note a sign that consumers missed a record. A whole client history overrules it."""
         if len(self.signs) < KEPT:
