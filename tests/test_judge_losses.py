@@ -268,6 +268,7 @@ REFUSED = (
 )
 LATER = entry(4, "create_topic", "u", 1, reply={"ok": ["u", 0]})
 AT_ITS_START = (fence(2), entry(4, "seal_segment", S0, 2, 9, 0))
+DELETED = entry(5, "delete_segment", S0)
 SPLIT = entry(5, "split_range", S0[0], reply={"ok": [["t", 1], ["t", 2]]})
 
 
@@ -279,6 +280,7 @@ SPLIT = entry(5, "split_range", S0[0], reply={"ok": [["t", 1], ["t", 2]]})
         ([LATER | {"time": 700_000}], False, True),
         (AT_ITS_START, False, False),
         ([fence(3), entry(4, "seal_segment", S0, 3, 9, 0)], False, True),
+        ([fence(3), entry(4, "seal_segment", S0, 3, 9, 0), DELETED], False, False),
         ([*AT_ITS_START, SPLIT], False, True),
     ],
 )
@@ -320,8 +322,9 @@ def test_a_policy_that_comes_within_a_produce_counts_only_where_it_is_logged():
     assert not judged(lines).impossible
 
 
-def test_a_run_that_registers_a_refused_segment_behind_the_cut_raises_no_alarm():
-    run, lines = run_with_holes(114508)
+@pytest.mark.parametrize("seed", [114508, 405895], ids=["refused", "deleted"])
+def test_a_run_that_registers_an_unlisted_segment_behind_the_cut_raises_no_alarm(seed):
+    run, lines = run_with_holes(seed)
     report = judged(lines)
 
     assert (run.harm, report.harm, report.impossible) == ([], [], [])

@@ -156,7 +156,7 @@ class Segments:
                     self._raise_edge(one.range_id, facts.sealed[0])
                 self.claim(event, one, "length", length)
             case commands.DeleteSegment(one), Ok():
-                self.of(one, event.until).deleted = event.place
+                self._delete_segment(event, one)
             case commands.DeleteTopic(topic), Ok():
                 self._delete_topic(event, topic)
             case _, Created(ranges):
@@ -182,6 +182,12 @@ class Segments:
         self._created.update(dict.fromkeys(ranges, event.place.time))
         while len(self._created) > SEGMENTS:
             self._created.popitem(last=False)
+
+    def _delete_segment(self, event: Event, one: SegmentId) -> None:
+        facts = self.of(one, event.until)
+        facts.deleted = event.place
+        if facts.sealed and facts.sealed[0] == self._edges.get(one.range_id):
+            del self._edges[one.range_id]  # the control plane forgets that edge too
 
     def _delete_topic(self, event: Event, topic: str) -> None:
         self.consumers.end(topic)
@@ -407,15 +413,23 @@ class Segments:
         is_final = facts.deleted or (facts.sealed and not facts.dropped)
         if self._has_gap(since, facts.latest + self._report.margin if is_final else inf):
             return "commands are missing"
-        if loss and self._last_entry and loss in open_losses(facts):
-            last, place = self._last_entry, max(loss.acknowledged, loss.cause)
-            is_over = last.header.is_ended and last.place.file == place.file
-            if not is_over and last.until <= place.time + self._report.margin:
-                return "the replicated log ends before that"
-            is_early = not last.header.is_ended and last.until < place.time + STALE
-            can_begin = self._edges.get(segment_id.range_id, -inf) <= loss.offset
-            if facts.refused and not facts.registered and is_early and can_begin:
-                return "the log is cut off, and the segment may still be registered"
+        return self._undone_later(segment_id, facts, loss) if loss else ""
+
+    def _undone_later(self, segment_id: SegmentId, facts: Facts, loss: Loss) -> str:
+        """Why a command behind the end of the log may still save a record."""
+        last, place = self._last_entry, max(loss.acknowledged, loss.cause)
+        if last is None:
+            return ""
+        is_over = last.header.is_ended and last.place.file == place.file
+        margin = self._report.margin
+        if loss in open_losses(facts) and not is_over and last.until <= place.time + margin:
+            return "the replicated log ends before that"
+        is_refused = facts.refused and not facts.registered and not facts.deleted
+        is_deleted = facts.deleted and facts.deleted.time <= loss.acknowledged.time + margin
+        is_early = not last.header.is_ended and last.until < place.time + STALE
+        can_begin = self._edges.get(segment_id.range_id, -inf) <= loss.offset
+        if (is_refused or is_deleted) and is_early and can_begin:
+            return "the log is cut off, and the segment may still be registered"
         return ""
 
     def _close(self, segment_id: SegmentId, facts: Facts) -> None:
