@@ -38,7 +38,7 @@ FOLLOWED = 20
 """So many anomalies are traced."""
 SIGHTINGS = 50
 """Of each sort, so many events are kept for one anomaly."""
-PROBABLY = "probably it follows from this event, which names that {} and"
+PROBABLY = "probably it follows from this event, which names that {} and is impossible"
 Cause = tuple[Place, str]
 
 
@@ -203,7 +203,7 @@ def likely_cause(trail: Trail, report: Report) -> Cause | None:
     if signs:
         return signs[0].place, f"probably it follows from this: {signs[0].text}"
     if at is not None and trail.anomaly.kind == "reordered":
-        return at.place, "the log shows no other cause than that it came there in this event"
+        return at.place, "this event puts it there; the log shows no other cause"
     return None
 
 
@@ -274,9 +274,9 @@ def cause_of(trail: Trail, impossible: list[Violation]) -> Cause | None:
         is_certain = each.place in handled or (direct is not None and direct[0] == each.place)
         if is_certain or (at is not None and at.segment_id in each.about):
             how = how if direct and " here" in direct[1] and direct[0] != each.place else ""
-            what = "this event" if is_certain else PROBABLY.format("segment")
-            return each.place, f"{how}{what} is impossible ({each.clause})"
+            what = "this event is impossible" if is_certain else PROBABLY.format("segment")
+            return each.place, f"{how}{what} ({each.clause})"
     for each in impossible if direct is None and at is not None else ():
         if at is not None and at.segment_id.range_id in map(range_of, each.about):
-            return each.place, f"{PROBABLY.format('range')} is impossible ({each.clause})"
+            return each.place, f"{PROBABLY.format('range')} ({each.clause})"
     return direct
