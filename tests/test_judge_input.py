@@ -22,7 +22,7 @@ from malachi_model.checker.judge.logs.judging import Judge, judge_events
 from malachi_model.checker.judge.logs.lines import LogFile, Numbering
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.protocol.terms import MalformedError
-from tests.client_histories import consume, page, produce, whole
+from tests.client_histories import consume, page, produce, rec, whole
 from tests.cluster_logs import HIGH, judged, numbered, run_of, thinned
 
 
@@ -110,6 +110,14 @@ def test_only_the_required_laws_have_to_be_judged_whole(judge):
 
     assert judge(log, "--require", "commands")[0] == Exit.OK
     assert judge(log, "--require", "replies")[0] == Exit.UNDETERMINED
+
+
+def test_a_log_that_is_given_twice_is_judged_once(judge):
+    code, printed = judge(correct() * 2)
+
+    repeated, *others = printed.splitlines()
+    assert (code, "lines are repeated" in repeated) == (Exit.UNDETERMINED, True)
+    assert others == judge(correct())[1].splitlines()
 
 
 def test_each_node_may_have_its_own_file(tmp_path):
@@ -355,6 +363,15 @@ def test_text_that_fits_no_rule_may_be_a_damaged_event(judge, tmp_path, end, ski
     assert (ended, "fits no rule" in printed) == (code, code != Exit.OK), printed
 
 
+@pytest.mark.parametrize(("skip", "is_told"), [(".*", True), (r"\d.*", True), ("[{].*", False)])
+def test_a_skip_that_also_fits_events_is_told(judge, tmp_path, skip, is_told):
+    (tmp_path / "map").write_text(f"skip = '{skip}'\n{APPENDS}", "utf-8")
+
+    _, printed = judge(b'1 wrote up to 0\n{"footer": {}}\n', "--mapping", tmp_path / "map")
+
+    assert ("log:1: the mapping's `skip` also fits this event" in printed) == is_told, printed
+
+
 @pytest.mark.parametrize(
     ("end", "code", "said"),
     [
@@ -430,3 +447,31 @@ def test_a_plan_at_wrong_offsets_is_told_by_the_clause_that_reserves_them():
     (found,) = judged(lines).impossible
 
     assert (found.clause, found.text.partition("[")[0]) == ("PRD-16", "reply.placements")
+
+
+def test_a_wrong_dispatch_is_told_by_the_clause_that_describes_it():
+    lines = lines_of(correct())
+    plan = next(each for each in lines if each.get("event") == "produce_plan")
+    plan["reply"]["ok"][1][0]["base_offset"] += 1
+
+    (found,) = judged(lines).impossible
+
+    assert (found.clause, found.text.partition("[")[0]) == ("PRD-15", "reply.dispatches")
+
+
+def test_a_reordering_without_another_cause_is_traced_to_where_the_record_was_stored(
+    judge, tmp_path
+):
+    swapped = whole(produce(0, "1", "2"), {"ok": 0}, consume(9), page(9, 2, "2", "1"))
+    (tmp_path / "clients").write_bytes(text_of(swapped))
+    stored = {"event": "append", "node": "b", "time": 0, "segment": [["t", 0], 0], "count": 2}
+    stored |= {"reply": {"ok": 1}, "records": [rec("2"), rec("1")]}
+
+    code, printed = judge(
+        text_of([lines_of(correct())[0], stored]), "--history", tmp_path / "clients"
+    )
+
+    anomaly, cause, *_ = printed.splitlines()
+    assert (code, "reordered" in anomaly) == (Exit.BROKEN, True)
+    assert "log:2 (append at b)" in cause
+    assert "the log shows no other cause" in cause

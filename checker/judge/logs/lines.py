@@ -64,6 +64,8 @@ class Last:
     damaged: int
     """How many lines could not be read before it."""
     header: Header
+    begun: float | None = None
+    """The time of its event 1."""
 
 
 class Numbering:
@@ -100,7 +102,8 @@ class Numbering:
         last = known or Last(incarnation, 0, 0, event.header)
         if known is None or last.header is not event.header:
             self._report.meet(role[1], place, event.header)
-        if last.incarnation != incarnation or (number == 1 and incarnation is None):
+        is_restart = number == 1 and incarnation is None and place.time != last.begun
+        if last.incarnation != incarnation or is_restart:
             # A node that started again may have lost its last lines.
             is_lost = known is not None or number not in {1, None}
         elif number is None or last.number is None:
@@ -111,13 +114,15 @@ class Numbering:
                 self._report.flawed("seam", Exit.UNDETERMINED, said)
         elif known and number <= last.number:
             said = f"{place} is skipped: it is event {number} of its node, behind {last.number}"
+            said += "; lines are repeated, or files are joined in the wrong order"
             self._report.flawed("repeated", Exit.UNDETERMINED, said)
             self._last.move_to_end(role)
             return False
         elif (is_lost := number > last.number + 1) and known:
             said = f"{place} is event {number} of its node, behind {last.number}: lines are missing"
             self._report.flawed("gap", Exit.UNDETERMINED, said)
-        self._last[role] = Last(incarnation, number, self.damaged, event.header)
+        begun = place.time if number == 1 else last.begun
+        self._last[role] = Last(incarnation, number, self.damaged, event.header, begun)
         if len(self._last) > NODES:
             self._last.popitem(last=False)
         event.is_behind_gap = is_lost
@@ -193,6 +198,15 @@ class LogFile:
         lines = self._mapping.lines_of(found, raw) or [{}]
         if not self._unfit and self._mapping.has_unfit_text(found, raw):
             self._unfit = number
+        if (
+            "wide" not in self._report.flaws
+            and any(lines)
+            and self._mapping.skips_event(found, raw)
+        ):
+            said = (
+                "the mapping's `skip` also fits this event, so it may hide damaged ones: narrow it"
+            )
+            self._flawed("wide", Exit.OK, number, said)
         if found is None and any(lines) and not raw.endswith(b"\n"):
             said = "not judged: this line has no line end, so it may be cut off in the middle"
             self._flawed("cut", Exit.UNDETERMINED, number, said)

@@ -133,6 +133,10 @@ class LogMapping:
         said = said.strip()
         return not said or bool(self.skip and self.skip.fullmatch(said))
 
+    def skips_event(self, value: Line | None, raw: bytes) -> bool:
+        """Whether `skip` fits a line that a rule reads, and so cannot tell events from text."""
+        return bool(self.skip) and not is_footer(value) and self.skips(raw.decode(errors="replace"))
+
     def has_unfit_text(self, value: Line | None, raw: bytes) -> bool:
         """Whether a line has text that no rule reads, which may be a piece of a damaged event."""
         if self.is_otlp or not any(rule.text_pattern for rule in self.rules):
