@@ -35,7 +35,16 @@ from malachi_model.checker.judge.logs.lines import events_of
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.processes import side_by_side
 from malachi_model.checker.protocol.terms import write_line
-from tests.cluster_logs import endless_log, judged, outside_the_log, run_of, run_with_holes, thinned
+from tests.cluster_logs import (
+    endless_log,
+    first_alarming_cut,
+    judged,
+    logs_to_cut,
+    outside_the_log,
+    run_of,
+    run_with_holes,
+    thinned,
+)
 
 LOGGED = {"all": KINDS, "six": RECOMMENDED, "three": RECOMMENDED[:3], "bare": KINDS}
 LOGGED |= {"six-": RECOMMENDED, "three-": RECOMMENDED[:3]}
@@ -175,8 +184,15 @@ def alarms_in(seed: int) -> tuple[int, str]:
 @workers_option
 def alarms(events: int, first: int, workers: int) -> None:
     """False alarms in correct runs, with skewed clocks and missing kinds. No run is used twice."""
+    count_alarms(alarms_in, events, first, workers)
+
+
+def count_alarms(
+    work: Callable[[int], tuple[int, str]], events: int, first: int, workers: int
+) -> None:
+    """Go through seeds until so many events are judged. Exits with 1 if there was an alarm."""
     seen = runs = wrong = 0
-    for at, (some, said) in side_by_side(alarms_in, range(first, first + events), workers):
+    for at, (some, said) in side_by_side(work, range(first, first + events), workers):
         seen, runs, wrong = seen + some, runs + 1, wrong + bool(said)
         if said:
             print(f"seed {first + at}: {said}", flush=True)
@@ -184,6 +200,25 @@ def alarms(events: int, first: int, workers: int) -> None:
             break
     print(f"{seen:,} events in {runs:,} runs: {wrong} with a false alarm")
     sys.exit(bool(wrong))
+
+
+def cuts_in(seed: int) -> tuple[int, str]:
+    """At how many places the logs of a run without a loss are cut, and the first false alarm."""
+    run, logs = logs_to_cut(seed)
+    if loss_of(run) != "none":
+        return 0, ""
+    alarming = (judged(lines[:at]) for lines in logs if (at := first_alarming_cut(lines)))
+    said = next(("\n".join(report.lines(1)) for report in alarming), "")
+    return sum("event" in each for lines in logs for each in lines), said
+
+
+@main.command()
+@number("--events", 3_000_000)
+@number("--first", 100_001)
+@workers_option
+def cuts(events: int, first: int, workers: int) -> None:
+    """False alarms in logs that are cut off behind each of their events in turn."""
+    count_alarms(cuts_in, events, first, workers)
 
 
 def loss_in(seed: int) -> tuple[bool, str, int]:

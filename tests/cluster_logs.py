@@ -2,7 +2,7 @@
 
 from collections import Counter
 from dataclasses import replace
-from itertools import count
+from itertools import chain, count
 from math import inf
 from random import Random
 
@@ -14,6 +14,7 @@ from malachi_model.checker.cluster.runs import ACTIONS, at_each, begin, play
 from malachi_model.checker.cluster.schedule import Dice, Settings, Shape, drawn, schedule_of
 from malachi_model.checker.cluster.trace import Called, Entry, Stored
 from malachi_model.checker.judge.logs.events import KINDS
+from malachi_model.checker.judge.logs.facts import Facts, lasting_losses, open_losses
 from malachi_model.checker.judge.logs.judging import Judge, judge_events
 from malachi_model.checker.judge.logs.lines import events_in
 from malachi_model.checker.judge.logs.report import Report
@@ -140,6 +141,49 @@ def run_with_holes(seed):
     for each in events if random.random() < 0.3 else ():
         each.pop("unlogged", None)
     return run, [header, *events, *([footer] if len(events) == whole else [])]
+
+
+def logs_to_cut(seed):
+    """A correct run and three of its logs: the one with holes, and two without stamps."""
+    run, lines = run_with_holes(seed)
+    logs, random = [lines], Random(seed)
+    for skew in (0, random.choice((5, 50, 500))):
+        kinds = list(KINDS)
+        if not skew:
+            others = ["append", "fence", "copy", "seal", "read"]
+            kinds = ["command", "produce", *random.sample(others, random.randint(0, 4))]
+        header, *events, _ = log_of(run, kinds, skew, has_stamps=False)
+        begin = random.choice((0, 0, random.randint(0, len(events) // 2)))
+        logs.append([header, *events[begin:]])
+    return run, logs
+
+
+def first_alarming_cut(lines):
+    """After how many lines a cut first makes the judge find harm or an impossible event, or 0.
+
+    To judge each prefix anew would take hundreds of times as long. So one judge reads the log, and
+    a prefix is judged only where that judge holds a loss or a claim of which it has no doubt.
+    """
+    report = Report()
+    judge = Judge(report)
+    for event in events_in(map(write_line, lines), report):
+        judge.take(event)
+        if report.impossible or report.harm or has_verdict(judge.segments, report.margin):
+            cut = judged(lines[: event.place.line])
+            if cut.impossible or cut.harm:
+                return event.place.line
+    return 0
+
+
+def has_verdict(segments, margin):
+    """Whether the end of the log would turn something that waits into an alarm."""
+    known, claims = segments._facts, segments._claims  # noqa: SLF001
+    for one, facts in known.items():
+        loss = next(chain(lasting_losses(facts, margin), open_losses(facts)), None)
+        if loss and not segments._unknown(one, facts, loss):  # noqa: SLF001
+            return True
+    waiting = ((each, known.get(each.segment_id, Facts())) for each in claims)
+    return any(not (segments._is_supported(*one) or segments._doubt(*one)) for one in waiting)  # noqa: SLF001
 
 
 def endless_log(segments):

@@ -13,9 +13,17 @@ from malachi_model.checker.judge.logs.judging import Judge, judge_events
 from malachi_model.checker.judge.logs.lines import events_in
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.reference.hashing import position_of
-from tests.cluster_logs import judged, run_of, run_with_holes, thinned
+from tests.cluster_logs import (
+    first_alarming_cut,
+    judged,
+    logs_to_cut,
+    run_of,
+    run_with_holes,
+    thinned,
+)
 from tests.more_brokers import FAULTY_BROKERS
 from tests.test_judge import (
+    COPIED,
     DROP,
     OPENED,
     S0,
@@ -293,6 +301,82 @@ def test_a_refused_segment_is_no_harm_while_a_cut_log_may_still_register_it(
     assert not report.impossible, printed
     assert (bool(report.harm), "may still be registered" in printed) == (is_harm, not is_harm)
     assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
+
+
+@pytest.mark.parametrize(
+    ("before", "behind", "is_whole", "is_harm"),
+    [
+        ([], [], False, False),
+        ([], [], True, True),
+        ([], [LATER], False, True),
+        ([SPLIT | {"index": 4}], [], False, True),
+    ],
+)
+def test_a_record_behind_the_seal_is_no_harm_while_a_cut_log_may_lack_the_deletion(
+    before, behind, is_whole, is_harm
+):
+    report = log(*CLOSED, *before, adopted(2), *behind, kinds=KINDS, is_whole=is_whole)
+
+    printed = "\n".join(report.lines())
+    assert (bool(report.harm), "may be deleted and" in printed) == (is_harm, not is_harm), printed
+    assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
+
+
+MOVED = (
+    *CLOSED,
+    entry(4, "set_segment_replicas", S0, ["c"]),
+    COPIED | {"node": "c"},
+    DROP,
+    entry(5, "set_segment_replicas", S0, ["b"]),
+    LATER | {"index": 6},
+)
+
+
+@pytest.mark.parametrize(
+    ("behind", "is_whole", "is_harm"),
+    [
+        ([], False, False),
+        ([], True, True),
+        ([fence(0, segment=S1, time=700_000)], False, True),
+        ([DROP | {"node": "c"}], False, True),
+    ],
+)
+def test_a_dropped_segment_is_no_harm_while_a_cut_log_may_still_copy_it_back(
+    behind, is_whole, is_harm
+):
+    report = log(*MOVED, *behind, kinds=KINDS, is_whole=is_whole)
+
+    printed = "\n".join(report.lines())
+    assert not report.impossible, printed
+    assert (bool(report.harm), "may still copy it" in printed) == (is_harm, not is_harm)
+    assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
+
+
+@pytest.mark.parametrize("seed", [114508, 405895, 601579], ids=["refused", "deleted", "dropped"])
+def test_no_cut_of_a_run_without_a_loss_raises_an_alarm(seed):
+    run, logs = logs_to_cut(seed)
+
+    assert (run.harm, list(map(first_alarming_cut, logs))) == ([], [0, 0, 0])
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        [
+            *REFUSED,
+            LATER,
+            LATER | {"index": 5, "time": 700_000, "command": ["seal_topic", "u"], "reply": "ok"},
+        ],
+        [*MOVED, DROP | {"node": "c"}],
+        [*OPENED, SEALED, fence(3)],
+    ],
+)
+def test_the_search_over_cuts_finds_what_judging_each_prefix_finds(events):
+    lines = timed(events, since=0)
+    reports = (judged(lines[:at]) for at in range(len(lines) + 1))
+    first = next(at for at, each in enumerate(reports) if each.harm or each.impossible)
+
+    assert first_alarming_cut(lines) == first
 
 
 def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge():

@@ -40,7 +40,7 @@ GAPS = 64
 LAG = 60_000
 """For so many milliseconds a claim waits for a node that has not logged its part."""
 STALE = 600_000
-"""For so many milliseconds a frontend is taken to believe in a segment that does not exist yet."""
+"""A belief in an unlisted segment, or a heal, is taken to last so many milliseconds at most."""
 LATE = 1_000
 """A store may log an answer so many milliseconds after it gave it."""
 OTHER_START = "a command that the log lacks may have named another start"
@@ -416,7 +416,7 @@ class Segments:
         return self._undone_later(segment_id, facts, loss) if loss else ""
 
     def _undone_later(self, segment_id: SegmentId, facts: Facts, loss: Loss) -> str:
-        """Why a command behind the end of the log may still save a record."""
+        """Why an event behind the end of the log may still save a record."""
         last, place = self._last_entry, max(loss.acknowledged, loss.cause)
         if last is None:
             return ""
@@ -427,10 +427,22 @@ class Segments:
         is_refused = facts.refused and not facts.registered and not facts.deleted
         is_deleted = facts.deleted and facts.deleted.time <= loss.acknowledged.time + margin
         is_early = not last.header.is_ended and last.until < place.time + STALE
-        can_begin = self._edges.get(segment_id.range_id, -inf) <= loss.offset
-        if (is_refused or is_deleted) and is_early and can_begin:
+        edge = self._edges.get(segment_id.range_id, -inf)
+        if (is_refused or is_deleted) and is_early and edge <= loss.offset:
             return "the log is cut off, and the segment may still be registered"
+        is_behind = not last.header.is_ended and last.until <= loss.acknowledged.time + margin
+        if facts.sealed and not facts.deleted and is_behind and edge < inf:
+            return "the log is cut off, and the segment may be deleted and registered again"
+        if loss.cause.name == "drop" and self._may_be_copied_back(facts):
+            return "the log is cut off, and a heal may still copy it from another store"
         return ""
+
+    def _may_be_copied_back(self, facts: Facts) -> bool:
+        """Whether a copy may be left, and the log of a listed replica ends too soon to get it."""
+        if facts.dropped.keys() >= {*facts.replicas, *facts.ends}:
+            return False
+        ends = (self._stores[each].last for each in facts.listed if each in self._stores)
+        return any(not one.header.is_ended and one.until < facts.latest + STALE for one in ends)
 
     def _close(self, segment_id: SegmentId, facts: Facts) -> None:
         """Give the verdict on the acknowledged records of a segment."""
