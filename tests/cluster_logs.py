@@ -144,7 +144,7 @@ def run_with_holes(seed):
 
 
 def logs_to_cut(seed):
-    """A correct run and three of its logs: the one with holes, and two without stamps."""
+    """A correct run and four of its logs: one with holes, two without stamps, and joined files."""
     run, lines = run_with_holes(seed)
     logs, random = [lines], Random(seed)
     for skew in (0, random.choice((5, 50, 500))):
@@ -155,7 +155,12 @@ def logs_to_cut(seed):
         header, *events, _ = log_of(run, kinds, skew, has_stamps=False)
         begin = random.choice((0, 0, random.randint(0, len(events) // 2)))
         logs.append([header, *events[begin:]])
-    return run, logs
+    header, *events, _ = log_of(run, KINDS, random.choice((0, 50)), has_stamps=False)
+    nodes = sorted({each["node"] for each in events})
+    random.shuffle(nodes)
+    files = ([each for each in events if each["node"] == node] for node in nodes)
+    joined = [line for own in files for line in (header, *own, {"footer": {"events": len(own)}})]
+    return run, [*logs, joined]
 
 
 def first_alarming_cut(lines):

@@ -338,7 +338,8 @@ MOVED = (
         ([], False, False),
         ([], True, True),
         ([fence(0, segment=S1, time=700_000)], False, True),
-        ([DROP | {"node": "c"}], False, True),
+        ([DROP | {"node": "c"}], False, False),
+        ([DROP | {"node": "c"}, fence(0, segment=S1)], False, True),
     ],
 )
 def test_a_dropped_segment_is_no_harm_while_a_cut_log_may_still_copy_it_back(
@@ -352,11 +353,22 @@ def test_a_dropped_segment_is_no_harm_while_a_cut_log_may_still_copy_it_back(
     assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
 
 
-@pytest.mark.parametrize("seed", [114508, 405895, 601579], ids=["refused", "deleted", "dropped"])
+@pytest.mark.parametrize(("end", "code"), [([], Exit.UNDETERMINED), ([FOOTER], Exit.BROKEN)])
+def test_the_footer_of_one_vnode_does_not_close_the_log_of_another(tmp_path, end, code):
+    ring = {"vnodes": [["v0", 0], ["v1", 2**31]]}
+    own = [each | {"vnode": "v0"} for each in (*REFUSED, LATER)]
+    other = LATER | {"node": "other", "vnode": "v1", "index": 1, "time": 5000}
+    (tmp_path / "own").write_bytes(text_of([*timed(own, **ring), *end]))
+    (tmp_path / "other").write_bytes(text_of([*timed([other], **ring), FOOTER]))
+
+    assert run(["judge", *map(str, tmp_path.iterdir())]) == code
+
+
+@pytest.mark.parametrize("seed", [114508, 405895, 601579, 603742, 605022])
 def test_no_cut_of_a_run_without_a_loss_raises_an_alarm(seed):
     run, logs = logs_to_cut(seed)
 
-    assert (run.harm, list(map(first_alarming_cut, logs))) == ([], [0, 0, 0])
+    assert (run.harm, list(map(first_alarming_cut, logs))) == ([], [0] * 4)
 
 
 @pytest.mark.parametrize(
@@ -367,7 +379,7 @@ def test_no_cut_of_a_run_without_a_loss_raises_an_alarm(seed):
             LATER,
             LATER | {"index": 5, "time": 700_000, "command": ["seal_topic", "u"], "reply": "ok"},
         ],
-        [*MOVED, DROP | {"node": "c"}],
+        [*MOVED, DROP | {"node": "c"}, fence(0, segment=S1)],
         [*OPENED, SEALED, fence(3)],
     ],
 )

@@ -6,6 +6,7 @@ from math import inf
 from typing import NamedTuple
 
 from malachi_model.checker.judge.logs.events import Place
+from malachi_model.spec.vocabulary import VnodeId
 
 
 class Loss(NamedTuple):
@@ -75,6 +76,8 @@ class Facts:
     """A page that was read from a store which took a batch behind the seal."""
     doubled: tuple[int, Place] | None = None
     """An offset at which a second batch was stored, which may be the acknowledged one."""
+    vnode: VnodeId | None = None
+    """Whose replicated log has its commands."""
     registered: tuple[int, Place] | None = None
     """Its start in the control plane."""
     refused: Place | None = None

@@ -113,7 +113,7 @@ class Judge:
         if log.index > last and (not found or line.get("previous", log.index - 1) != last):
             self.segments.miss_commands(since, event.place.time)
         if found:
-            self.segments.applied(event, *found)
+            self.segments.applied(event, vnode, *found)
 
     def _take_stored(self, event: Event) -> None:
         node = event.node

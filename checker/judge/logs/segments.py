@@ -29,7 +29,7 @@ from malachi_model.checker.protocol.environment import ReadEffect
 from malachi_model.spec import commands
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, Created, Ok, Refusal, SegmentExists
-from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, Sequence
+from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, Sequence, VnodeId
 
 SEGMENTS = 8192
 """Of so many segments the facts are kept: those that were named last."""
@@ -84,6 +84,8 @@ class Segments:
         self._edges: OrderedDict[RangeId, float] = OrderedDict()
         """Below which offset no segment of a range can begin any more."""
         self._last_entry: Event | None = None
+        self._entries: dict[VnodeId | None, Event] = {}
+        """The last entry of each vnode."""
         self._batches: OrderedDict[tuple[SegmentId, int], Batch] = OrderedDict()
         """By a batch's last offset, where it was first appended and first acknowledged."""
         self._suspects: set[SegmentId] = set()
@@ -133,24 +135,25 @@ class Segments:
                 if isinstance(reply, Ok):
                     facts.opened = min(facts.opened, event.place.time)
 
-    def applied(self, event: Event, command: Command, reply: CommandReply) -> None:
+    def applied(self, event: Event, vnode: VnodeId, command: Command, reply: CommandReply) -> None:
         """Learn from an entry of the replicated log."""
         self.asked(event, command, reply)
-        self._last_entry = event
+        self._last_entry = self._entries[vnode] = event
         match command, reply:
             case commands.RegisterSegment(segment_id=one, start_offset=start), Ok():
                 facts = self.of(one, event.until)
                 facts.is_reused |= bool(facts.registered or facts.deleted)
-                facts.registered, facts.sealed = (start, event.place), None
+                facts.registered, facts.sealed, facts.vnode = (start, event.place), None, vnode
             case commands.RegisterSegment(segment_id=one), SegmentExists():
                 facts = self.of(one, event.until)
                 facts.is_reused |= facts.registered is None
             case commands.RegisterSegment(segment_id=one), Refusal():
                 facts = self.of(one, event.until)
-                facts.refused = facts.refused or event.place
+                facts.refused, facts.vnode = facts.refused or event.place, vnode
             case commands.SealSegment(one, length), Ok():
                 facts = self.of(one, event.until)
                 facts.is_reused |= facts.registered is None
+                facts.vnode = vnode
                 if facts.registered and not facts.sealed:
                     facts.sealed = facts.registered[0] + length, event.place
                     self._raise_edge(one.range_id, facts.sealed[0])
@@ -389,10 +392,11 @@ class Segments:
     def _suspect(self, segment_id: SegmentId, facts: Facts) -> None:
         """Report a lasting loss as soon as no missing command can explain it."""
         self._suspects.discard(segment_id)
-        margin, last = self._report.margin, self._last_entry
+        margin = self._report.margin
         loss = next(lasting_losses(facts, margin), None)
         if loss is None or facts.is_told or facts.deleted or self._unknown(segment_id, facts, loss):
             return
+        last = self._newest_entry(facts)
         if last and last.place.time > max(loss.acknowledged, loss.cause).time + margin:
             self._tell(segment_id, facts, loss)
         else:
@@ -417,7 +421,7 @@ class Segments:
 
     def _undone_later(self, segment_id: SegmentId, facts: Facts, loss: Loss) -> str:
         """Why an event behind the end of the log may still save a record."""
-        last, place = self._last_entry, max(loss.acknowledged, loss.cause)
+        last, place = self._newest_entry(facts), max(loss.acknowledged, loss.cause)
         if last is None:
             return ""
         is_over = last.header.is_ended and last.place.file == place.file
@@ -438,11 +442,21 @@ class Segments:
         return ""
 
     def _may_be_copied_back(self, facts: Facts) -> bool:
-        """Whether a copy may be left, and the log of a listed replica ends too soon to get it."""
-        if facts.dropped.keys() >= {*facts.replicas, *facts.ends}:
-            return False
-        ends = (self._stores[each].last for each in facts.listed if each in self._stores)
-        return any(not one.header.is_ended and one.until < facts.latest + STALE for one in ends)
+        """Whether the log of a listed replica is cut off while another store may have a copy."""
+        for last in (self._stores[each].last for each in facts.listed if each in self._stores):
+            if last.header.is_ended or last.until >= facts.latest + STALE:
+                continue
+            for other in {*facts.replicas, *facts.ends} - {last.node}:
+                gone = facts.dropped.get(other)
+                if gone is None or last.until <= gone.time + self._report.margin:
+                    return True
+        return False
+
+    def _newest_entry(self, facts: Facts) -> Event | None:
+        """How far the commands about a segment are logged. A vnode's own file may be cut off."""
+        last, own = self._last_entry, self._entries.get(facts.vnode)
+        is_apart = own and last and own.header is not last.header and not own.header.is_ended
+        return own if is_apart else last
 
     def _close(self, segment_id: SegmentId, facts: Facts) -> None:
         """Give the verdict on the acknowledged records of a segment."""
