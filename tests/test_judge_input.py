@@ -17,13 +17,14 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
 from malachi_model.checker.exits import Exit
-from malachi_model.checker.judge.logs.events import range_id_of
+from malachi_model.checker.judge.logs.events import FORMAT, range_id_of
 from malachi_model.checker.judge.logs.judging import Judge, judge_events
 from malachi_model.checker.judge.logs.lines import LogFile, Numbering
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.protocol.terms import MalformedError
 from tests.client_histories import consume, page, produce, rec, whole
 from tests.cluster_logs import HIGH, judged, numbered, run_of, thinned
+from tests.test_judge import OPENED, SEALED, append
 
 
 def text_of(lines):
@@ -118,6 +119,17 @@ def test_a_log_that_is_given_twice_is_judged_once(judge):
     repeated, *others = printed.splitlines()
     assert (code, "lines are repeated" in repeated) == (Exit.UNDETERMINED, True)
     assert others == judge(correct())[1].splitlines()
+
+
+@pytest.mark.parametrize(
+    ("line", "code"), [(b"noise", Exit.BROKEN), (b'{"event": "fe', Exit.USAGE)]
+)
+def test_a_footer_without_a_count_does_not_vouch_for_a_damaged_line(judge, line, code):
+    header = {"format": FORMAT, "kinds": ["command", "fence"], "skew_ms": 0, "since": 0}
+    events = [*OPENED, append(2, {"ok": 1}), SEALED]
+    log = text_of([header, *({"time": at, **each} for at, each in enumerate(events, 1))])
+
+    assert judge(log + line + b'\n{"footer": {}}\n')[0] == code
 
 
 def test_each_node_may_have_its_own_file(tmp_path):
@@ -379,6 +391,14 @@ def test_a_skip_that_also_fits_events_is_told(judge, tmp_path, skip, is_told):
         (b"2 wrote up to 9\n", 1, "impossible"),
         (b"2 wrote up to 9", 3, "may be cut off"),
         (b'2 wrote up to 91 3 wrote up to 7\n{"footer": {}}', 2, "two events"),
+        (b'2 wrote up to 9INFO gc\n{"footer": {"events": 2}}', 2, "touches the last field"),
+        (b'2 wrote up to 912:00 gc\n{"footer": {"events": 2}}', 2, "touches the last field"),
+        (b'2 wrote up to 91, in 3 ms\n{"footer": {"events": 2}}', 0, "2 events"),
+        (b'2 wrote up to 91.\n{"footer": {"events": 2}}', 0, "2 events"),
+        (b'2 wrote up to 91\x1b[0m\n{"footer": {"events": 2}}', 0, "2 events"),
+        (b'{"footer": {}}\n1 wrote up to 90\n{"footer": {}}', 3, "missing or repeated"),
+        (b'405000 wrote up to 91\n6000 wrote up to 92\n{"footer": {}}', 0, "399,000 ms older"),
+        (b'{"footer": {"events": "1"}}', 2, "footer.events"),
     ],
 )
 def test_a_line_of_text_is_one_whole_event(judge, tmp_path, end, code, said):

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from io import DEFAULT_BUFFER_SIZE
 from itertools import islice
+from math import inf
 from operator import attrgetter
 from pathlib import Path
 
@@ -49,6 +50,8 @@ SWAPPED = re.compile("[" + "".join(chr(each << 8) for each in range(0x20, 0x7F))
 """What PLAIN becomes in UTF-16 that is read in the other byte order."""
 VARIED = 16
 """Such a run with so many different letters is ASCII. Chinese text and drawn boxes stay below."""
+DISORDER = 1000
+"""By so many milliseconds a node may log its events out of the order of their times."""
 TIME = attrgetter("place.time")
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
 Batch = Sequence[tuple[int, bytes]]
@@ -66,6 +69,8 @@ class Last:
     header: Header
     begun: float | None = None
     """The time of its event 1."""
+    time: float = -inf
+    """That of the last event, if it has no number."""
 
 
 class Numbering:
@@ -110,8 +115,8 @@ class Numbering:
             is_lost = last.damaged != self.damaged
             if last.header is not event.header:
                 is_lost = True
-                said = f"{place} goes on behind another header; without `n`, lines may be missing"
-                self._report.flawed("seam", Exit.UNDETERMINED, said)
+                said = f"{place} goes on behind a footer or another header; without `n`, lines may"
+                self._report.flawed("seam", Exit.UNDETERMINED, f"{said} be missing or repeated")
         elif known and number <= last.number:
             said = f"{place} is skipped: it is event {number} of its node, behind {last.number}"
             said += "; lines are repeated, or files are joined in the wrong order"
@@ -121,12 +126,21 @@ class Numbering:
         elif (is_lost := number > last.number + 1) and known:
             said = f"{place} is event {number} of its node, behind {last.number}: lines are missing"
             self._report.flawed("gap", Exit.UNDETERMINED, said)
+        self._note_disorder(event, last)
         begun = place.time if number == 1 else last.begun
-        self._last[role] = Last(incarnation, number, self.damaged, event.header, begun)
+        time = place.time if number is None else -inf
+        self._last[role] = Last(incarnation, number, self.damaged, event.header, begun, time)
         if len(self._last) > NODES:
             self._last.popitem(last=False)
         event.is_behind_gap = is_lost
         return True
+
+    def _note_disorder(self, event: Event, last: Last) -> None:
+        """Without numbers, only the times show that lines are repeated or misplaced."""
+        if event.until + self._report.margin + DISORDER < last.time:
+            said = f"{event.place} is {last.time - event.until:,.0f} ms older than its node's last"
+            said += " event: a time is damaged, or lines are repeated or out of order"
+            self._report.flawed("disorder", Exit.OK, said)
 
 
 class LogFile:
@@ -145,6 +159,8 @@ class LogFile:
         self._has_footer = False
         self._unfit = 0
         """The first line since the last footer that may be a damaged event of a mapping."""
+        self._has_damage = False
+        """Whether a line since the last footer could not be read."""
         if self._header:
             report.begin(self._header)
 
@@ -169,6 +185,7 @@ class LogFile:
                 except (MalformedError, RecursionError) as error:
                     yield from handed_on(ahead)
                     self._numbering.damaged += 1
+                    self._has_damage = True
                     self._flawed("damaged", Exit.USAGE, number, str(error))
             yield from handed_on(ahead)
         self._tell_unfit()
@@ -244,17 +261,19 @@ class LogFile:
             self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
 
     def _end(self, number: int, footer: Line) -> bool:
-        """Take a footer, and answer whether its count is right."""
+        """Take a footer, and answer whether no event is missing before it."""
+        due = None if footer.get("events") is None else count(footer["events"], "footer.events")
         counted, self._count, self._has_footer = self._count, 0, True
-        if "events" not in footer:
+        is_whole = not (self._has_damage or self._unfit) if due is None else due == counted
+        if due is None:
             self._tell_unfit()
-        self._unfit = 0
-        if (due := footer.get("events", counted)) != counted:
+        self._unfit, self._has_damage = 0, False
+        if due is not None and due != counted:
             said = f"the footer counts {due} events, and there are {counted}"
             if self._report.has_unnumbered:
                 said += "; without `n`, lost or repeated lines can make an event look impossible"
             self._flawed("footer", Exit.USAGE, number, said)
-        return bool(due == counted)
+        return is_whole
 
     def _tell_unfit(self) -> None:
         if self._unfit and self._has_footer:
@@ -282,6 +301,8 @@ class LogFile:
             said += "; join rotated files in their order: `cat OLD NEW | malachi-model judge -`"
             self._flawed("header", Exit.UNDETERMINED, number, said)
             self._header = Header()
+        elif not self._count and self._has_footer:
+            self._header = replace(self._header)  # another recording, which its footer has to end
         self._count += 1
         if None in line.values():  # an optional field that is null is not there
             line = {key: each for key, each in line.items() if each is not None or key == "reply"}

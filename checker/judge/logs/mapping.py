@@ -28,6 +28,8 @@ CONVERSIONS: Mapping[str, Callable[[Any], Any]] = {
     "us": lambda value: float(value) / 1e3,
     "ns": lambda value: float(value) / 1e6,
 }
+SEPARATOR = re.compile(r"""[\s,;|)\]}"']|[.:](?!\S)|\x1b\[0?m|$""")
+"""What may follow the last field of an event in a line of text."""
 Template = Callable[[Line], Any]
 """Makes a value of a line of the log."""
 
@@ -160,7 +162,20 @@ class LogMapping:
         said = raw.decode(errors="replace").rstrip("\r\n")
         if value is None and self._has_two(said):
             raise MalformedError("two events stand on this line; both are taken for lost")
+        if value is None and self._is_run_into(said):
+            raise MalformedError(
+                "other text touches the last field of this event, which may be cut short; if that"
+                " text belongs there, let `match` read it"
+            )
         return [self._mapped(value or {}, said)]
+
+    def _is_run_into(self, said: str) -> bool:
+        """Whether an event ends with a field, and other text follows without a separator."""
+        patterns = (each for rule in self.rules if (each := rule.text_pattern))
+        found = next(filter(None, (each.search(said) for each in patterns)), None)
+        if found is None or SEPARATOR.match(said, found.end()):
+            return False
+        return found.end() in map(found.end, found.groupdict())
 
     def _has_two(self, said: str) -> bool:
         """Whether a line of text fits a rule, and what is left of it fits one too."""
