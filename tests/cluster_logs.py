@@ -144,7 +144,11 @@ def run_with_holes(seed):
 
 
 def logs_to_cut(seed):
-    """A correct run and four of its logs: one with holes, two without stamps, and joined files."""
+    """A correct run and five of its logs.
+
+    One has holes, and two lack stamps. Two are joined files: one for each node, and one for all
+    but a store or a vnode, whose own file follows.
+    """
     run, lines = run_with_holes(seed)
     logs, random = [lines], Random(seed)
     for skew in (0, random.choice((5, 50, 500))):
@@ -158,9 +162,11 @@ def logs_to_cut(seed):
     header, *events, _ = log_of(run, KINDS, random.choice((0, 50)), has_stamps=False)
     nodes = sorted({each["node"] for each in events})
     random.shuffle(nodes)
-    files = ([each for each in events if each["node"] == node] for node in nodes)
-    joined = [line for own in files for line in (header, *own, {"footer": {"events": len(own)}})]
-    return run, [*logs, joined]
+    late = random.choice([each["node"] for each in events if each["event"] in {"command", "copy"}])
+    for groups in ([{node} for node in nodes], [{*nodes} - {late}, {late}]):
+        files = ([each for each in events if each["node"] in group] for group in groups)
+        logs.append([x for own in files for x in (header, *own, {"footer": {"events": len(own)}})])
+    return run, logs
 
 
 def first_alarming_cut(lines):

@@ -151,10 +151,11 @@ def timed(events, **header):
     return [{"format": FORMAT, "kinds": list(KINDS), "skew_ms": 10, **header}, *lines]
 
 
-def test_a_loss_is_announced_before_the_log_ends():
+@pytest.mark.parametrize("events", [(adopted(2), SEALED), (SEALED, adopted(2))])
+def test_a_loss_is_announced_before_the_log_ends(events):
     heard = []
     judge = Judge(Report(announce=lambda word, _: heard.append(word)))
-    text = text_of(timed([*OPENED, adopted(2), SEALED, SEALED | {"index": 4}]))
+    text = text_of(timed([*OPENED, *events, SEALED | {"index": 4}]))
 
     for event in events_in(text.splitlines(), judge.report):
         judge.take(event)
@@ -318,8 +319,32 @@ def test_a_record_behind_the_seal_is_no_harm_while_a_cut_log_may_lack_the_deleti
     report = log(*CLOSED, *before, adopted(2), *behind, kinds=KINDS, is_whole=is_whole)
 
     printed = "\n".join(report.lines())
-    assert (bool(report.harm), "may be deleted and" in printed) == (is_harm, not is_harm), printed
+    assert (bool(report.harm), "may have replaced" in printed) == (is_harm, not is_harm), printed
     assert report.exit() == (Exit.BROKEN if is_harm else Exit.UNDETERMINED)
+
+
+@pytest.mark.parametrize(
+    "again",
+    [
+        [DROP, append(1, {"ok": 0})],
+        [append(2, {"ok": 1}, node="c"), adopted(1) | {"node": "g"}],
+    ],
+    ids=["rewound", "acknowledged twice"],
+)
+@pytest.mark.parametrize(
+    ("behind", "code"),
+    [
+        ([], Exit.UNDETERMINED),
+        ([LATER | {"index": 3}], Exit.BROKEN),
+        ([fence(0, segment=S1, time=70_000)], Exit.BROKEN),
+    ],
+)
+def test_a_loss_needs_the_commands_up_to_its_time(again, behind, code):
+    assert log(*WRITTEN, *again, *behind, kinds=KINDS, is_whole=False).exit() == code
+
+
+def test_a_seal_below_an_acknowledged_record_is_harm_as_the_last_line_of_a_cut_log():
+    assert log(*OPENED, adopted(2), SEALED, is_whole=False).harm
 
 
 MOVED = (
@@ -368,7 +393,7 @@ def test_the_footer_of_one_vnode_does_not_close_the_log_of_another(tmp_path, end
 def test_no_cut_of_a_run_without_a_loss_raises_an_alarm(seed):
     run, logs = logs_to_cut(seed)
 
-    assert (run.harm, list(map(first_alarming_cut, logs))) == ([], [0] * 4)
+    assert (run.harm, list(map(first_alarming_cut, logs))) == ([], [0] * 5)
 
 
 @pytest.mark.parametrize(

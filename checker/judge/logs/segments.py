@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple
 
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.consumers import Consumers, Top
-from malachi_model.checker.judge.logs.events import Event, Header, Place
+from malachi_model.checker.judge.logs.events import KIND_OF, Event, Header, Place
 from malachi_model.checker.judge.logs.facts import (
     Batch,
     Facts,
@@ -394,13 +394,13 @@ class Segments:
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(lasting_losses(facts, margin), None)
-        if loss is None or facts.is_told or facts.deleted or self._unknown(segment_id, facts, loss):
+        if loss is None or facts.is_told or facts.deleted:
             return
         last = self._newest_entry(facts)
-        if last and last.place.time > max(loss.acknowledged, loss.cause).time + margin:
-            self._tell(segment_id, facts, loss)
-        else:
+        if not last or last.place.time <= max(loss.acknowledged, loss.cause).time + margin:
             self._suspects.add(segment_id)
+        elif not self._unknown(segment_id, facts, loss):
+            self._tell(segment_id, facts, loss)
 
     def _unknown(self, segment_id: SegmentId, facts: Facts, loss: Loss | None) -> str:
         """Why the log does not decide whether records of a segment are lost."""
@@ -434,9 +434,10 @@ class Segments:
         edge = self._edges.get(segment_id.range_id, -inf)
         if (is_refused or is_deleted) and is_early and edge <= loss.offset:
             return "the log is cut off, and the segment may still be registered"
-        is_behind = not last.header.is_ended and last.until <= loss.acknowledged.time + margin
-        if facts.sealed and not facts.deleted and is_behind and edge < inf:
-            return "the log is cut off, and the segment may be deleted and registered again"
+        # A retired range registers nothing, so its sealed segments are never replaced.
+        is_final = facts.deleted or (facts.sealed and edge == inf)
+        if not is_final and ends_before(last, loss, margin):
+            return "the replicated log is cut off before that, and may have replaced the segment"
         if loss.cause.name == "drop" and self._may_be_copied_back(facts):
             return "the log is cut off, and a heal may still copy it from another store"
         return ""
@@ -489,6 +490,13 @@ class Segments:
 def text_of(segment_id: SegmentId, loss: Loss) -> str:
     """A loss in words."""
     return f"offset {loss.offset} is acknowledged in segment {key_text(segment_id)}, {loss.why}"
+
+
+def ends_before(last: Event, loss: Loss, margin: float) -> bool:
+    """Whether commands may be cut off that came before frontends and stores showed a loss."""
+    shown = (each for each in (loss.acknowledged, loss.cause) if KIND_OF[each.name] != "command")
+    time, header = max(shown).time + margin, last.header
+    return not header.is_ended and last.until <= time and header.until <= time + LAG
 
 
 def is_past(store: Store, claim: Claim) -> bool:
