@@ -94,6 +94,13 @@ def judge(tmp_path, capsys):
         (lambda log: before_the_footer(log, CHINESE.encode()), 0, "is no event"),
         (lambda log: before_the_footer(log, f"╔{'═' * 30}╦{'═' * 30}╗".encode()), 0, "is no event"),
         (lambda log: log.decode().encode("utf-16")[:-201], 2, "was cut off there"),
+        (lambda log: log.replace(b'{"footer', bytes(99) + b'{"footer'), 2, "damaged or in"),
+        (lambda log: log.replace(b'{"footer', b'{{"footer'), 2, "runs into this one"),
+        (lambda log: log.replace(b'{"footer', b'{"eve{"footer'), 2, "runs into this one"),
+        (lambda log: log.replace(b'{"footer', b'{"event"{"footer'), 2, "runs into this one"),
+        (lambda log: log.replace(b"\n", ' é meta={"a": {}} {x}\n'.encode()), 0, "17 of 17"),
+        (lambda log: log[:-1] + b" " + LOST.encode() + b"\n", 2, "not JSON"),
+        (lambda log: log[:-1] + b' 0}], "journal": {}}\n', 2, "not JSON"),
         (lambda log: log[:3000] + log[3000:].replace(b"\n", b"\r"), 2, "carriage returns"),
         (gzip.compress, 2, "unpack it first"),
         (lambda _: b"", 2, "holds no event"),
@@ -130,6 +137,15 @@ def test_a_footer_without_a_count_does_not_vouch_for_a_damaged_line(judge, line,
     log = text_of([header, *({"time": at, **each} for at, each in enumerate(events, 1))])
 
     assert judge(log + line + b'\n{"footer": {}}\n')[0] == code
+
+
+def test_a_footer_does_not_vouch_for_a_log_whose_numbers_have_a_gap(judge):
+    header = {"format": FORMAT, "kinds": ["command", "fence"], "skew_ms": 0, "since": 0}
+    other = [append(1, {"ok": at}, node="c", n=n) for at, n in enumerate((1, 3))]
+    events = [*OPENED, append(2, {"ok": 1}), *other, SEALED]
+    lines = [header, *({"time": at, **each} for at, each in enumerate(events, 1))]
+
+    assert judge(text_of([*lines, {"footer": {"events": 6}}]))[0] == Exit.UNDETERMINED
 
 
 def test_each_node_may_have_its_own_file(tmp_path):
@@ -398,6 +414,8 @@ def test_a_skip_that_also_fits_events_is_told(judge, tmp_path, skip, is_told):
         (b'2 wrote up to 91\x1b[0m\n{"footer": {"events": 2}}', 0, "2 events"),
         (b'{"footer": {}}\n1 wrote up to 90\n{"footer": {}}', 3, "missing or repeated"),
         (b'405000 wrote up to 91\n6000 wrote up to 92\n{"footer": {}}', 0, "399,000 ms older"),
+        (b'\x1b[32m2\x1b[0m wrote up to \x1b[1;33m91\n{"footer": {}}', 0, "2 events"),
+        (b'5000 wrote up to 91\n1 wrote up to 90\n{"footer": {}}', 3, "4,999 ms older"),
         (b'{"footer": {"events": "1"}}', 2, "footer.events"),
     ],
 )
@@ -409,6 +427,17 @@ def test_a_line_of_text_is_one_whole_event(judge, tmp_path, end, code, said):
     )
 
     assert (ended, said in printed) == (code, True), printed
+
+
+@pytest.mark.parametrize(("line", "code"), [(b"b\xe9 ok", Exit.USAGE), (b"b1 \xe9t\xe9", Exit.OK)])
+def test_a_byte_of_another_encoding_is_damage_where_a_field_holds_it(judge, tmp_path, line, code):
+    rules = APPENDS.replace("match = '", r"match = '(?P<host>\S+) \S+ ").replace("b1", "$host")
+    (tmp_path / "map").write_text(rules, "utf-8")
+    log = b"b1 ok 1 wrote up to 0\n" + line + b' 2 wrote up to 1\n{"footer": {}}\n'
+
+    ended, printed = judge(log, "--mapping", tmp_path / "map", "--require", "stores")
+
+    assert (ended, "not UTF-8" in printed) == (code, code != Exit.OK), printed
 
 
 @pytest.mark.parametrize(

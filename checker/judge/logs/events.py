@@ -102,6 +102,8 @@ class Header:
     is_placement_own: bool = False
     is_ended: bool = False
     """Whether the footer of its file has come."""
+    has_gap: bool = False
+    """Whether numbers show that lines are missing. Its footer then vouches for nothing."""
     until: float = 0
     """The time of the last event before that footer."""
 

@@ -45,6 +45,9 @@ ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
 """One node may be a frontend, a store and a replica of the log. Each counts its own events."""
 OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
 """How an object of JSON begins, also one that is cut off. Terms of Elixir begin otherwise."""
+PIECE = re.compile(rb'\{("[^"{]*("\s*)?)?$')
+"""An object that is cut off before its first colon."""
+COLOUR = re.compile(rb"\x1b\[[0-9;]*m")
 PLAIN = re.compile(rb"[ -~]{40,}")
 SWAPPED = re.compile("[" + "".join(chr(each << 8) for each in range(0x20, 0x7F)) + "]{40,}")
 """What PLAIN becomes in UTF-16 that is read in the other byte order."""
@@ -126,7 +129,8 @@ class Numbering:
         elif (is_lost := number > last.number + 1) and known:
             said = f"{place} is event {number} of its node, behind {last.number}: lines are missing"
             self._report.flawed("gap", Exit.UNDETERMINED, said)
-        self._note_disorder(event, last)
+            event.header.has_gap = True
+        is_lost |= self._goes_back(event, last)
         begun = place.time if number == 1 else last.begun
         time = place.time if number is None else -inf
         self._last[role] = Last(incarnation, number, self.damaged, event.header, begun, time)
@@ -135,12 +139,13 @@ class Numbering:
         event.is_behind_gap = is_lost
         return True
 
-    def _note_disorder(self, event: Event, last: Last) -> None:
+    def _goes_back(self, event: Event, last: Last) -> bool:
         """Without numbers, only the times show that lines are repeated or misplaced."""
-        if event.until + self._report.margin + DISORDER < last.time:
+        if is_back := event.until + self._report.margin + DISORDER < last.time:
             said = f"{event.place} is {last.time - event.until:,.0f} ms older than its node's last"
             said += " event: a time is damaged, or lines are repeated or out of order"
             self._report.flawed("disorder", Exit.OK, said)
+        return is_back
 
 
 class LogFile:
@@ -198,18 +203,26 @@ class LogFile:
 
     def _objects(self, number: int, raw: bytes) -> list[Line]:
         """What a line holds. A logger may have put something around the object."""
-        try:
-            found = orjson.loads(raw) if raw.startswith(b"{") else object_in(raw)
-        except orjson.JSONDecodeError:
+        if raw.startswith(b"{"):
             try:
-                found = object_in(raw)
-            except orjson.JSONDecodeError as error:
-                if self._mapping and self._mapping.skips(raw.decode(errors="replace")):
-                    return [{}]
-                self._refuse_packed(number, raw)
-                raise MalformedError(why_unread(raw, error)) from None
-        if found is None:
+                found = orjson.loads(raw)
+            except orjson.JSONDecodeError:
+                pass
+            else:
+                return [found] if self._mapping is None else self._mapped(number, raw, found)
+        raw = COLOUR.sub(b"", raw)
+        try:
+            found = object_in(raw, is_native=self._mapping is None)
+        except orjson.JSONDecodeError as error:
+            if self._mapping and self._mapping.skips(raw.decode(errors="replace")):
+                return [{}]
             self._refuse_packed(number, raw)
+            raise MalformedError(why_unread(raw, error)) from None
+        if found is None or b"\0" in raw:
+            self._refuse_packed(number, raw)
+        return self._mapped(number, raw, found)
+
+    def _mapped(self, number: int, raw: bytes, found: Line | None) -> list[Line]:
         if self._mapping is None:
             return [found or {}]
         lines = self._mapping.lines_of(found, raw) or [{}]
@@ -245,7 +258,7 @@ class LogFile:
         if str(line.get("format")).startswith("malachi-"):
             self._begin(number, line)
         elif isinstance(line.get("footer"), dict) and self._header is not None:
-            self._header.is_ended = self._end(number, line["footer"])
+            self._header.is_ended = self._end(number, line["footer"]) and not self._header.has_gap
         elif isinstance(name, str) and "node" in line:
             said = unknown("event", name, KIND_OF, "malachi-model schema events")
             self._flawed("unknown", Exit.UNDETERMINED, number, f"skipped, as {said}")
@@ -302,7 +315,7 @@ class LogFile:
             self._flawed("header", Exit.UNDETERMINED, number, said)
             self._header = Header()
         elif not self._count and self._has_footer:
-            self._header = replace(self._header)  # another recording, which its footer has to end
+            self._header = replace(self._header, has_gap=False)  # another recording
         self._count += 1
         if None in line.values():  # an optional field that is null is not there
             line = {key: each for key, each in line.items() if each is not None or key == "reply"}
@@ -331,16 +344,32 @@ def handed_on(ahead: list[Event]) -> list[Event]:
     return events
 
 
-def object_in(raw: bytes) -> Line | None:
+def object_in(raw: bytes, *, is_native: bool) -> Line | None:
     """The object among the text of a line. Raises JSONDecodeError where one is damaged."""
     begun = OBJECT.search(raw)
-    if b'"event":' in raw[: begun.start() if begun else None]:
+    before = raw[: begun.start() if begun else None]
+    if b'"event":' in before:
         raise MalformedError("the beginning of this line is missing; it is taken for a lost event")
     if begun is None:
         return None
+    if PIECE.search(before):
+        raise MalformedError("a line that was cut off runs into this one; both are taken for lost")
     end = raw.rfind(b"}") + 1
-    found: Line = orjson.loads(raw[begun.start() : None if b"{" in raw[end:] else end])
+    found: Line
+    try:
+        found = orjson.loads(raw[begun.start() : None if b"{" in raw[end:] else end])
+    except orjson.JSONDecodeError as error:
+        # Only in our own format can an event be told from a logger's object behind it.
+        if not is_native or not is_remark(error.doc[error.pos :]):
+            raise
+        found = orjson.loads(error.doc[: error.pos])
     return found
+
+
+def is_remark(behind: str) -> bool:
+    """Whether text with braces behind an object is no piece of another line of the log."""
+    is_closed = behind.count("{") == behind.count("}") and behind.find("{") < behind.find("}")
+    return is_closed and not re.search(r'"(event|node|footer|format)"', behind)
 
 
 def is_misread(raw: bytes) -> bool:

@@ -28,8 +28,9 @@ CONVERSIONS: Mapping[str, Callable[[Any], Any]] = {
     "us": lambda value: float(value) / 1e3,
     "ns": lambda value: float(value) / 1e6,
 }
-SEPARATOR = re.compile(r"""[\s,;|)\]}"']|[.:](?!\S)|\x1b\[0?m|$""")
+SEPARATOR = re.compile(r"""[\s,;|)\]}"']|[.:](?!\S)|$""")
 """What may follow the last field of an event in a line of text."""
+UNDECODED = "\N{REPLACEMENT CHARACTER}"
 Template = Callable[[Line], Any]
 """Makes a value of a line of the log."""
 
@@ -167,7 +168,10 @@ class LogMapping:
                 "other text touches the last field of this event, which may be cut short; if that"
                 " text belongs there, let `match` read it"
             )
-        return [self._mapped(value or {}, said)]
+        line = self._mapped(value or {}, said)
+        if UNDECODED in said and UNDECODED.encode() not in raw and UNDECODED in str(line):
+            raise MalformedError("a field of this event is not UTF-8: save the file as UTF-8")
+        return [line]
 
     def _is_run_into(self, said: str) -> bool:
         """Whether an event ends with a field, and other text follows without a separator."""
