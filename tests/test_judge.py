@@ -81,6 +81,18 @@ def test_a_log_with_holes_raises_no_false_alarm(seed):
     assert "malformed" not in report.flaws
 
 
+def test_offsets_that_a_hole_takes_beyond_64_bits_are_judged():
+    _, lines = run_with_holes(803457)
+    report = judged(lines)
+
+    assert max(each["reply"]["ok"] for each in lines if is_stored(each)) > 2**64
+    assert (report.impossible, "malformed" in report.flaws) == ([], False)
+
+
+def is_stored(line):
+    return line.get("event") == "append" and "ok" in line["reply"]
+
+
 @pytest.mark.parametrize("name", ["D02", "D05", "D36", "D41", "D58"])
 def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
     runs = (run_of(seed, faulty_broker_named(name), actions=30) for seed in range(50))
@@ -177,6 +189,9 @@ def test_a_stamp_that_shows_too_little_is_no_alarm_and_no_pass():
         ([append(2, {"ok": 1}), fence(1)], ["ROL-43"]),
         ([fence(2), fence(3)], ["ROL-1"]),
         ([fence(HIGH), append(2**31, {"ok": HIGH + 2**31 - 1})], ["ROL-2"]),
+        ([fence(2**70), fence(2**70)], []),
+        ([fence(2**70), fence(2**70 + 1)], ["ROL-1"]),
+        ([fence(-(2**63) - 1), fence(-(2**63) - 2)], ["ROL-1"]),
         ([fence(2), DROP, append(1, {"ok": 0})], []),
         ([fence(2, n=1), append(1, {"ok": 0}, n=3)], []),
         ([*OPENED, append(1, {"ok": 0}), adopted(1)], ["PRD-34"]),

@@ -246,7 +246,9 @@ def test_what_a_cluster_writes_keeps_to_the_schema():
 def damaged(term, random):
     """The term with one value replaced or left out."""
     if not isinstance(term, dict | list) or not term or random.random() < 0.15:
-        return random.choice([None, -1, 0, 2**63, 1.5, "", "x", True, [], {}, [[]], {"ok": 1}])
+        return random.choice(
+            [None, -1, 0, 2**63, 10**308, 1.5, "", "x", True, [], {}, [[]], {"ok": 1}]
+        )
     copy, key = (
         term.copy(),
         random.choice(list(term) if isinstance(term, dict) else range(len(term))),
@@ -404,6 +406,7 @@ def test_a_skip_that_also_fits_events_is_told(judge, tmp_path, skip, is_told):
     ("end", "code", "said"),
     [
         (b'2 wrote up to 91\n{"footer": {}}', 0, "2 events"),
+        (b"2 wrote up to %d\n3 wrote up to %d\n" % (2**70, 2**70 + 1), 1, "3 events: 1 imp"),
         (b"2 wrote up to 9\n", 1, "impossible"),
         (b"2 wrote up to 9", 3, "may be cut off"),
         (b'2 wrote up to 91 3 wrote up to 7\n{"footer": {}}', 2, "two events"),

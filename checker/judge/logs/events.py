@@ -3,13 +3,14 @@
 Arguments, effects and replies are written as in a recording.
 """
 
+import json
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, NamedTuple, Self, TypeVar, cast
 
-from orjson import dumps
+from orjson import dumps, loads
 
 from malachi_model.checker.protocol import recorded, terms
 from malachi_model.checker.protocol.codecs import Reader
@@ -82,6 +83,10 @@ MODES: tuple[Mode, ...] = ("raft", "authoritative")
 KEPT = 1024
 """So many terms of one sort are known again without being read."""
 
+ZEROS = bytes.maketrans(b"-123456789", b"0" * 10)
+LONG = b"0" * 20
+"""With `ZEROS`, what a number becomes that may not fit into 64 bits."""
+
 Value = TypeVar("Value")
 Line = dict[str, Any]
 
@@ -122,7 +127,7 @@ def header_of(line: Line) -> Header:
     header = Header(frozenset(kinds), line.get("mode", "raft"))
     header.is_placement_own = line.get("placement") == "own"
     if "skew_ms" in line:
-        header.skew = count(line["skew_ms"], "skew_ms")
+        header.skew = min(count(line["skew_ms"], "skew_ms"), 1 << 64)  # it is added to floats
     if "since" in line:
         header.since = time_of(line["since"], "since")
     if "segment_max_bytes" in line:
@@ -131,6 +136,15 @@ def header_of(line: Line) -> Header:
         tokens = form_of(tuple[tuple[VnodeId, int], ...]).decode(line["vnodes"], "vnodes")
         header.ring = vnodes.sharded(tokens)
     return header
+
+
+def json_of(raw: bytes) -> Any:  # noqa: ANN401 # any value of JSON
+    """The value of a text. Raises the JSONDecodeError of orjson.
+
+    Through a hole of the protocol, offsets can double. orjson would round those beyond 64 bits.
+    """
+    found = loads(raw)
+    return json.loads(raw) if LONG in raw.translate(ZEROS) else found
 
 
 def holds_event(said: str) -> bool:

@@ -26,6 +26,7 @@ from malachi_model.checker.judge.logs.events import (
     Place,
     header_of,
     holds_event,
+    json_of,
     time_of,
 )
 from malachi_model.checker.judge.logs.mapping import LogMapping
@@ -205,7 +206,7 @@ class LogFile:
         """What a line holds. A logger may have put something around the object."""
         if raw.startswith(b"{"):
             try:
-                found = orjson.loads(raw)
+                found = json_of(raw)
             except orjson.JSONDecodeError:
                 pass
             else:
@@ -357,12 +358,12 @@ def object_in(raw: bytes, *, is_native: bool) -> Line | None:
     end = raw.rfind(b"}") + 1
     found: Line
     try:
-        found = orjson.loads(raw[begun.start() : None if b"{" in raw[end:] else end])
+        found = json_of(raw[begun.start() : None if b"{" in raw[end:] else end])
     except orjson.JSONDecodeError as error:
         # Only in our own format can an event be told from a logger's object behind it.
         if not is_native or not is_remark(error.doc[error.pos :]):
             raise
-        found = orjson.loads(error.doc[: error.pos])
+        found = json_of(error.doc[: error.pos].encode())
     return found
 
 

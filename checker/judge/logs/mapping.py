@@ -12,7 +12,14 @@ import orjson
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.inputs import UnreadableError, read_toml, shipped_toml
 from malachi_model.checker.judge.logs import events
-from malachi_model.checker.judge.logs.events import KIND_OF, Header, Line, header_of, holds_event
+from malachi_model.checker.judge.logs.events import (
+    KIND_OF,
+    Header,
+    Line,
+    header_of,
+    holds_event,
+    json_of,
+)
 from malachi_model.checker.protocol.terms import MalformedError, fields, items, only, text, wrong
 from malachi_model.checker.wording import unknown
 
@@ -21,9 +28,9 @@ PACKAGE = "malachi_model.checker.judge.logs"
 PARTS = frozenset({"format", "envelope", "skip", "header", "fields", "events"})
 MISSING = object()
 CONVERSIONS: Mapping[str, Callable[[Any], Any]] = {
-    "int": lambda value: orjson.loads(str(int(str(value)))),
+    "int": lambda value: json_of(b"%d" % int(str(value))),
     "text": str,
-    "json": lambda value: orjson.loads(value) if isinstance(value, str) else value,
+    "json": lambda value: json_of(value.encode()) if isinstance(value, str) else value,
     "s": lambda value: float(value) * 1e3,
     "us": lambda value: float(value) / 1e3,
     "ns": lambda value: float(value) / 1e6,
@@ -219,7 +226,7 @@ def object_of(body: str) -> object:
     if not body.startswith('{"') and not holds_event(body):
         return body
     try:
-        return orjson.loads(body[body.find("{") : body.rfind("}") + 1])
+        return json_of(body[body.find("{") : body.rfind("}") + 1].encode())
     except orjson.JSONDecodeError as error:
         raise MalformedError(f"a body is not JSON: {error.msg}") from None
 

@@ -51,7 +51,7 @@ def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
             return None
         case _:
             due = '{"ok": LAST}' if place.name == "append" else '{"ok": [END, BYTES]}'
-            raise MalformedError(f"reply is no error, and not {due} in whole numbers of 64 bits")
+            raise MalformedError(f"reply is no error, and not {due} in whole numbers")
 
 
 class Store:
