@@ -416,7 +416,7 @@ def test_a_skip_that_also_fits_events_is_told(judge, tmp_path, skip, is_told):
         (b'2 wrote up to 91.\n{"footer": {"events": 2}}', 0, "2 events"),
         (b'2 wrote up to 91\x1b[0m\n{"footer": {"events": 2}}', 0, "2 events"),
         (b'{"footer": {}}\n1 wrote up to 90\n{"footer": {}}', 3, "missing or repeated"),
-        (b'405000 wrote up to 91\n6000 wrote up to 92\n{"footer": {}}', 0, "399,000 ms older"),
+        (b'405000 wrote up to 91\n6000 wrote up to 92\n{"footer": {}}', 3, "399,000 ms older"),
         (b'\x1b[32m2\x1b[0m wrote up to \x1b[1;33m91\n{"footer": {}}', 0, "2 events"),
         (b'5000 wrote up to 91\n1 wrote up to 90\n{"footer": {}}', 3, "4,999 ms older"),
         (b'{"footer": {"events": "1"}}', 2, "footer.events"),

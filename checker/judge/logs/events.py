@@ -110,7 +110,7 @@ class Header:
     has_gap: bool = False
     """Whether numbers show that lines are missing. Its footer then vouches for nothing."""
     until: float = 0
-    """The time of the last event before that footer."""
+    """The time of its last event so far."""
 
 
 def header_of(line: Line) -> Header:

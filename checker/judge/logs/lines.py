@@ -145,7 +145,7 @@ class Numbering:
         if is_back := event.until + self._report.margin + DISORDER < last.time:
             said = f"{event.place} is {last.time - event.until:,.0f} ms older than its node's last"
             said += " event: a time is damaged, or lines are repeated or out of order"
-            self._report.flawed("disorder", Exit.OK, said)
+            self._report.flawed("disorder", Exit.UNDETERMINED, said)
         return is_back
 
 
