@@ -12,15 +12,12 @@ def main() -> None:
     gc.set_threshold(50_000)  # imports make many objects, and no garbage
     try:
         # What takes long is imported here, where an interrupt is told in one line.
-        from malachi_model.checker.commands.bytecode import kept_bytecode  # noqa: PLC0415
+        from malachi_model.checker.processes import listen  # noqa: PLC0415
 
-        with kept_bytecode():
-            from malachi_model.checker.processes import listen  # noqa: PLC0415
+        listen()
+        from malachi_model.checker.commands.main import run  # noqa: PLC0415
 
-            listen()
-            from malachi_model.checker.commands.main import run  # noqa: PLC0415
-
-            code = run(sys.argv[1:])
+        code = run(sys.argv[1:])
     except KeyboardInterrupt:
         # Not by `complain`: what brings it may be just what was interrupted.
         if sys.stderr is not None:
