@@ -190,7 +190,7 @@ def read_toml(path: Path) -> dict[str, Any]:
 def toml_of(text: str) -> dict[str, Any]:
     """What a text holds. Raises UnreadableError, which names the line."""
     try:
-        return tomllib.loads(text)
+        content = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         reason, place = str(error), PLACE.search(str(error))
         if place is None:
@@ -201,6 +201,13 @@ def toml_of(text: str) -> dict[str, Any]:
         raise UnreadableError("nested too deep") from None
     except ValueError:
         raise UnreadableError("a number has too many digits") from None
+    level: list[Any] = [content]
+    for _ in range(DEPTH):  # dotted keys and table headers nest without a bracket
+        inside = (each.values() if isinstance(each, dict) else each for each in level)
+        level = [one for each in inside for one in each if isinstance(one, dict | list)]
+    if level:
+        raise UnreadableError(f"nested too deep: more than {DEPTH} levels")
+    return content
 
 
 def shipped_toml(package: str, name: str) -> dict[str, Any]:

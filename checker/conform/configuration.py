@@ -122,12 +122,20 @@ KEYS: dict[str, tuple[str, Any]] = {
 }
 """Each key with the option that it stands for, and what its value is."""
 FORMS: dict[type, str] = {
-    list: 'a list of texts, such as ["python3", "adapter.py"]',
+    list: "a list of strings",
     str: "a text in quotes",
     int: "a whole number",
     bool: "true or false",
 }
 """What is said of each kind of value."""
+EXAMPLES = {
+    "program": '["python3", "adapter.py"]',
+    "profiles": '["core", "plan"]',
+    "only": '["core-a-topic-needs-a-name"]',
+    "scenarios": '["incident.toml"]',
+    "exhaustive": '["roll"]',
+}
+"""A value for each setting that is a list."""
 BOUNDS = {
     "walks": (0, 1_000_000),
     "start_ms": (1, 86_400_000),
@@ -153,13 +161,15 @@ def read(path: Path) -> dict[str, Any]:
     except UnreadableError as error:
         raise CommandError(error.located(path)) from None
     found: dict[str, Any] = {}
-    for key, value in sorted(content.items()):
+    for key, given in sorted(content.items()):
         if key not in KEYS:
             said = unknown("setting", key, KEYS, "malachi-model conform run --help")
             raise CommandError(f"{path}: {said}")
         option, kind = KEYS[key]
+        value: Any = [given] if kind is list and is_one_item(option, given) else given
         if wrong := mistake(option, kind, value):
-            raise CommandError(f"{path}: {key} is {value!r}, and has to be {wrong}")
+            example = f", such as {EXAMPLES[key]}" if kind is list else ""
+            raise CommandError(f"{path}: {key} is {given!r:.200}, and has to be {wrong}{example}")
         if option in PATHS:
             paths = [path.parent / each for each in (value if kind is list else [value])]
             found[option] = tuple(paths) if kind is list else paths[0]
@@ -168,6 +178,11 @@ def read(path: Path) -> dict[str, Any]:
     if "argv" in found:
         found["folder"] = folder_of(found["argv"], path.parent)
     return found
+
+
+def is_one_item(option: str, value: object) -> bool:
+    """Return whether a value means a list of one. A command with a space may mean several."""
+    return isinstance(value, str) and not (option == "argv" and " " in value)
 
 
 def mistake(option: str, kind: type, value: object) -> str:
