@@ -438,4 +438,4 @@ def test_a_walk_that_breaks_no_law_is_kept_as_a_case_that_runs_again(
     assert (walked, code) == (Exit.OK, Exit.OK)
     assert len(case.steps) > 1
     assert case.breaks is None
-    assert capsys.readouterr().out.endswith("as expected: 1 case\n")
+    assert "\nas expected: 1 case (20 steps, " in capsys.readouterr().out

@@ -119,7 +119,7 @@ def test_files_that_cannot_be_read_are_counted_as_such(
     assert run(["run", str(bad)]) == Exit.USAGE
     assert capsys.readouterr().out == "unreadable: 1 file\n"
     assert run(["run", str(bad), str(CASE)]) == Exit.USAGE
-    assert capsys.readouterr().out.endswith("\nunreadable: 1 file, beside 1 case\n")
+    assert "\nunreadable: 1 file, beside 1 case (" in capsys.readouterr().out
 
 
 def number_options(command: click.Command, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:

@@ -1,13 +1,14 @@
 """Runs a case whose steps are calls of frontends, and messages between them and the stores."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Literal
 
 from malachi_model.checker.cases.clauses import clause_of
 from malachi_model.checker.cases.faults import faults_of
 from malachi_model.checker.cases.files import StepError, inline, only
-from malachi_model.checker.cases.history import History, Moment, moment
+from malachi_model.checker.cases.history import History, Moment, moment, shared
 from malachi_model.checker.cases.judging import judged, known_laws
 from malachi_model.checker.cases.kinds import (
     AnyStep,
@@ -24,6 +25,7 @@ from malachi_model.checker.cases.kinds import (
     WorldCase,
 )
 from malachi_model.checker.cases.machine import IMPLEMENTATION, Called, Caller
+from malachi_model.checker.cases.outcomes import Write, outcome_of, writes_in
 from malachi_model.checker.cases.places import Difference, differences, term_at
 from malachi_model.checker.cases.replaying import abridged
 from malachi_model.checker.cases.streams import Taken as Step
@@ -36,13 +38,22 @@ from malachi_model.checker.protocol.environment import (
     settle,
     start_of,
 )
-from malachi_model.checker.protocol.forms import HELD, LISTED, NATURAL, SEGMENT, STATE, form_of
+from malachi_model.checker.protocol.forms import (
+    HELD,
+    LISTED,
+    NATURAL,
+    SEGMENT,
+    STATE,
+    STORE,
+    form_of,
+)
 from malachi_model.checker.protocol.recorded import answer
 from malachi_model.checker.protocol.terms import MalformedError, Term, fields, items, text
 from malachi_model.checker.wording import in_brief, unknown
-from malachi_model.reference.store import Latch
+from malachi_model.reference.store import Latch, Log
+from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Failed, Ok, Planned, Refusal, Sealed
-from malachi_model.spec.vocabulary import Broker, Dispatch, Record, Roll
+from malachi_model.spec.vocabulary import Broker, Dispatch, Offset, Record, Roll, SegmentId
 
 
 def expected_differences(expected: Mapping[str, Term], made: Called) -> Iterator[Difference]:
@@ -94,6 +105,26 @@ def effects_differing(expected: list[Term], there: list[Term]) -> Iterator[Diffe
         only(said, ("kind", "request", "reply"), "an effect")
         for name, value in said.items():
             yield from differences(f"effects[{at}].{name}", value, fields(other, "effect")[name])
+
+
+def store_differences(
+    before: Mapping[SegmentId, Log], after: Mapping[SegmentId, Log]
+) -> Iterator[Difference]:
+    """Yield how the stores changed, without encoding the records that a log has kept."""
+    for segment_id in (*sorted(before), *sorted(set(after) - set(before))):
+        old, new = before.get(segment_id), after.get(segment_id)
+        if old is new:
+            continue
+        kept = 0 if new is None else shared(old, new)
+        tails = (
+            {segment_id: Log(Offset(log.start + kept), log.records[kept:], log.latch)}
+            if log
+            else {}
+            for log in (old, new)
+        )
+        for one in differences("store", *(STORE.encode(Map(each)) for each in tails)):
+            key = re.fullmatch(r"(?s)(.*\.keys)\[(\d+)\]", one.path)
+            yield replace(one, path=f"{key[1]}[{int(key[2]) + kept}]") if key else one
 
 
 def as_recorded(made: Called) -> Call:
@@ -239,29 +270,31 @@ def run_calls(case: CallCase) -> CaseResult:
 
     Raises MalformedError for a call that cannot be made.
     """
-    return begun(case).result()
+    return begun(case, keeps_states=False).result()
 
 
-def begun(case: CallCase) -> "Run":
+def begun(case: CallCase, *, keeps_states: bool = True) -> "Run":
     """A run of a case that has made no call yet. Raises MalformedError for an unknown law."""
     names = known_laws()
     if case.breaks is not None and case.breaks.law not in names:
         raise MalformedError(unknown("law of calls named", case.breaks.law, names))
-    return Run(case)
+    return Run(case, keeps_states=keeps_states)
 
 
 class Run:
     """One run of a case."""
 
-    def __init__(self, case: CallCase) -> None:
+    def __init__(self, case: CallCase, *, keeps_states: bool = True) -> None:
         self.case = case
         self.caller = Caller(Header(case.heading.name, IMPLEMENTATION, case.plane))
+        self.caller.is_shown = keeps_states
         self.kept: dict[str, Called] = {}
         self.messages = Messages(self.caller)
         self.histories: dict[str, History] = {}
         self.names = sorted({step.frontend for step in case.steps if isinstance(step, CallStep)})
         self.states = [self.state()]
-        """Whatever there is, before the first step and after each."""
+        """Whatever there is, before the first step and after each, if states are kept."""
+        self.writes: list[Write] = []
         self.taken: list[Taken] = []
         self.departures: list[Departure] = []
         self.broken: tuple[Broken, ...] = ()
@@ -270,24 +303,30 @@ class Run:
         """Take every step, and answer what came of it."""
         for number, step in enumerate(self.case.steps, 1):
             self.play(number, step)
-        return CaseResult(self.case, tuple(self.taken), tuple(self.departures), self.broken)
+        found = tuple(self.taken), tuple(self.departures), self.broken
+        return CaseResult(self.case, *found, outcome_of(self.caller.machine, self.writes))
 
     def play(self, number: int, step: AnyStep) -> Called | None:
         """Take one step, compare it with what is expected, judge it, and answer its call."""
-        shown = self.shown()
+        shown, logs = self.shown(has_store=False), self.caller.machine.world.logs
         try:
             before = self.moment(step)
             made = self.take(step)
             self.compare(number, step, made)
         except MalformedError as error:
             raise StepError(number, str(error)) from None
-        changed = differences("", shown, self.shown())
+        changed = (
+            *differences("", shown, self.shown(has_store=False)),
+            *store_differences(logs, self.caller.machine.world.logs),
+        )
         said = tuple(
             f"{one.path}: {in_brief(one.expected)} -> {in_brief(one.observed)}" for one in changed
         )
         self.taken.append(Taken(self.phrase(step, made), said))
-        self.states.append(self.state())
+        if self.caller.is_shown:
+            self.states.append(self.state())
         if made is not None:
+            self.writes += writes_in(number, made)
             self.judge(number, step, made, before)
         return made
 
@@ -297,8 +336,7 @@ class Run:
         history.take(made, before, after, is_again=is_again(step))
         taken = Step(made, before, after, history, self.case.plane.policies)
         known = {each.law for each in self.broken}
-        broken = judged(number, taken, is_raft=self.case.plane.mode == "raft")
-        self.broken += tuple(each for each in broken if each.law not in known)
+        self.broken += tuple(judged(number, taken, known, is_raft=self.case.plane.mode == "raft"))
 
     def moment(self, step: AnyStep) -> Moment:
         """Everything as it is now, as the frontend of a step has it."""
@@ -392,13 +430,13 @@ class Run:
         fronts: dict[str, object] = {name: machine.frontends.get(name) for name in self.names}
         return fronts | {"plane": machine.world.authority, "store": machine.world.logs}
 
-    def shown(self) -> dict[str, Term]:
+    def shown(self, *, has_store: bool = True) -> dict[str, Term]:
         """Everything there is, as a recording shows it."""
         machine = self.caller.machine
         fronts: dict[str, Term] = {
             name: STATE.encode(front) for name, front in sorted(machine.frontends.items())
         }
-        _, fronts["plane"], fronts["store"] = machine.shown("")
+        _, fronts["plane"], fronts["store"] = machine.shown("", has_store=has_store)
         return fronts
 
     def phrase(self, step: AnyStep, made: Called | None) -> str:
@@ -419,6 +457,9 @@ class Run:
                 raise MalformedError("nothing is called here, so nothing can be expected")
             return
         self.refuse_unknown_error(step.expected.get("reply"), made)
+        has_store = "store" in step.expected
+        state, plane, store = self.caller.machine.shown(made.frontend, has_store=has_store)
+        made = replace(made, state=state, plane=plane, store=store)
         for found in expected_differences(step.expected, made):
             clause = clause_of(as_recorded(made), found, self.case.plane.mode)
             self.departures.append(

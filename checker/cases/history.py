@@ -114,6 +114,10 @@ class History:
     """How often clients sent each record."""
     safe: Counter[Said] = field(default_factory=Counter)
     """How often clients were told that it is safe."""
+    stored: Counter[Said] = field(default_factory=Counter)
+    """How often stores took it, or were said to. No log holds it more often."""
+    by_offset: dict[RangeId, dict[int, list[Batch]]] = field(default_factory=dict)
+    """The acknowledged batches, expired ones included, under each offset that they cover."""
     promised: dict[tuple[str, Group, RangeId], CommittedPosition] = field(default_factory=dict)
     """By frontend and group, where its last commit in a range stands that was answered."""
     ends: dict[SegmentId, dict[Broker, Offset]] = field(default_factory=dict)
@@ -151,10 +155,26 @@ class History:
         self.produce(made, is_again=is_again)
         self.latest = list(self.acknowledged_by(made))
         self.batches += self.latest
-        for one in self.latest:
-            for record in one.said.records:
-                self.safe[topic_of(one.said.segment_id), record.key, record.value] += 1
+        self.index(before, after)
         self.consume(made)
+
+    def index(self, before: Moment, after: Moment) -> None:
+        """Count and index the records that the last step has stored or acknowledged."""
+        for segment_id, log in after.world.logs.items():
+            for record in log.records[shared(before.world.logs.get(segment_id), log) :]:
+                self.stored[topic_of(segment_id), record.key, record.value] += 1
+        for one in self.latest:
+            range_id = one.said.segment_id.range_id
+            for offset, record in enumerate(one.said.records, one.said.first):
+                self.safe[range_id.topic, record.key, record.value] += 1
+                self.stored[range_id.topic, record.key, record.value] += not one.is_shown
+                self.by_offset.setdefault(range_id, {}).setdefault(offset, []).append(one)
+
+    def overlapping(self, one: Batch) -> list[Batch]:
+        """Return the other acknowledged batches that share an offset with a batch."""
+        index = self.by_offset.get(one.said.segment_id.range_id, {})
+        offsets = range(one.said.first, one.said.last + 1)
+        return [other for offset in offsets for other in index[offset] if other is not one]
 
     def promise(self, made: Called) -> None:
         """Note the last commit of each group, and forget what somebody else has moved since."""
@@ -197,6 +217,7 @@ class History:
         self.expired = [one for one in self.expired if topic_of(one.segment_id) != topic]
         self.promised = {one: each for one, each in self.promised.items() if one[2].topic != topic}
         self.standing = {one: each for one, each in self.standing.items() if one.topic != topic}
+        self.by_offset = {one: each for one, each in self.by_offset.items() if one.topic != topic}
         for counted in (self.sent, self.safe):
             for one in [each for each in counted if each[0] == topic]:
                 del counted[one]
@@ -277,10 +298,6 @@ class History:
             elif planned.get(segment_id):
                 yield batch(segment_id, last, planned[segment_id].pop(0), False)
 
-    def batches_of(self, topic: TopicName) -> Iterator[Batch]:
-        """The batches of a topic that clients were told are safe, less what has expired."""
-        return (one for one in self.batches if topic_of(one.said.segment_id) == topic)
-
 
 def batch(
     segment_id: SegmentId, last: Offset, records: tuple[Record, ...], is_shown: bool
@@ -289,6 +306,14 @@ def batch(
     first = Offset(last - len(records) + 1)
     placed = tuple(replace(one, offset=Offset(first + at)) for at, one in enumerate(records))
     return Batch(Acknowledged(segment_id, first, last, placed), is_shown)
+
+
+def shared(old: Log | None, new: Log) -> int:
+    """Return the length of a log if a later one begins with all its records, and else 0."""
+    if old is None or old.start != new.start:
+        return 0
+    size = len(old.records)
+    return size if old is new or old.records == new.records[:size] else 0
 
 
 def commands_of(made: Called) -> Iterator[Command]:

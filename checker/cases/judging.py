@@ -1,6 +1,6 @@
 """Judges a step of a case of calls by all laws that can see what it shows."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 
 from malachi_model.checker.cases.kinds import Broken
 from malachi_model.checker.cases.laws_of_calls import CALLS, PAGES
@@ -156,10 +156,10 @@ CIRCUMSTANCES: Mapping[str, Circumstances] = {
 """By the name of the law."""
 
 
-def judged(number: int, taken: Taken, *, is_raft: bool) -> Iterator[Broken]:
-    """The laws that a step breaks."""
+def judged(number: int, taken: Taken, known: Container[str], *, is_raft: bool) -> Iterator[Broken]:
+    """The laws that a step breaks, of those that are not known to be broken."""
     for law, judge in laws_for(taken):
-        if not judge(law, taken):
+        if law.__name__ not in known and not judge(law, taken):
             name = law.__name__
             finding = finding_in(name, taken, is_raft=is_raft)
             yield Broken(number, name, clause_cited(law), in_words(law), finding)

@@ -146,9 +146,9 @@ class CallCase:
 Case = WorldCase | CallCase
 
 
-Verdict = Literal["as expected", "departs", "broken", "unbroken"]
+Verdict = Literal["as expected", "departs", "broken", "unbroken", "undecided"]
 """All is as the case says; something is not as it says; a law breaks where it does not say so;
-a law holds that it says is broken."""
+a law holds that it says is broken; it expects nothing, and nothing succeeded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -201,6 +201,20 @@ class Taken:
 
 
 @dataclass(frozen=True, slots=True)
+class Outcome:
+    """How much a run of calls achieved, and how it left the cluster."""
+
+    writes: int
+    """How many batches were sent."""
+    succeeded: int
+    """How many of them were answered as stored."""
+    is_empty: bool
+    """Whether the run ends without a topic and without a log, and never wrote."""
+    notes: tuple[str, ...]
+    """What takes no writes at the end. That breaks no invariant."""
+
+
+@dataclass(frozen=True, slots=True)
 class CaseResult:
     """What came of one case."""
 
@@ -210,6 +224,30 @@ class CaseResult:
     broken: tuple[Broken, ...]
     """The laws that break, each where it does so first; of a world, those of the first step that
     breaks any."""
+    outcome: Outcome | None = None
+    """None for the steps of a world."""
+
+    @property
+    def expectations(self) -> int:
+        """How many replies, outcomes, values and breaks the case expects."""
+        found = int(self.breaks is not None)
+        for step in self.case.steps:
+            if isinstance(step, WorldStep):
+                found += len(step.state) + (step.outcome is not None)
+                continue
+            for key, value in step.expected.items():
+                found += len(value) if isinstance(value, dict) and key != "reply" else 1
+        return found
+
+    @property
+    def doubt(self) -> str:
+        """Why the run shows nothing; empty if it shows something."""
+        outcome = self.outcome
+        if outcome is None or outcome.succeeded or self.expectations:
+            return ""
+        if outcome.writes:
+            return "no write succeeded, and no step says what it expects"
+        return "nothing was created, and no step says what it expects" if outcome.is_empty else ""
 
     @property
     def breaks(self) -> Breaks | None:
@@ -229,7 +267,9 @@ class CaseResult:
         """What it comes to."""
         if not self.is_broken_as_said:
             return "broken" if self.broken else "unbroken"
-        return "departs" if self.departures else "as expected"
+        if self.departures:
+            return "departs"
+        return "undecided" if self.doubt else "as expected"
 
 
 def quoted(clause: str) -> str:

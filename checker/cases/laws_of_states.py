@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from malachi_model.checker.cases.history import Moment, commands_of, place_of, topic_of
+from malachi_model.checker.cases.history import Batch, Moment, commands_of, place_of, topic_of
 from malachi_model.checker.cases.streams import Bound, Queues, Taken, end_of, marks_of, stored_at
 from malachi_model.checker.world.projection import catalog_of, copy_of
 from malachi_model.reference.hashing import position_of
@@ -156,7 +156,8 @@ def on_places(law: Judgement, taken: Taken) -> bool:
 
 def on_spans(law: Judgement, taken: Taken) -> bool:
     """Show the acknowledged batches of each range, those that have expired too."""
-    if taken.added is not None and not taken.history.latest:
+    history = taken.history
+    if taken.added is not None and not any(map(history.overlapping, history.latest)):
         return True
     spans: dict[RangeId, list[Acknowledged | Expired]] = {}
     for one in safe(taken):
@@ -177,15 +178,36 @@ def on_owners(law: Judgement, taken: Taken) -> bool:
     )
 
 
+def is_plain(taken: Taken) -> bool:
+    """Return whether a step only appends, doubles no record and uses no offset again.
+
+    Such a step cannot harm a batch that was acknowledged before it.
+    """
+    history = taken.history
+    if taken.added is None or taken.after.world.copies:
+        return False
+    latest = (
+        (topic_of(one.said.segment_id), record.key, record.value)
+        for one in history.latest
+        for record in one.said.records
+    )
+    is_doubled = any(history.stored[each] > history.sent[each] for each in (*taken.added, *latest))
+    return not is_doubled and not any(map(history.overlapping, history.latest))
+
+
 def on_queues(law: Judgement, taken: Taken) -> bool:
     """Show each acknowledged record beside the queue of its key."""
-    only = taken.added
-    if only is not None:
-        latest = (record for one in taken.history.latest for record in one.said.records)
-        only |= {(record.key, record.value) for record in latest}
-    for topic in taken.topics if only is None or only else ():
+    latest = taken.history.latest
+    if taken.added is not None and not (taken.added or latest):
+        return True
+    return (is_plain(taken) and in_queues(law, taken, latest)) or in_queues(law, taken, None)
+
+
+def in_queues(law: Judgement, taken: Taken, only: list[Batch] | None) -> bool:
+    """Show the records of some batches, or of all."""
+    for topic in taken.topics:
         marks, batches = marks_of(taken.history, taken.after, topic, only)
-        queues = Queues(taken.after, topic, marks, is_partial=only is not None)
+        queues = Queues(taken.after, topic, marks)
         for batch in batches:
             for record in batch.records:
                 one = Acknowledged(batch.segment_id, batch.first, batch.last, (record,))

@@ -103,13 +103,13 @@ class Machine:
             raise MalformedError(f'no snapshot is named "{name}"')
         return self.snapshots[name]
 
-    def shown(self, name: str) -> tuple[Term, Term, Term]:
+    def shown(self, name: str, *, has_store: bool = True) -> tuple[Term, Term, Term]:
         """What a recording shows of a frontend, the control plane and the store."""
         front = self.frontends.get(name)
         return (
             None if front is None else STATE.encode(front),
             PLANE.encode(self.world.authority),
-            STORE.encode(self.world.logs),
+            STORE.encode(self.world.logs) if has_store else None,
         )
 
 
@@ -514,7 +514,7 @@ class Caller:
     ) -> Called:
         """What somebody was answered who called no function of a frontend."""
         said = written_args(call, args) if terms is None else terms
-        shown = self.machine.shown(frontend)
+        shown = self.machine.shown(frontend) if self.is_shown else (None, None, None)
         return Called(frontend, call, said, (), answer(reply), [], *shown, args, reply)
 
 

@@ -5,7 +5,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from malachi_model.checker.cases.history import Batch, History, Moment
+from malachi_model.checker.cases.history import (
+    Batch,
+    History,
+    Moment,
+    Said,
+    place_of,
+    shared,
+    topic_of,
+)
 from malachi_model.checker.cases.machine import Called
 from malachi_model.checker.world.projection import copy_of, seen_by
 from malachi_model.reference.controlplane import segments_of
@@ -35,8 +43,8 @@ from malachi_model.spec.vocabulary import (
 )
 
 Place = tuple[SegmentId, Offset]
-Said = tuple[bytes | None, bytes]
-"""The key and the value of a record."""
+ENDLESS = 1 << 4096
+"""Beyond every offset."""
 Marks = Mapping[Place, bytes]
 """By place in the logs, which record stands there: those that clients sent once bear one mark."""
 
@@ -48,44 +56,35 @@ def stored_at(now: Moment, topic: TopicName) -> dict[SegmentId, Log]:
 
 
 def marks_of(
-    history: History, now: Moment, topic: TopicName, only: frozenset[Said] | None = None
+    history: History, now: Moment, topic: TopicName, only: Iterable[Batch] | None = None
 ) -> tuple[Marks, list[Acknowledged]]:
     """Tell the records of a topic apart, and answer the acknowledged ones by their marks.
 
     Two records with the same key and value are the same one where clients sent it less often. Where
-    keys and values are given, all other records are left out.
+    batches are given, all other records are left out.
     """
     logs = stored_at(now, topic)
     marks: dict[Place, bytes] = {}
     first: dict[tuple[bytes | None, bytes], bytes] = {}
     safe: list[Acknowledged] = []
-    for number, batch in enumerate(history.batches_of(topic)):
-        if batch.is_shown and (
-            only is None or any(is_one_of(one, only) for one in batch.said.records)
-        ):
+    for number, batch in enumerate(history.batches if only is None else only):
+        if batch.is_shown and topic_of(batch.said.segment_id) == topic:
             safe.append(marked(batch, number))
             for record, mine in zip(batch.said.records, safe[-1].records, strict=True):
                 first.setdefault((record.key, record.value), mine.value)
                 place = (batch.said.segment_id, record.offset or Offset(0))
                 if same(at(logs.get(place[0]), place[1]), record):
                     marks.setdefault(place, mine.value)
-    spare = history.sent - history.safe
     others: Counter[tuple[bytes | None, bytes]] = Counter()
-    for segment_id, log in sorted(logs.items()):
+    for segment_id, log in sorted(logs.items()) if only is None else ():
         for record in log.records:
-            if only is not None and not is_one_of(record, only):
-                continue
             place, said = (segment_id, record.offset or Offset(0)), (record.key, record.value)
             if place not in marks:
                 others[said] += 1
-                is_repeated = said in first and others[said] > spare[topic, *said]
+                spare = history.sent[topic, *said] - history.safe[topic, *said]
+                is_repeated = said in first and others[said] > spare
                 marks[place] = first[said] if is_repeated else repr(place).encode()
     return marks, safe
-
-
-def is_one_of(record: Record, said: frozenset[Said]) -> bool:
-    """Whether a record has one of some keys and values."""
-    return (record.key, record.value) in said
 
 
 def marked(batch: Batch, number: int) -> Acknowledged:
@@ -111,14 +110,15 @@ def same(one: Record | None, other: Record) -> bool:
 class Queues:
     """The queues of a topic at a moment; positions that the same ranges own have the same one."""
 
-    def __init__(
-        self, now: Moment, topic: TopicName, marks: Marks, *, is_partial: bool = False
-    ) -> None:
+    def __init__(self, now: Moment, topic: TopicName, marks: Marks) -> None:
+        by_segment: dict[SegmentId, dict[Offset, bytes]] = {}
+        for (segment_id, offset), mark in marks.items():
+            by_segment.setdefault(segment_id, {})[offset] = mark
         self.blocks = tuple(sorted(metadata_of(now.plane, topic).ranges.items()))
         self.listing = now.segments(topic)
         self.size = now.listed.topics[topic].keyspace_size
         self.logs = {
-            segment_id: with_marks(segment_id, log, marks, is_partial=is_partial)
+            segment_id: with_marks(log, by_segment.get(segment_id, {}))
             for segment_id, log in stored_at(now, topic).items()
         }
         self.known: dict[tuple[RangeId, ...], Queue] = {}
@@ -145,13 +145,10 @@ class Queues:
         return owners
 
 
-def with_marks(segment_id: SegmentId, log: Log, marks: Marks, *, is_partial: bool) -> Copy:
-    """A log whose records have marks for values; a partial one has no others."""
-    records = (
-        replace(one, value=marks.get((segment_id, one.offset or Offset(0)), one.value))
-        for one in log.records
-        if not is_partial or (segment_id, one.offset or Offset(0)) in marks
-    )
+def with_marks(log: Log, marks: Mapping[Offset, bytes]) -> Copy:
+    """Return the marked records of a log, with their marks for values."""
+    found = ((at(log, offset), mark) for offset, mark in sorted(marks.items()))
+    records = (replace(one, value=mark) for one, mark in found if one is not None)
     return replace(copy_of(log), records=tuple(records))
 
 
@@ -160,28 +157,36 @@ def is_in(block: Range, position: Position) -> bool:
     return block.key_start <= position < block.key_end
 
 
-def records_in(now: Moment, listing: Listing) -> Iterator[Record]:
-    """What is stored of listed segments, below every edge."""
+def stored_spans(now: Moment, listing: Listing) -> Iterator[tuple[Log, int]]:
+    """Yield the log of each listed segment, and how many of its records are below the edge."""
     for segment_id, segment in listing:
         log, edge = now.log(segment_id), edge_of(segment)
-        for record in () if log is None else log.records:
-            if edge is None or (record.offset or 0) < edge:
-                yield record
+        if log is not None:
+            yield log, max(0, (log.end if edge is None else min(log.end, edge)) - log.start)
 
 
-def safe_in(history: History, range_id: RangeId) -> Iterator[Record]:
-    """All that was ever acknowledged in a range."""
-    batches = (*history.expired, *(one.said for one in history.batches if one.is_shown))
-    for one in batches:
-        if one.segment_id.range_id == range_id:
-            yield from one.records
+def records_in(now: Moment, listing: Listing, offsets: range) -> Iterator[Record]:
+    """Yield what listed segments store at some offsets, below every edge."""
+    for log, size in stored_spans(now, listing):
+        first, end = (max(0, each - log.start) for each in (offsets.start, offsets.stop))
+        yield from log.records[first : min(end, size)]
+
+
+def safe_in(history: History, range_id: RangeId, offsets: range) -> Iterator[Record]:
+    """Yield all that was ever acknowledged at some offsets of a range."""
+    index = history.by_offset.get(range_id, {})
+    is_few = offsets.stop - offsets.start < len(index)
+    for offset in offsets if is_few else filter(offsets.__contains__, index):
+        for one in index.get(offset, ()):
+            if one.is_shown or one.said in history.expired:
+                yield one.said.records[offset - one.said.first]
 
 
 def end_of(history: History, now: Moment, range_id: RangeId) -> Offset:
     """How far the log of a range reaches, expired records included."""
     listing = segments_of(now.listed, range_id)
     expired = (one.last for one in history.expired if one.segment_id.range_id == range_id)
-    ends = [Offset((one.offset or 0) + 1) for one in records_in(now, listing)]
+    ends = (Offset(log.start + size) for log, size in stored_spans(now, listing) if size)
     starts = (segment.start_offset for _, segment in listing)
     return max([Offset(0), *starts, *ends, *(Offset(last + 1) for last in expired)])
 
@@ -193,14 +198,20 @@ def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
 
 
 def stream_of(
-    front: Frontend, history: History, now: Moment, range_id: RangeId
+    front: Frontend, history: History, now: Moment, range_id: RangeId, first: Cursor, end: Cursor
 ) -> Iterator[Passed]:
-    """All that a stream holds or held, in order."""
+    """Yield all that a stream holds or held between two cursors, in order."""
     block = metadata_of(front.view, range_id.topic).ranges[range_id]
     for place, source in enumerate(sources_of(front, range_id)):
-        stored = list(records_in(now, segments_of(now.listed, source)))
+        if not first.source <= place <= end.source:
+            continue
+        offsets = range(
+            first.offset if place == first.source else -ENDLESS,
+            end.offset if place == end.source else ENDLESS,
+        )
+        stored = list(records_in(now, segments_of(now.listed, source), offsets))
         there = set(stored)
-        lost = [one for one in safe_in(history, source) if one not in there]
+        lost = [one for one in safe_in(history, source, offsets) if one not in there]
         for record in sorted((*lost, *stored), key=lambda one: one.offset or 0):
             yield Passed(
                 place,
@@ -273,12 +284,12 @@ class Taken:
             if old is log:
                 continue
             listing = self.listings.get(segment_id.range_id, ())
-            size = 0 if old is None else len(old.records)
+            size = shared(old, log)
             is_last = bool(listing) and listing[-1][0] == segment_id
             is_open = is_last and listing[-1][1].state is State.ACTIVE
-            if not is_open or (old is not None and old.records != log.records[:size]):
+            if not is_open or (old is not None and size != len(old.records)):
                 return None
-            found |= {(one.key, one.value) for one in log.records[size:]}
+            found |= {(topic_of(segment_id), one.key, one.value) for one in log.records[size:]}
         return frozenset(found)
 
     @cached_property
@@ -314,7 +325,8 @@ class Taken:
         known = len(sources_of(self.front, self.range_id))
         if page is None or (isinstance(asked, Cursor) and asked.source >= known):
             return None
-        stream = stream_of(self.front, self.history, self.before, self.range_id)
+        cursors = place_of(asked), place_of(page.cursor)
+        stream = stream_of(self.front, self.history, self.before, self.range_id, *cursors)
         return passage_of(self.front, stream, self.range_id, asked, args["max"], page)
 
 

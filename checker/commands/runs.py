@@ -24,6 +24,8 @@ SUFFIX = ".toml"
 SHOWN = 20
 """How many departures of a case the text report shows."""
 
+EXITS = {"as expected": Exit.OK, "undecided": Exit.UNDETERMINED}
+
 
 @click.command("run")
 @click.argument("paths", nargs=-1, required=True, metavar="PATH...")
@@ -83,10 +85,7 @@ class Run:
     @property
     def exit(self) -> Exit:
         """What it means for the exit code."""
-        exits = [
-            Exit.OK if result.verdict == "as expected" else Exit.BROKEN
-            for _, result in self.results
-        ]
+        exits = [EXITS.get(result.verdict, Exit.BROKEN) for _, result in self.results]
         exits += [Exit.USAGE] * len(self.unreadable) + [Exit.NOTHING] * len(self.empty)
         return worst(exits)
 
@@ -94,6 +93,8 @@ class Run:
     def told(self) -> str:
         """How many cases ran, and how many files could not be read, where there are any."""
         cases, files = counted(len(self.results), "case"), counted(len(self.unreadable), "file")
+        if self.results:
+            cases += f" ({amount_of([result for _, result in self.results])})"
         if not self.unreadable:
             return cases
         return f"{files}, beside {cases}" if self.results else files
@@ -102,7 +103,18 @@ class Run:
     def verdict(self) -> str:
         """In words."""
         words = {Exit.OK: "as expected", Exit.BROKEN: "differs", Exit.USAGE: "unreadable"}
-        return words.get(self.exit, "empty")
+        return (words | {Exit.UNDETERMINED: "undecided"}).get(self.exit, "empty")
+
+
+def amount_of(results: Sequence[CaseResult]) -> str:
+    """Return how much some runs have judged."""
+    steps = counted(sum(len(each.taken) for each in results), "step")
+    said = f"{steps}, {counted(sum(each.expectations for each in results), 'expectation')}"
+    outcomes = [each.outcome for each in results if each.outcome and each.outcome.writes]
+    if not outcomes:
+        return said
+    writes = counted(sum(each.writes for each in outcomes), "write")
+    return f"{said}, {sum(each.succeeded for each in outcomes):,} of {writes} succeeded"
 
 
 def files_of(paths: Sequence[str], run: Run) -> Iterator[Path]:
@@ -156,6 +168,9 @@ def lines_of(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> It
             yield from indented(broken.text())
     if result.breaks is not None and not result.is_broken_as_said:
         yield f"  expected step {result.breaks.step} to break {result.breaks.law}"
+    yield from (f"  note: {note}" for note in (result.outcome.notes if result.outcome else ()))
+    if result.verdict == "undecided":
+        yield f"  {result.doubt}: add `reply = ...` to the steps that matter"
 
 
 def indented(text: str) -> Iterator[str]:
@@ -165,7 +180,7 @@ def indented(text: str) -> Iterator[str]:
 
 def as_json(path: Path, result: CaseResult) -> dict[str, object]:
     """One case in a JSON report."""
-    breaks = result.breaks
+    breaks, outcome = result.breaks, result.outcome
     return {
         "file": str(path),
         "name": result.case.heading.name,
@@ -175,6 +190,9 @@ def as_json(path: Path, result: CaseResult) -> dict[str, object]:
         "departures": [asdict(one) for one in result.departures],
         "broken": [asdict(one) for one in result.broken],
         "expected_break": None if breaks is None else {"law": breaks.law, "step": breaks.step},
+        "expectations": result.expectations,
+        "writes": outcome and {"sent": outcome.writes, "succeeded": outcome.succeeded},
+        "notes": list(outcome.notes if outcome else ()),
     }
 
 

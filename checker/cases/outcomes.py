@@ -1,0 +1,59 @@
+"""What a case of calls achieved: its writes, and what takes no writes when it ends."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from malachi_model.checker.cases.history import APPENDS, moment, topic_of
+from malachi_model.checker.cases.kinds import Outcome
+from malachi_model.checker.cases.machine import Called, Machine
+from malachi_model.checker.wording import counted, in_brief
+from malachi_model.spec.replies import Appended, Planned, Produced
+from malachi_model.spec.vocabulary import State
+
+
+class Write(NamedTuple):
+    """One attempt to store a batch."""
+
+    step: int
+    topic: str
+    error: str | None
+    """The reply, if the batch was not answered as stored."""
+
+
+def writes_in(step: int, made: Called) -> Iterator[Write]:
+    """Yield the write that a call is, if it is one. A plan counts once it fails or is delivered."""
+    if made.call not in {"produce", "produce_plan", *APPENDS} or isinstance(made.reply, Planned):
+        return
+    topic = topic_of(made.args["segment"]) if made.call in APPENDS else made.args["topic"]
+    is_stored = isinstance(made.reply, Produced | Appended)
+    yield Write(step, topic, None if is_stored else in_brief(made.shown, 120))
+
+
+def outcome_of(machine: Machine, writes: Sequence[Write]) -> Outcome:
+    """Return the outcome of a run that has ended."""
+    ends = [moment(machine, name) for name in ("", *machine.frontends)]
+    notes = list(failed_last(writes))
+    for end in ends:
+        for segment_id, segment in sorted(end.listed.segments.items()):
+            log = end.log(segment_id)
+            if segment.state is State.ACTIVE and log is not None and log.fenced:
+                notes.append(
+                    f"range {in_brief(segment_id.range_id)} refuses every write at the end: its"
+                    f" segment {in_brief(segment_id)} is fenced, and no seal is recorded (HEA-15)"
+                )
+    is_empty = not (writes or machine.world.logs or any(end.listed.topics for end in ends))
+    succeeded = sum(each.error is None for each in writes)
+    return Outcome(len(writes), succeeded, is_empty, tuple(dict.fromkeys(notes)))
+
+
+def failed_last(writes: Sequence[Write]) -> Iterator[str]:
+    """Yield a line for each topic whose last writes failed."""
+    failed: dict[str, list[Write]] = {}
+    for each in writes:
+        if each.error is None:
+            failed.pop(each.topic, None)
+        else:
+            failed.setdefault(each.topic, []).append(each)
+    for topic, some in failed.items():
+        said = f"no write to {in_brief(topic, 80)} succeeds from step {some[0].step} on"
+        yield f"{said} ({counted(len(some), 'attempt')}); the last one gets {some[-1].error}"
