@@ -89,6 +89,18 @@ def test_another_size_is_changed_and_shows_the_first_new_and_lost_state_until_re
     assert (recorded.returncode, cached(recorded)) == (Exit.OK, [WRITING])
 
 
+def test_a_cached_verdict_is_compared_with_the_counts_on_record(copy):
+    name, path = "overlap-raft", "checker/world/counts.txt"
+    text = (copy.root / path).read_text()
+    assert copy.run("check", name).returncode == Exit.OK
+
+    with copy.edited(path, f"{text}\nnever_judged\n  {name} 7 7\n"):
+        changed = copy.run("check", name)
+
+    assert (changed.returncode, cached(changed)) == (Exit.BROKEN, [name])
+    assert "never_judged is no longer judged" in changed.stdout
+
+
 def test_without_shows_the_invariant_that_another_one_hides(monkeypatch, capsys):
     laws = replace(below(2), name="own"), replace(below(4), name="hidden")
     scope = Scope("counters", "", lambda: counters(5, laws=laws), level=Level.QUICK)

@@ -68,7 +68,7 @@ from malachi_model.checker.world.kinds import Level
     "--record",
     "is_recording",
     is_flag=True,
-    help="Write the sizes that are counted into the checkout, as the new record.",
+    help="Write the sizes of scopes and the counts of invariants into the checkout's record.",
 )
 @click.option(
     "--without",
@@ -111,8 +111,9 @@ def check(
 
     Without a SCOPE, all that `malachi-model scopes` marks with * are searched, and then every known
     fault and finding has to end as recorded. If an invariant is broken, you see the shortest run
-    that breaks it. The check also fails if the number of states differs from the recorded one.
-    A search is not repeated while all code that it ran is unchanged.
+    that breaks it. The check also fails if the number of states, or how often an invariant is
+    judged, differs from the record. A search is not repeated while all code that it ran is
+    unchanged.
     """
     from malachi_model.checker.commands import checking  # noqa: PLC0415 - help does not wait for it
 

@@ -44,6 +44,7 @@ from malachi_model.checker.search.report import REQUEST, Limits, Progress, Repor
 from malachi_model.checker.search.traces import all_shortest
 from malachi_model.checker.wording import MistakeError, counted
 from malachi_model.checker.world.behaviours.worlds import is_scripted
+from malachi_model.checker.world.counts import record_counts
 from malachi_model.checker.world.kinds import Level, Scope, Size
 from malachi_model.checker.world.scopes import SCOPES, no_such_scope, scope_named
 from malachi_model.checker.world.searches import Job, Searches
@@ -224,6 +225,7 @@ class Run:
             refuse_unmet_faults(scope.build())
         if self.is_recording and record_sizes({scope.name: report}):
             scope = replace(scope, size=Size(report.states, report.transitions, report.depth))
+            record_counts(scope, report)
         self.reports.append((scope, report))
         self.keep(scope, report)
         if self.is_named and size_problem(scope, report):

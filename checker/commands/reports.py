@@ -13,6 +13,7 @@ from malachi_model.checker.search.audit import Complaint
 from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world.behaviours.worlds import findings_in
+from malachi_model.checker.world.counts import count_problem
 from malachi_model.checker.world.idling import idle_problems, may_be_idle, why_idle
 from malachi_model.checker.world.kinds import Scope
 from malachi_model.checker.world.sizes import first_depth
@@ -43,8 +44,10 @@ def size_problem(scope: Scope, report: Report) -> str | None:
 
 
 def problem_of(scope: Scope, report: Report) -> str | None:
-    """What is wrong with a world of whose laws none is broken: its size, or laws that are idle."""
-    found = [size_problem(scope, report), *idle_problems(scope, report)]
+    """Return how a scope differs from its record: in size, in counts, or in idle invariants."""
+    size = size_problem(scope, report)
+    counts = count_problem(scope, report, is_resized=size is not None)
+    found = [size, *idle_problems(scope, report), counts]
     return "; ".join(each for each in found if each is not None) or None
 
 

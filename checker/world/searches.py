@@ -28,6 +28,7 @@ SEARCHING = (
     "checker/*.py",
     "checker/search/**/*.py",
     "checker/protocol/*.py",
+    "checker/world/counts.py",
     "checker/world/searches.py",
     "checker/world/sizes.py",
 )
@@ -186,7 +187,7 @@ def _files() -> list[Path]:
         path
         for path in beside
         if path.suffix not in {".py", ".pyc", ".md"}
-        and path.name != "layers.txt"
+        and path.name not in {"layers.txt", "counts.txt"}
         and "__pycache__" not in path.parts
         and path.is_file()
     )

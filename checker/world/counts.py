@@ -1,0 +1,125 @@
+"""How often each invariant is judged in each default scope: the record in `counts.txt`.
+
+An invariant that is never judged always holds. The record makes `check` fail when a change to the
+checker shows an invariant fewer cases, or none.
+"""
+
+from collections.abc import Iterator, Mapping
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from malachi_model.checker.exits import CommandError
+from malachi_model.checker.output import write_file
+from malachi_model.checker.search.report import LawReport, Report
+from malachi_model.checker.world.kinds import Level, Scope
+from malachi_model.checker.world.scopes import SCOPES
+
+PATH = Path(__file__).resolve().parent / "counts.txt"
+HEADING = """\
+# Written by `malachi-model check --record`. Under each invariant, a line for each default scope:
+# the cases judged, those that meet the precondition, and the known findings that occur.
+# `512+` is where the search stops counting; `-` is not counted.
+"""
+MOST_SHOWN = 3
+"""The number of invariants that one message names."""
+
+
+class Counts(NamedTuple):
+    """What a search reports of one invariant, as the file spells it."""
+
+    judged: str
+    met: str
+    findings: tuple[str, ...]
+
+    def __str__(self) -> str:
+        but_for = f", but for {' '.join(self.findings)}" if self.findings else ""
+        return f"{self.judged} cases, {self.met} with the precondition{but_for}"
+
+
+def counts_of(law: LawReport) -> Counts:
+    """Return the counts of one invariant. The search counts no cases of a progress goal."""
+    judged = "-" if law.cases is None else str(law.cases)
+    met = "-" if law.met is None else f"{law.met}{'' if law.is_all else '+'}"
+    return Counts(judged, met, law.but_for)
+
+
+@cache
+def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
+    """Return the record, by scope and then by invariant."""
+    found: dict[str, dict[str, Counts]] = {}
+    invariant = ""
+    lines = PATH.read_text("utf-8-sig").splitlines() if PATH.exists() else []
+    for number, line in enumerate(lines, 1):
+        match line.partition("#")[0].split():
+            case []:
+                pass
+            case [name] if name.isidentifier():
+                invariant = name
+            case [scope, judged, met, *findings] if invariant:
+                found.setdefault(scope, {})[invariant] = Counts(judged, met, tuple(findings))
+            case _:
+                raise CommandError(
+                    f"{PATH}:{number}: this line is neither an invariant nor a scope with its"
+                    " counts; restore the file, then run `malachi-model check --record`"
+                )
+    return found
+
+
+def is_counted(scope: Scope, report: Report) -> bool:
+    """Return whether a report is of a whole search of a default scope, as the record is."""
+    is_whole = report.trace is None and report.stopped_by is None and not report.is_reduced
+    return is_whole and scope.level is Level.QUICK and scope.size is not None
+
+
+def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | None:
+    """Return a message that names the invariants whose counts differ from the record, if any.
+
+    Counts move with the states. So where the size differs, only invariants that are no longer
+    judged, or whose precondition is no longer met, are named.
+    """
+    if not is_counted(scope, report):
+        return None
+    old = recorded_counts().get(scope.name, {})
+    old = {name: each for name, each in old.items() if name not in scope.without}
+    new = {law.name: counts_of(law) for law in report.laws}
+    lost = dict(_lost(old, new))
+    moved = [] if is_resized else [text for name, text in _moved(old, new) if name not in lost]
+    found = [*lost.values(), *moved]
+    if not found:
+        return None
+    more = [f"and {len(found) - MOST_SHOWN} more"] if len(found) > MOST_SHOWN else []
+    named = "; ".join(found[:MOST_SHOWN] + more)
+    return f"{named} (if that is meant: malachi-model check --record)"
+
+
+def _lost(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
+    for name, was in old.items():
+        if name not in new or new[name].judged == "0" != was.judged:
+            yield name, f"{name} is no longer judged"
+        elif new[name].met == "0" != was.met:
+            yield name, f"the precondition of {name} is no longer met"
+
+
+def _moved(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
+    for name, now in new.items():
+        if name not in old:
+            yield name, f"{name} has no counts on record"
+        elif now != old[name]:
+            yield name, f"{name} has {now} (on record: {old[name]})"
+
+
+def record_counts(scope: Scope, report: Report) -> None:
+    """Write the counts of a search into the record. Invariants left out by `--without` stay."""
+    if not is_counted(scope, report):
+        return
+    record = dict(recorded_counts())
+    kept = {name: one for name, one in record.get(scope.name, {}).items() if name in scope.without}
+    record[scope.name] = kept | {law.name: counts_of(law) for law in report.laws}
+    rows: dict[str, list[str]] = {}
+    for name in (each.name for each in SCOPES if each.level is Level.QUICK):
+        for invariant, (judged, met, findings) in record.get(name, {}).items():
+            rows.setdefault(invariant, []).append(" ".join((f"  {name}", judged, met, *findings)))
+    lines = (line for invariant in sorted(rows) for line in ("", invariant, *rows[invariant]))
+    write_file(PATH, HEADING + "".join(f"{line}\n" for line in lines))
+    recorded_counts.cache_clear()
