@@ -15,7 +15,7 @@ from malachi_model.checker.world.idling import idle_problems
 from malachi_model.checker.world.kinds import Level
 from malachi_model.checker.world.scopes import SCOPES, scope_named
 from malachi_model.checker.world.seeding import judged_by, names_of, world_with
-from tests.test_released import released
+from tests.releases import released
 from tests.written_cases import verdict_of
 
 DEFAULT = [scope for scope in SCOPES if scope.level is Level.QUICK]
@@ -24,7 +24,7 @@ BELOW_THE_EDGE = "acknowledged_records_lie_below_the_edge"
 
 
 def test_every_world_of_the_released_default_is_searched_in_raft_and_no_fewer_states():
-    old = [row for row in released("scopes")["scopes"] if row["default"]]
+    old = [row for row in released("b3ba119", "scopes")["scopes"] if row["default"]]
     today = [scope for scope in DEFAULT if scope.mode == "raft"]
 
     assert {parsed(row["name"]).world for row in old} <= {parsed(each.name).world for each in today}

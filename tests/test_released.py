@@ -1,12 +1,10 @@
-"""What the first release offered goes on working: its data are compared with today's program.
+"""What the releases b3ba119 and 9734c5a offered still works: today's program meets their data.
 
-A difference that is meant stands in `differences.toml`, with its reason.
+An intended difference is listed in `differences.toml`, with its reason and its new value.
 """
 
-import gzip
 import importlib
 import inspect
-import io
 import json
 import subprocess
 import sys
@@ -15,7 +13,6 @@ import tomllib
 from collections.abc import Iterator
 from dataclasses import MISSING, fields, is_dataclass
 from enum import Enum
-from pathlib import Path
 
 import click
 import pytest
@@ -23,49 +20,66 @@ import pytest
 from malachi_model.checker.commands.main import cli, run
 from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.pages.explorer.links import link_of
+from malachi_model.checker.pages.explorer.screens import Request, screen_for
+from malachi_model.checker.pages.explorer.subjects import catalog
+from tests.releases import (
+    DATA,
+    DIFFERENCES,
+    RELEASES,
+    by_name,
+    expected,
+    listed_values,
+    lost,
+    put,
+    released,
+    rows_of,
+    unlisted,
+)
 from tests.schemas import validator
 
-DATA = Path(__file__).parent / "data" / "released"
-DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8")).get("difference", [])
+FIRST, SECOND = RELEASES
+KEYS = {"reason", "gone", "now", "as_in_9734c5a"}
+each_release = pytest.mark.parametrize("release", RELEASES)
 
 
-def released(name):
-    """What the release wrote."""
-    return json.loads(gzip.decompress((DATA / f"{name}.json.gz").read_bytes()))
+def assert_as_released(kind, today):
+    """Fail with the entry for differences.toml if today's rows differ from a release."""
+    if entry := unlisted(kind, today):
+        advice = "If this is meant, append it to tests/data/released/differences.toml with a reason"
+        pytest.fail(f"The {kind} differ from a release. {advice}:\n\n{entry}", pytrace=False)
 
 
-def lost(old, new, place="") -> Iterator[str]:
-    """Where something that was there is gone or otherwise; what is new is no loss."""
-    if isinstance(old, dict) and isinstance(new, dict):
-        for key, value in old.items():
-            if key in new:
-                yield from lost(value, new[key], f"{place}/{key}")
-            else:
-                yield f"{place}/{key} is gone"
-    elif isinstance(old, list) and isinstance(new, list) and len(old) <= len(new):
-        for index, value in enumerate(old):
-            yield from lost(value, new[index], f"{place}/{index}")
-    elif old != new:
-        yield f"{place}: {old!r} -> {new!r}"
+def test_every_listed_difference_has_a_reason_and_changes_a_released_value():
+    releases = [rows_of(each) for each in RELEASES]
+
+    idle = [
+        place
+        for place, value in listed_values(DIFFERENCES)
+        if sum(put(data, place, value) for data in releases) == 0
+    ]
+
+    assert idle == []
+    assert all(each["reason"] for each in DIFFERENCES)
+    assert {key for each in DIFFERENCES for key in each} <= KEYS
 
 
-def by_name(rows):
-    """Rows of a report by their names, so that new ones may stand anywhere."""
-    return {row["name"]: row for row in rows}
+def test_a_listed_place_is_still_compared_and_the_printed_entry_lists_its_change():
+    today = expected(SECOND)["scopes"]
+    today["roll"]["states"] += 1
+    today["faults"]["needs"] = "null"
+    del today["restart"]
+
+    entry = tomllib.loads(unlisted("scopes", today))["difference"]
+
+    assert entry[0]["gone"] == ["scopes/restart"]
+    assert entry[0]["now"].keys() == {"scopes/roll/states", "scopes/faults/needs"}
+    assert unlisted("scopes", today, DIFFERENCES + entry) == ""
 
 
-def unexplained(found):
-    """What no difference on the list explains."""
-    known = [each["place"] for each in DIFFERENCES]
-    return [each for each in found if not any(each.startswith(place) for place in known)]
-
-
-def test_every_difference_on_the_list_has_a_reason():
-    assert all(each["place"] and each["reason"] for each in DIFFERENCES)
-
-
-def test_every_released_command_takes_its_options():
-    for path, options in json.loads((DATA / "options.json").read_text("utf-8")).items():
+@each_release
+def test_every_released_command_takes_its_options(release):
+    for path, options in json.loads((DATA / release / "options.json").read_text("utf-8")).items():
         command = cli
         for name in path.split():
             command = command.get_command(click.Context(command), name)
@@ -79,22 +93,27 @@ def test_every_released_command_takes_its_options():
             assert {name: today.get(name) for name in names} == dict.fromkeys(names, takes_value)
 
 
-def test_every_released_name_can_be_used_as_it_was():
+@each_release
+@pytest.mark.parametrize("prefix", ["", "malachi_model."], ids=["short", "long"])
+def test_every_released_name_can_be_used_as_it_was(prefix, release):
     found = [
         f"{module}.{name}: {each}"
-        for module, names in released("names").items()
+        for module, names in released(release, "names").items()
         for name, shape in names.items()
-        for each in misfits(getattr(importlib.import_module(module), name, MISSING), shape)
+        for each in misfits(getattr(importlib.import_module(prefix + module), name, MISSING), shape)
     ]
 
-    assert unexplained(found) == []
+    assert found == []
 
 
 def misfits(value, shape) -> Iterator[str]:
     """How a value differs from what was released under its name."""
     if value is MISSING:
         yield "is gone"
-    elif "parameters" in shape:
+        return
+    for name, inner in shape.get("attributes", {}).items():
+        yield from (f"{name} {each}" for each in misfits(getattr(value, name, MISSING), inner))
+    if "parameters" in shape:
         today = [
             (each.name, each.kind.name, each.default is inspect.Parameter.empty)
             for each in inspect.signature(value).parameters.values()
@@ -104,7 +123,8 @@ def misfits(value, shape) -> Iterator[str]:
         yield from misfitting(shape["fields"], fields_of(value))
     elif "members" in shape:
         assert issubclass(value, Enum)
-        yield from lost(shape["members"], {k: str(v.value) for k, v in value.__members__.items()})
+        members = {name: str(each.value) for name, each in value.__members__.items()}
+        yield from (f"{place} was {old}" for place, old, _ in lost(shape["members"], members))
 
 
 def fields_of(value):
@@ -125,8 +145,9 @@ def misfitting(old, new) -> Iterator[str]:
         yield f"needs more than {old}"
 
 
-def test_every_adapter_that_was_written_for_the_release_understands_a_call():
-    old, new = released("protocol")["$defs"], json.loads(schema_text("protocol"))["$defs"]
+@each_release
+def test_every_adapter_that_was_written_for_a_release_understands_a_call(release):
+    old, new = released(release, "protocol")["$defs"], json.loads(schema_text("protocol"))["$defs"]
 
     for name, schema in old.items():
         if name.startswith(("Arguments.", "Reply.", "Effect.", "Answer.")):
@@ -155,44 +176,88 @@ runpy.run_path(sys.argv[1], run_name="__main__")
 @pytest.mark.parametrize("first", [(), ("-c", NOT_INSTALLED)], ids=["installed", "on the path"])
 def test_a_program_that_was_written_against_the_release_prints_the_same(first, tmp_path):
     done = subprocess.run(
-        [sys.executable, *first, DATA / "uses_reference.py"],
+        [sys.executable, *first, DATA / FIRST / "uses_reference.py"],
         cwd=tmp_path,
         capture_output=True,
         text=True,
         check=False,
     )
 
-    assert (done.stdout, done.stderr) == ((DATA / "uses_reference.out").read_text("utf-8"), "")
+    printed = (DATA / FIRST / "uses_reference.out").read_text("utf-8")
+    assert (done.stdout, done.stderr) == (printed, "")
 
 
-@pytest.mark.parametrize("command", ["defects", "findings"])
-def test_every_fault_and_finding_is_told_as_it_was(command, capsys):
+@pytest.mark.parametrize("command", ["scopes", "defects", "findings"])
+def test_every_scope_defect_and_finding_is_reported_as_in_both_releases(command, capsys):
     run([command, "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
     validator(command).validate(report)
-    today = by_name(report[command])
-    old = by_name(released(command)[command])
-    assert unexplained(lost(old, today, f"/{command}")) == []
+    assert_as_released(command, by_name(report, command))
 
 
-def test_every_scope_is_as_large_as_it_was(capsys):
-    run(["scopes", "--format", "json"])
+def test_every_released_name_is_still_offered_by_the_explorer():
+    """These are the lessons, scopes, defects, findings and assumptions."""
+    gone = {place.partition("/")[2] for each in DIFFERENCES for place in each.get("gone", ())}
 
-    today = by_name(json.loads(capsys.readouterr().out)["scopes"])
-    old = by_name(released("scopes")["scopes"])
-    for name, row in old.items():
-        if {row["level"], today[name]["level"]} == {"quick", "deep"}:  # `--deep` searches both
-            del row["level"], row["default"]
-    assert unexplained(lost(old, today, "/scopes")) == []
+    assert {*released(SECOND, "catalog")} - gone - {each.name for each in catalog()} == set()
 
 
-def test_every_saved_case_and_recording_runs_as_it_says(tmp_path, capsys):
-    with tarfile.open(fileobj=io.BytesIO((DATA / "cases.tgz").read_bytes())) as archive:
-        archive.extractall(tmp_path, filter="data")
+def test_every_released_link_leads_to_the_same_state():
+    """The links are of lessons, random walks in scopes, counterexamples, cases and an event log."""
+    today = {}
+    for name, row in expected(SECOND)["links"].items():
+        screen = screen_for(Request(row["link"]))
+        today[name] = {
+            "link": row["link"],
+            "at": screen.at,
+            "state": link_of(screen.link).state,
+            "breaking": " ".join(map(str, screen.breaking)),
+            "violations": [
+                " ".join(each.clause for each in side.violations) for side in screen.sides
+            ],
+        }
+
+    assert_as_released("links", today)
+
+
+def unpack(archive, folder):
+    with tarfile.open(archive) as opened:
+        opened.extractall(folder, filter="data")
+
+
+def test_every_case_and_recording_of_the_first_release_runs_as_it_says(tmp_path, capsys):
+    unpack(DATA / FIRST / "cases.tgz", tmp_path)
 
     assert run(["run", str(tmp_path)]) == Exit.OK, capsys.readouterr().out
     assert run(["replay", str(tmp_path)]) == Exit.OK, capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("command", "code"),
+    [
+        ("run defects findings cluster", Exit.OK),
+        ("replay defects findings", Exit.OK),
+        ("conform run --reference --scenarios cluster/departures", Exit.OK),
+        *((f"judge logs/correct-{n}.events.jsonl", Exit.OK) for n in (1, 2, 3)),
+        *((f"conform history logs/correct-{n}.history.jsonl", Exit.OK) for n in (1, 2, 3)),
+        ("judge logs/D02.events.jsonl", Exit.BROKEN),
+        ("conform history logs/D02.history.jsonl", Exit.BROKEN),
+    ],
+)
+def test_the_files_of_the_second_release_give_the_same_exit_code(
+    command, code, files, monkeypatch, capsys
+):
+    monkeypatch.chdir(files)
+
+    assert run(command.split()) == code, capsys.readouterr()
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory):
+    folder = tmp_path_factory.mktemp(SECOND)
+    unpack(DATA / SECOND / "files.tgz", folder)
+    return folder
 
 
 @pytest.mark.parametrize("commit", ["b3ba119", "64bebea"])
@@ -201,14 +266,15 @@ def test_every_wording_of_an_outcome_that_a_version_wrote_is_played(commit, tmp_
 
     Those of 64bebea are of splits and merges, which it worded otherwise.
     """
-    for number, text in enumerate(released("walks")[commit]):
+    for number, text in enumerate(released("", "walks")[commit]):
         (tmp_path / f"{number}.toml").write_text(text, "utf-8")
 
     assert run(["run", str(tmp_path)]) == Exit.OK, capsys.readouterr().out
 
 
 def test_every_module_of_the_checker_is_found_under_its_released_name():
-    released_names = (DATA / "modules.txt").read_text("utf-8").split()
+    lists = [(DATA / each / "modules.txt").read_text("utf-8") for each in RELEASES]
+    released_names = sorted({name for each in lists for name in each.split()})
     code = "import importlib, sys; [importlib.import_module(name) for name in sys.argv[1:]]"
 
     ended = subprocess.run(
