@@ -166,7 +166,7 @@ def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_pat
 
     (found,) = screen.sides[0].violations
     assert "calls fences_to_send" in screen.labels[screen.at]
-    assert (found.verb, found.clause) == ("fails in the implementation", "ROL-17")
+    assert (found.verb, found.clause) == ("fails in the implementation", "ROL-3")
     assert "allowed: nothing" in found.sentence
     assert look(screen.link, at=screen.at - 1, take=("f1-refreshes",)).flags == {}
 

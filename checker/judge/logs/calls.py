@@ -24,7 +24,7 @@ from malachi_model.checker.conform.ways import (
     way_of,
     ways,
 )
-from malachi_model.checker.judge.logs.events import Unshown, stand_ins
+from malachi_model.checker.judge.logs.events import KIND_OF, Unshown, stand_ins
 from malachi_model.checker.protocol.calls import CALLS, Answered, Arguments
 from malachi_model.checker.protocol.environment import (
     KINDS,
@@ -45,7 +45,7 @@ from malachi_model.checker.protocol.terms import Term
 from malachi_model.checker.wording import in_brief
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.commands import Command
+from malachi_model.spec.commands import Command, SealSegment
 from malachi_model.spec.freedoms import FREEDOMS, READS
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Eof, Failed, Ok, ReadReply, Records, Refusal
@@ -111,7 +111,7 @@ def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
     """Where two terms differ. Of two objects only the fields that both have are compared."""
     if allowed == observed or isinstance(allowed, Unshown) != isinstance(observed, Unshown):
         return None
-    if isinstance(observed, dict) and "hash" in observed:
+    if isinstance(observed, dict) and observed.get("hash") is not None:
         observed = stand_ins(observed)
     if isinstance(allowed, dict) and isinstance(observed, dict) and allowed.keys() & observed:
         inside = [
@@ -304,9 +304,25 @@ def of_effects(way: Way, seen: Observed) -> Mismatch | None:
             allowed, observed = (
                 UNSAID if each is None else REQUESTS[type(each)](each) for each in (one, other)
             )
+            if isinstance(other, CommandEffect) and is_out_of_place(other.command, due, seen.op):
+                return unasked(other.command, allowed, observed, seen.op)
             clause = outcomes.clause_of_effect(seen.op, one, "")
             return Mismatch(f"effect ({KINDS[type(one or other)]})", allowed, observed, clause)
     return None
+
+
+def is_out_of_place(command: Command, due: Sequence[Effect | None], op: str) -> bool:
+    """Return whether a call sends a kind of command that it has no reason to send."""
+    is_due = any(isinstance(one, CommandEffect) and one.command.tag == command.tag for one in due)
+    return not is_due and KIND_OF[op] not in {"seal", "heal"}
+
+
+def unasked(command: Command, allowed: Term, observed: Term, op: str) -> Mismatch:
+    """Return the mismatch for such a command, with the clause that says when it is sent."""
+    if isinstance(command, SealSegment):
+        return Mismatch("a seal without a fence: effect (command)", allowed, observed, "ROL-3")
+    clause = outcomes.clause_of_effect(op, CommandEffect(command), "")
+    return Mismatch("effect (command)", allowed, observed, clause)
 
 
 def of_reply(reply: object, seen: Observed) -> Mismatch | None:

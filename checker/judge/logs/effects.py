@@ -68,7 +68,7 @@ def observed_in(event: Event) -> Observed:
             seen.policies = seen.policies.set(name, policy_of(each.get("reply"), "effects.reply"))
         else:
             effects.append(effect_of(each))
-            seen.brings_view |= "view" in each and each["kind"] == "command"
+            seen.brings_view |= each.get("view") is not None and each["kind"] == "command"
     return seen
 
 
@@ -78,7 +78,7 @@ def effect_of(term: Line) -> tuple[Effect, object]:
     if kind == "command":
         effect = CommandEffect(command_of(request, "effects.request"))
         got = answer_of(reply, "effects.reply")
-        if "view" in term:
+        if term.get("view") is not None:
             view = view_of(read_stamp(term["view"], "effects.view"))
             return effect, CommandAnswer(got.reply, Installed(view))
         return effect, got

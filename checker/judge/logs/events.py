@@ -7,11 +7,11 @@ import json
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from typing import Any, NamedTuple, Self, TypeVar, cast
 
 from orjson import dumps, loads
 
+from malachi_model.checker.judge.logs.times import UNITS, time_of
 from malachi_model.checker.protocol import recorded, terms
 from malachi_model.checker.protocol.codecs import Reader
 from malachi_model.checker.protocol.environment import Mode
@@ -25,7 +25,7 @@ from malachi_model.checker.protocol.terms import (
     whole,
     wrong,
 )
-from malachi_model.checker.wording import unknown
+from malachi_model.checker.wording import in_brief, unknown
 from malachi_model.reference import hashing, vnodes
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View
@@ -102,6 +102,8 @@ class Header:
     """By how many milliseconds a clock is off at most."""
     since: float | None = None
     """From when on all its nodes were recorded."""
+    time_unit: str | None = None
+    """The unit of its times that are numbers, where it names one."""
     ring: View = field(default_factory=vnodes.single)
     segment_max_bytes: int | None = None
     is_placement_own: bool = False
@@ -117,19 +119,22 @@ def header_of(line: Line) -> Header:
     """The header that a line holds. Raises MalformedError."""
     if line["format"] != FORMAT:
         raise wrong("format", FORMAT, line["format"])
+    line = without_nulls(line)
     kinds = [text(each, "kinds") for each in items(line.get("kinds", []), "kinds")]
     for kind in kinds:
         if kind not in KINDS:
             raise MalformedError(unknown("kind of event", kind, KINDS, "malachi-model judge -h"))
-    for name, known in (("mode", MODES), ("placement", ("phash2", "own"))):
+    choices = {"mode": MODES, "placement": ("phash2", "own"), "time_unit": tuple(UNITS)}
+    for name, known in choices.items():
         if line.get(name, known[0]) not in known:
             raise wrong(name, " or ".join(known), line[name])
     header = Header(frozenset(kinds), line.get("mode", "raft"))
     header.is_placement_own = line.get("placement") == "own"
+    header.time_unit = line.get("time_unit")
     if "skew_ms" in line:
         header.skew = min(count(line["skew_ms"], "skew_ms"), 1 << 64)  # it is added to floats
     if "since" in line:
-        header.since = time_of(line["since"], "since")
+        header.since = time_of(line["since"], "since", header.time_unit)
     if "segment_max_bytes" in line:
         header.segment_max_bytes = count(line["segment_max_bytes"], "segment_max_bytes")
     if line.get("vnodes"):
@@ -152,15 +157,9 @@ def holds_event(said: str) -> bool:
     return any(name in KIND_OF for name in re.findall(r'"event[\\"]*"\s*:\s*[\\"]*"(\w+)', said))
 
 
-def time_of(term: Any, name: str) -> float:  # noqa: ANN401 # any value of JSON
-    """Milliseconds, from a number of them or from a date of RFC 3339."""
-    if type(term) is int or type(term) is float:
-        return term
-    try:
-        date = datetime.fromisoformat(term)
-    except (TypeError, ValueError):
-        raise wrong(name, "milliseconds or a date of RFC 3339", term) from None
-    return date.replace(tzinfo=date.tzinfo or UTC).timestamp() * 1000
+def without_nulls(term: Line) -> Line:
+    """Return an object without its fields that are null. Such a field counts as left out."""
+    return {key: each for key, each in term.items() if each is not None}
 
 
 class Place(NamedTuple):
@@ -173,7 +172,7 @@ class Place(NamedTuple):
     name: str
 
     def __str__(self) -> str:
-        return f"{self.file}:{self.line} ({self.name} at {self.node})"
+        return f"{self.file}:{self.line} ({self.name} at {in_brief(self.node, 200)})"
 
 
 @dataclass(eq=False, slots=True)
@@ -264,7 +263,9 @@ def record_of(term: Term, name: str) -> Record:
     if is_plain and type(key) is str and (offset is None or type(offset) is int):
         return Record(key.encode(), value.encode(), offset=given.get("offset"))
     shown = {each: given[each] for each in ("key", "value", "headers", "offset") if each in given}
-    if "hash" not in given:
+    if shown.get("headers", ()) is None:
+        del shown["headers"]
+    if given.get("hash") is None:
         plain: Record = form_of(Record).decode(shown, name)
         return plain
     record: Record = form_of(Record).decode({"key": None, "value": "", **shown}, name)

@@ -26,7 +26,13 @@ from malachi_model.checker.judge.logs.events import (
 from malachi_model.checker.judge.logs.frontends import FrontendLog, Read
 from malachi_model.checker.judge.logs.report import Report, Violation
 from malachi_model.checker.judge.logs.segments import Segments
-from malachi_model.checker.judge.logs.stamped import INSTALLS, Stamped, first_stamp, prepare
+from malachi_model.checker.judge.logs.stamped import (
+    INSTALLS,
+    PRODUCES,
+    Stamped,
+    first_stamp,
+    prepare,
+)
 from malachi_model.checker.judge.logs.stamps import read_stamp
 from malachi_model.checker.judge.logs.stores import Store
 from malachi_model.checker.judge.logs.views import Views
@@ -174,6 +180,8 @@ class Judge:
         if op in INSTALLS and read is None and "before" in event.fields:
             after = read_stamp(event.fields.get("after", {}), "after", first_stamp(event))
             self._views.installed(event, after, indexes_reached(event, seen))
+        if op in PRODUCES:
+            self.report.produces += 1
         if op in ROUTING:
             self.segments.consumers.routed(event)
         if op == "read_consume":

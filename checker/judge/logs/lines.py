@@ -16,6 +16,8 @@ import orjson
 from malachi_model.checker.exits import CommandError, Exit
 from malachi_model.checker.inputs import UnreadableError, read_batches
 from malachi_model.checker.judge.formats import OURS, PACKED
+from malachi_model.checker.judge.logs import otlp
+from malachi_model.checker.judge.logs.documents import Batch, one_a_line
 from malachi_model.checker.judge.logs.events import (
     FORMAT,
     KIND_OF,
@@ -27,10 +29,11 @@ from malachi_model.checker.judge.logs.events import (
     header_of,
     holds_event,
     json_of,
-    time_of,
 )
-from malachi_model.checker.judge.logs.mapping import LogMapping
+from malachi_model.checker.judge.logs.mapping import Item, LogMapping
+from malachi_model.checker.judge.logs.names import Names
 from malachi_model.checker.judge.logs.report import Report
+from malachi_model.checker.judge.logs.times import is_ordinary, time_of
 from malachi_model.checker.protocol.terms import MalformedError, count, field, quoted, text
 from malachi_model.checker.wording import unknown
 from malachi_model.spec.values import replace
@@ -58,8 +61,6 @@ DISORDER = 1000
 """By so many milliseconds a node may log its events out of the order of their times."""
 TIME = attrgetter("place.time")
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
-Batch = Sequence[tuple[int, bytes]]
-"""Lines with their numbers."""
 
 
 @dataclass(slots=True)
@@ -83,6 +84,7 @@ class Numbering:
     def __init__(self, report: Report) -> None:
         self._report = report
         self._last: OrderedDict[tuple[str, str], Last] = OrderedDict()
+        self.names = Names(report)
         self.damaged = 0
         """How many lines could not be read. Each may have been an event of any node."""
 
@@ -162,6 +164,7 @@ class LogFile:
         self._header = replace(mapping.header) if mapping and mapping.header else None
         self._count = 0
         """How many events came since the last footer."""
+        self._has_events = False
         self._has_footer = False
         self._unfit = 0
         """The first line since the last footer that may be a damaged event of a mapping."""
@@ -180,19 +183,18 @@ class LogFile:
         ahead: list[Event] = []
         for batch in batches:
             for number, raw in batch:
-                try:
-                    for line in self._objects(number, raw):
-                        name = line.get("event")
-                        if type(name) is str and name in KIND_OF:
-                            ahead.append(self._event(number, name, line))
+                for item in self._items(number, raw):
+                    try:
+                        if type(item) is dict and (name := event_named(item)):
+                            ahead.append(self._event(number, name, item))
                         else:
                             yield from handed_on(ahead)
-                            self._take_other(number, raw, line)
-                except (MalformedError, RecursionError) as error:
-                    yield from handed_on(ahead)
-                    self._numbering.damaged += 1
-                    self._has_damage = True
-                    self._flawed("damaged", Exit.USAGE, number, str(error))
+                            self._take_other(number, raw, item)
+                    except (MalformedError, RecursionError) as error:
+                        yield from handed_on(ahead)
+                        self._numbering.damaged += 1
+                        self._has_damage = True
+                        self._flawed("damaged", Exit.USAGE, number, str(error))
             yield from handed_on(ahead)
         self._tell_unfit()
         if self._header is None:
@@ -201,8 +203,18 @@ class LogFile:
         elif self._count or not self._has_footer:
             said = "the log ends without a footer: it was cut off, or is still being written"
             self._flawed("open", Exit.UNDETERMINED, number, said)
+        elif not self._has_events:
+            said = f"{self._name} holds no event: check its recorder, or leave the file out"
+            self._report.flawed("idle", Exit.UNDETERMINED, said)
 
-    def _objects(self, number: int, raw: bytes) -> list[Line]:
+    def _items(self, number: int, raw: bytes) -> Sequence[Item]:
+        """Return what a line holds, or why it cannot be read."""
+        try:
+            return self._objects(number, raw)
+        except (MalformedError, RecursionError) as error:
+            return [error]
+
+    def _objects(self, number: int, raw: bytes) -> Sequence[Item]:
         """What a line holds. A logger may have put something around the object."""
         if raw.startswith(b"{"):
             try:
@@ -213,7 +225,8 @@ class LogFile:
                 return [found] if self._mapping is None else self._mapped(number, raw, found)
         raw = COLOUR.sub(b"", raw)
         try:
-            found = object_in(raw, is_native=self._mapping is None)
+            is_otlp = self._mapping is not None and self._mapping.is_otlp
+            found = object_in(otlp.repaired(raw) if is_otlp else raw, is_native=not self._mapping)
         except orjson.JSONDecodeError as error:
             if self._mapping and self._mapping.skips(raw.decode(errors="replace")):
                 return [{}]
@@ -223,7 +236,7 @@ class LogFile:
             self._refuse_packed(number, raw)
         return self._mapped(number, raw, found)
 
-    def _mapped(self, number: int, raw: bytes, found: Line | None) -> list[Line]:
+    def _mapped(self, number: int, raw: bytes, found: Line | None) -> Sequence[Item]:
         if self._mapping is None:
             return [found or {}]
         lines = self._mapping.lines_of(found, raw) or [{}]
@@ -253,8 +266,12 @@ class LogFile:
         if b"\0" in raw or is_misread(raw):
             raise MalformedError("damaged or in another encoding, and taken for a lost event")
 
-    def _take_other(self, number: int, raw: bytes, line: Line) -> None:
-        """Take a line that is no event."""
+    def _take_other(self, number: int, raw: bytes, line: Item) -> None:
+        """Take a line or a record that is no event."""
+        if isinstance(line, Exception):
+            raise line
+        if isinstance(line, otlp.Cut):
+            self._unfit, line = self._unfit or number, {}
         name = line.get("event")
         if str(line.get("format")).startswith("malachi-"):
             self._begin(number, line)
@@ -317,23 +334,32 @@ class LogFile:
             self._header = Header()
         elif not self._count and self._has_footer:
             self._header = replace(self._header, has_gap=False)  # another recording
-        self._count += 1
+        self._count, self._has_events = self._count + 1, True
         if None in line.values():  # an optional field that is null is not there
             line = {key: each for key, each in line.items() if each is not None or key == "reply"}
-        node, time = line.get("node"), line.get("time")
-        if type(node) is not str or type(time) is not int or type(line.get("n", 0)) is not int:
+        if self._numbering.names.rename(line) and not self._header.is_placement_own:
+            self._header.is_placement_own = True
+            said = "the choice of replicas is not judged, as brokers are not named by strings"
+            self._flawed("placement", Exit.OK, number, said)
+        node, time, unit = line.get("node"), line.get("time"), self._header.time_unit
+        if type(node) is not str or type(line.get("n", 0)) is not int:
             count(line.get("n", 0), "n")
-            node, time = (
-                text(field(line, "node", ""), "node"),
-                time_of(field(line, "time", ""), "time"),
-            )
-        until = time_of(line["until"], "until") if "until" in line else time
+            node = text(field(line, "node", ""), "node")
+        if unit or type(time) is not int or not is_ordinary(time):
+            time = time_of(field(line, "time", ""), "time", unit)
+        until = time_of(line["until"], "until", unit) if "until" in line else time
         self._header.is_ended, self._header.until = False, time
         place = tuple.__new__(Place, (time, self._name, number, node, name))  # in half the time
         return Event(name, node, place, until, line, self._header)
 
     def _flawed(self, sort: str, code: Exit, number: int, said: str) -> None:
         self._report.flawed(sort, code, f"{self._name}:{number}: {said}")
+
+
+def event_named(line: Line) -> str | None:
+    """Return the name of the event that an object is, if it is one."""
+    name = line.get("event")
+    return name if type(name) is str and name in KIND_OF else None
 
 
 def handed_on(ahead: list[Event]) -> list[Event]:
@@ -401,7 +427,8 @@ def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
 def batches_of(path: Path, size: int) -> Iterator[Batch]:
     """The lines of a file or of standard input. Raises CommandError."""
     try:
-        yield from read_batches(Path("/dev/stdin") if path == STANDARD_INPUT else path, size=size)
+        source = Path("/dev/stdin") if path == STANDARD_INPUT else path
+        yield from one_a_line(read_batches(source, size=size))
     except UnreadableError as error:
         raise CommandError(error.located(path)) from None
 
@@ -423,4 +450,4 @@ def events_in(lines: Iterable[bytes], report: Report, name: str = "log") -> Iter
     numbering = Numbering(report)
     left = (each for each in enumerate(lines, 1) if not each[1].isspace())
     batches = iter(lambda: list(islice(left, AHEAD // LINE)), [])
-    return numbering.checked(LogFile(name, report, numbering).events(batches))
+    return numbering.checked(LogFile(name, report, numbering).events(one_a_line(batches)))

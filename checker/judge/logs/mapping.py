@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from importlib.resources import files
 from pathlib import Path
 from typing import Any
@@ -11,15 +12,17 @@ import orjson
 
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.inputs import UnreadableError, read_toml, shipped_toml
-from malachi_model.checker.judge.logs import events
+from malachi_model.checker.judge.logs import events, otlp
 from malachi_model.checker.judge.logs.events import (
     KIND_OF,
     Header,
     Line,
     header_of,
-    holds_event,
     json_of,
 )
+from malachi_model.checker.judge.logs.otlp import UNDECODED
+from malachi_model.checker.judge.logs.patterns import pattern_of
+from malachi_model.checker.judge.logs.times import UNITS, converted
 from malachi_model.checker.protocol.terms import MalformedError, fields, items, only, text, wrong
 from malachi_model.checker.wording import unknown
 
@@ -31,13 +34,12 @@ CONVERSIONS: Mapping[str, Callable[[Any], Any]] = {
     "int": lambda value: json_of(b"%d" % int(str(value))),
     "text": str,
     "json": lambda value: json_of(value.encode()) if isinstance(value, str) else value,
-    "s": lambda value: float(value) * 1e3,
-    "us": lambda value: float(value) / 1e3,
-    "ns": lambda value: float(value) / 1e6,
+    **{unit: partial(converted, unit=unit) for unit in UNITS},
 }
 SEPARATOR = re.compile(r"""[\s,;|)\]}"']|[.:](?!\S)|$""")
 """What may follow the last field of an event in a line of text."""
-UNDECODED = "\N{REPLACEMENT CHARACTER}"
+Item = Line | otlp.Cut | Exception
+"""What a line or a record holds: an object, text that may be a lost event, or damage."""
 Template = Callable[[Line], Any]
 """Makes a value of a line of the log."""
 
@@ -83,15 +85,17 @@ def reference_of(term: str) -> Template:
         raise MalformedError(unknown("conversion", conversion, CONVERSIONS))
 
     def look_up(line: Line) -> object:
-        values = (looked_up(line, each) for each in paths.split("|"))
-        value = next((each for each in values if each is not MISSING), MISSING)
-        if value is MISSING:
+        values = [one for each in paths.split("|") if (one := looked_up(line, each)) is not MISSING]
+        value = next((each for each in values if each is not None), None)
+        if value is None and values and not conversion:
+            return None
+        if value is None:
             if term.endswith("?"):
                 return MISSING
             raise MalformedError(f"the mapping asks for {term}, which the line does not have")
         try:
             return CONVERSIONS[conversion](value) if conversion else value
-        except (TypeError, ValueError):
+        except (TypeError, ValueError, OverflowError):
             raise MalformedError(f"the mapping asks for {term}, which is {value!r:.60}") from None
 
     return look_up
@@ -125,7 +129,7 @@ class Rule:
             }
         made: Line = self.template(line)
         whole = fields(made.pop("from", {}), "from")
-        return made | whole
+        return made | {key: one for key, one in whole.items() if one is not None or key not in made}
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,12 +165,13 @@ class LogMapping:
                 start, end = found.span()
         return not (self.skips(said[:start]) and self.skips(said[end:]))
 
-    def lines_of(self, value: Line | None, raw: bytes) -> list[Line]:
+    def lines_of(self, value: Line | None, raw: bytes) -> list[Item]:
         """What a line of the log stands for; an empty object for each record that is no event."""
         if value and is_footer(value):
             return [value]
         if self.is_otlp:
-            return [self._mapped(*each) for each in log_records(value or {})]
+            is_repaired = UNDECODED.encode() not in raw
+            return list(self._records(value or {}, is_repaired=is_repaired))
         said = raw.decode(errors="replace").rstrip("\r\n")
         if value is None and self._has_two(said):
             raise MalformedError("two events stand on this line; both are taken for lost")
@@ -179,6 +184,28 @@ class LogMapping:
         if UNDECODED in said and UNDECODED.encode() not in raw and UNDECODED in str(line):
             raise MalformedError("a field of this event is not UTF-8: save the file as UTF-8")
         return [line]
+
+    def _records(self, request: Line, *, is_repaired: bool) -> Iterator[Item]:
+        """Yield what each record of an export request stands for."""
+        try:
+            for record in otlp.records_of(request):
+                try:
+                    yield self._record(record, is_repaired=is_repaired)
+                except (MalformedError, RecursionError) as error:
+                    yield error
+        except MalformedError as error:
+            yield error
+
+    def _record(self, record: Line, *, is_repaired: bool) -> Item:
+        given, said = otlp.with_plain_values(record)
+        line = self._mapped(given, said)
+        name = line.get("event")
+        if isinstance(name, str) and name not in KIND_OF and otlp.OWN.isdisjoint(line):
+            return {}
+        if name and is_repaired and UNDECODED in said + str(given["attributes"]):
+            raise MalformedError("a field of this event is not UTF-8")
+        is_cut = not line and isinstance(given["body"], otlp.Cut) and not self.skips(said)
+        return given["body"] if is_cut else line
 
     def _is_run_into(self, said: str) -> bool:
         """Whether an event ends with a field, and other text follows without a separator."""
@@ -204,56 +231,6 @@ def is_footer(value: Line | None) -> bool:
     return value is not None and value.keys() == {"footer"}
 
 
-def log_records(request: Line) -> Iterator[tuple[Line, str]]:
-    """The records in a line of OpenTelemetry's JSON, with plain values; and each body as text."""
-    for resource in objects(request, "resourceLogs"):
-        shared = plain_pairs(fields(resource.get("resource", {}), "resource"), "attributes")
-        for scope in objects(resource, "scopeLogs"):
-            for record in objects(scope, "logRecords"):
-                body = plain(record.get("body", {}))
-                held = object_of(body) if isinstance(body, str) else body
-                line = {key: one for key, one in record.items() if one not in ("0", 0)} | {
-                    "resource": shared,
-                    "scope": scope.get("scope", {}),
-                    "attributes": plain_pairs(record, "attributes"),
-                    "body": held,
-                }
-                yield line, str(held if str(body).startswith('{"') else body)
-
-
-def object_of(body: str) -> object:
-    """The JSON that a body is, or the event that a logger has put text around; else the text."""
-    if not body.startswith('{"') and not holds_event(body):
-        return body
-    try:
-        return json_of(body[body.find("{") : body.rfind("}") + 1].encode())
-    except orjson.JSONDecodeError as error:
-        raise MalformedError(f"a body is not JSON: {error.msg}") from None
-
-
-def objects(term: Line, key: str) -> list[Line]:
-    """A list of objects, which may be left out if it is empty."""
-    return [fields(each, key) for each in items(term.get(key, []), key)]
-
-
-def plain_pairs(term: Line, key: str) -> Line:
-    """A list of keys and values as an object."""
-    return {text(one.get("key"), key): plain(one.get("value", {})) for one in objects(term, key)}
-
-
-def plain(value: Any) -> Any:  # noqa: ANN401 # any value of JSON
-    """A value without the name of its type. OpenTelemetry writes whole numbers as text."""
-    match value:
-        case {"intValue": str(digits)} if re.fullmatch("-?[0-9]{1,19}", digits):
-            return CONVERSIONS["int"](digits)
-        case {"arrayValue": dict(inside)}:
-            return [plain(each) for each in objects(inside, "values")]
-        case {"kvlistValue": dict(inside)}:
-            return plain_pairs(inside, "values")
-        case _:
-            return next(iter(fields(value, "value").values()), None)
-
-
 def flattened(table: Line, prefix: str = "") -> Iterator[tuple[str, object]]:
     """The values of a table by their paths: TOML makes tables of keys with dots."""
     for key, value in table.items():
@@ -272,14 +249,6 @@ def rule_of(given: Line) -> Rule:
     return Rule(dict(flattened(when)), pattern_of(pattern, "match"), template_of(given))
 
 
-def pattern_of(term: Any, name: str) -> re.Pattern[str] | None:  # noqa: ANN401 # any value of JSON
-    """A regular expression, if one is given."""
-    try:
-        return None if term is None else re.compile(text(term, name))
-    except re.error as error:
-        raise MalformedError(f"{name} is no regular expression: {error}") from None
-
-
 def mapping_of(content: Line) -> LogMapping:
     """The mapping that a file holds. Raises MalformedError."""
     content = orjson.loads(orjson.dumps(content))  # dates become text
@@ -292,7 +261,8 @@ def mapping_of(content: Line) -> LogMapping:
     if "header" in content:
         header = header_of({"format": events.FORMAT, **fields(content["header"], "header")})
     shared = fields(content.get("fields", {}), "fields")
-    rules = tuple(rule_of(shared | each) for each in objects(content, "events"))
+    tables = [fields(each, "events") for each in items(content.get("events", []), "events")]
+    rules = tuple(rule_of(shared | each) for each in tables)
     if not rules:
         raise MalformedError("it has no [[events]]")
     return LogMapping(header, "envelope" in content, rules, pattern_of(content.get("skip"), "skip"))
@@ -302,7 +272,7 @@ def read_mapping(name: str) -> LogMapping:
     """The mapping in a file, or one that ships. Raises CommandError."""
     path = Path(name)
     try:
-        if name.isalpha() and not path.exists() and (files(PACKAGE) / f"{name}.toml").is_file():
+        if name.isalpha() and not path.is_file() and (files(PACKAGE) / f"{name}.toml").is_file():
             return mapping_of(shipped_toml(PACKAGE, f"{name}.toml"))
         return mapping_of(read_toml(path))
     except UnreadableError as error:

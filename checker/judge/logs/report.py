@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.exits import Exit, worst
 from malachi_model.checker.judge.logs.events import FRONTEND_KINDS, ROLE_OF, ROLES, Header, Place
-from malachi_model.checker.wording import counted
+from malachi_model.checker.wording import counted, in_brief
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
@@ -104,6 +104,10 @@ class Report:
     """What was found so far."""
 
     events: int = 0
+    produces: int = 0
+    """How many calls of `produce` and `produce_plan` are logged."""
+    acknowledged: int = 0
+    """How often a frontend heard that a batch is stored."""
     impossible: list[Violation] = field(default_factory=list)
     """The earliest first."""
     harm: list[Violation] = field(default_factory=list)
@@ -212,6 +216,8 @@ class Report:
                 reason = f"the kinds of {self.lacking[kind]} lack {kind}"
             elif absent := sorted(roles_of(name) - self.nodes.keys()):
                 reason = f"no {absent[0]} is logged"
+            elif name == "durability" and self.produces and not self.acknowledged:
+                reason = f"nothing is acknowledged in {counted(self.produces, 'produce')}"
             yield Share(name, judged, total, reason if reason or total else IDLE)
 
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
@@ -220,7 +226,7 @@ class Report:
         By default those are all that had an occasion: a night may pass without a heal.
         """
         if required is None:
-            required = [each.law for each in self.shares() if each.reason != IDLE]
+            required = [each.law for each in self.shares() if each.reason != IDLE] or LAWS
         codes = [code for code, _ in self.flaws.values()]
         if self.impossible or (self.harm and not allows_harm):
             codes.append(Exit.BROKEN)
@@ -255,7 +261,9 @@ class Report:
                 yield f"  {law:<11} {share} judged: {reason}"
         if self.events and not self.impossible:
             yield from [f"No event puts these laws to the test: {', '.join(idle)}"] if idle else ()
-            yield "Logged: " + ", ".join(listing(*each) for each in sorted(self.nodes.items()))
+            nodes = ", ".join(listing(*each) for each in sorted(self.nodes.items()))
+            calls = f"; {counted(self.produces, 'produce')}, {self.acknowledged:,} acknowledgements"
+            yield f"Logged: {nodes}{calls if self.produces else ''}"
         said = f"{counted(self.events, 'event')}: {self.counts['impossible'] or 'none'} impossible"
         if self.harm:
             said += f"; harm in {counted(self.counts['harm'], 'segment')}"
@@ -280,5 +288,5 @@ class Report:
 
 def listing(role: str, nodes: set[str]) -> str:
     """The nodes of a role, so that a reader sees whose file was forgotten."""
-    names = sorted(nodes)[:TOLD] + ["..."] * (len(nodes) > TOLD)
+    names = [in_brief(each, 80) for each in sorted(nodes)[:TOLD]] + ["..."] * (len(nodes) > TOLD)
     return f"{counted(len(nodes), role)} ({', '.join(names)})"

@@ -2,6 +2,7 @@
 
 from malachi_model.checker.judge.logs.events import FORMAT, FRONTEND_KINDS, KINDS, MODES
 from malachi_model.checker.judge.logs.stamps import stamp_schema
+from malachi_model.checker.judge.logs.times import UNITS
 from malachi_model.checker.protocol.codecs import Schema
 from malachi_model.checker.protocol.forms import NOUNS
 from malachi_model.checker.protocol.recorded import ARGUMENTS
@@ -19,7 +20,7 @@ from malachi_model.checker.protocol.schemas import (
     said,
 )
 
-TIME = said("Milliseconds, or a date of RFC 3339.", {"type": ["number", "string"]})
+TIME = said("A number in the header's unit, or a date of RFC 3339.", {"type": ["number", "string"]})
 REPLY = said('As in a recording: "ok", {"ok": ...}, {"error": ...}, or a plain value.', {})
 HEADER = line(
     {"format": {"const": FORMAT}},
@@ -27,6 +28,7 @@ HEADER = line(
     mode={"enum": list(MODES)},
     skew_ms=said("By how much a clock is off at most.", COUNT),
     since=TIME,
+    time_unit=said("The unit of times that are numbers. The default is ms.", {"enum": list(UNITS)}),
     vnodes=said("Each vnode with its token.", array(row(WORD, WHOLE))),
     segment_max_bytes=COUNT,
     placement={"enum": ["phash2", "own"]},

@@ -234,6 +234,7 @@ class Segments:
     def acknowledge(self, event: Event, segment_id: SegmentId, last: int, count: int = 1) -> None:
         """A frontend has heard that a batch of at least so many records is stored."""
         facts, place = self.of(segment_id, event.until), event.place
+        self._report.acknowledged += 1
         if facts.acknowledged is None or facts.acknowledged[0] <= last:
             facts.acknowledged = last + 1, place
         if facts.lowest is None or last - count + 1 < facts.lowest[0]:

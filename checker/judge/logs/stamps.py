@@ -22,6 +22,7 @@ from malachi_model.checker.judge.logs.events import (
     range_id_of,
     range_of,
     remembered,
+    without_nulls,
 )
 from malachi_model.checker.protocol.codecs import Schema, once
 from malachi_model.checker.protocol.forms import RANGE, form_of
@@ -441,8 +442,8 @@ def read_topic(term: Term, name: str) -> tuple[TopicName, TopicStamp]:
     given = fields(term, name)
     return TopicName(text(field(given, "name", name), f"{name}.name")), TopicStamp(
         TOPIC.decode(field(given, "topic", name), f"{name}.topic"),
-        flag(given.get("migrating", False), f"{name}.migrating"),
-        COMMITTED.decode(given.get("committed", {}), f"{name}.committed"),
+        flag(without_nulls(given).get("migrating", False), f"{name}.migrating"),
+        COMMITTED.decode(without_nulls(given).get("committed", {}), f"{name}.committed"),
     )
 
 
@@ -450,9 +451,9 @@ def read_stamp(term: Term, name: str, before: Stamp | None = None) -> Stamp:
     """A stamp. What it leaves out is as it was before."""
     given = fields(term, name)
     ranges, topics = ({}, {}) if before is None else ({**before.ranges}, {**before.topics})
-    for each in items(given["ranges"], name) if "ranges" in given else ():
+    for each in () if given.get("ranges") is None else items(given["ranges"], name):
         range_id, ranges[range_id] = read_range(each, name)
-    for each in items(given["topics"], name) if "topics" in given else ():
+    for each in () if given.get("topics") is None else items(given["topics"], name):
         topic, topics[topic] = read_topic(each, name)
     journal = given.get("journal")
     if journal is not None and type(journal) is not int:

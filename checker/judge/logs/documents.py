@@ -1,0 +1,72 @@
+"""Logs whose JSON is not one object a line: an array of objects, or indented objects."""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, islice
+
+from malachi_model.checker.inputs import LINE_BYTES, UnreadableError
+
+Batch = Sequence[tuple[int, bytes]]
+"""Lines with their numbers."""
+BEGINNING = re.compile(rb'\s*(\{\s*$|\[\s*(\]\s*$|\{\s*"|\{?\s*$))')
+"""The first line of such a log. A line of text such as `[info] ...` does not fit."""
+TOKEN = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[{}]')
+PUNCTUATION = b"[], \t\r\n"
+"""What an array has around its objects."""
+AT_ONCE = 512
+"""So many objects are handed on together. An array on one line may hold many more."""
+
+
+def one_a_line(batches: Iterable[Batch]) -> Iterator[Batch]:
+    """Yield the same log with each object on one line, numbered by the line where it begins.
+
+    Raises UnreadableError for an object that is longer than a line may be.
+    """
+    left = filter(None, batches)
+    first = next(left, None)
+    if first is None or not BEGINNING.match(first[0][1]):
+        yield from chain([first or ()], left)
+        return
+    joiner = Joiner()
+    for batch in chain([first], left):
+        found = (each for number, raw in batch for each in joiner.take(number, raw))
+        while some := list(islice(found, AT_ONCE)):
+            yield some
+    if joiner.held:
+        yield [(joiner.begun, bytes(joiner.held))]  # without a line end, so it counts as cut off
+
+
+class Joiner:
+    """Collects the lines of one object."""
+
+    def __init__(self) -> None:
+        self.held = bytearray()
+        self.begun = 0
+        self._depth = 0
+
+    def take(self, number: int, raw: bytes) -> Iterator[tuple[int, bytes]]:
+        """Yield the objects that end in a line, and any text between them."""
+        start = 0
+        for token in TOKEN.finditer(raw):
+            if token[0] == b"{":
+                if not self._depth:
+                    yield from text_in(number, raw[start : token.start()])
+                    self.begun, start = number, token.start()
+                self._depth += 1
+            elif token[0] == b"}" and self._depth:
+                self._depth -= 1
+                if not self._depth:
+                    yield self.begun, bytes(self.held) + raw[start : token.end()] + b"\n"
+                    self.held, start = bytearray(), token.end()
+        if not self._depth:
+            yield from text_in(number, raw[start:])
+            return
+        self.held += raw[start:].strip() + b" "
+        if len(self.held) > LINE_BYTES:
+            raise UnreadableError(f"an object is longer than {LINE_BYTES >> 20} MiB", self.begun)
+
+
+def text_in(number: int, between: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield what is outside all objects as a line, unless it only belongs to the array."""
+    if said := between.strip(PUNCTUATION):
+        yield number, said + b"\n"

@@ -1,0 +1,145 @@
+"""Broker names that are not strings, such as Erlang's `{name, node}`.
+
+The reference names a broker by a string. So each such name in an event is replaced by one string,
+the same in all files. The first broker on a node gets the node's name: the events of its store may
+then name either the broker or the node.
+"""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+from malachi_model.checker.exits import Exit
+from malachi_model.checker.judge.logs.events import KIND_OF, STORE_KINDS, Line
+from malachi_model.checker.judge.logs.report import Report
+from malachi_model.spec.commands import RegisterSegment, SetSegmentReplicas
+
+KEPT = 4096
+"""So many brokers are named after their nodes. Later ones keep their whole names."""
+REPLICAS_AT = {RegisterSegment.tag: 3, SetSegmentReplicas.tag: 2}
+"""Where a command has its replicas."""
+FIELDS = ("args", "options", "command", "reply")
+"""The fields of an event that may name brokers, beside effects and stamps."""
+
+
+class Names:
+    """The strings that stand for the brokers of one cluster."""
+
+    def __init__(self, report: Report) -> None:
+        self._report = report
+        self._known: dict[str, str] = {}
+        self._taken: set[str] = set()
+        self._shared: set[str] = set()
+        """The nodes that have several brokers."""
+        self._stores: set[str] = set()
+        """The stores that were logged under a string."""
+        self._is_met = False
+
+    def rename(self, line: Line) -> bool:
+        """Replace the broker names in an event. Return whether there was one to replace."""
+        self._is_met, kind = False, KIND_OF[line["event"]]
+        if type(node := line.get("node", "")) is not str:
+            line["node"] = self._name_of(node)
+            self._is_met = False  # a frontend's name has no bearing on placement
+        elif kind in STORE_KINDS and node not in self._stores and len(self._stores) < KEPT:
+            self._stores.add(node)
+            self._check(node)
+        for key in () if kind == "read" or kind in STORE_KINDS else FIELDS:
+            if key in line:
+                self._in_term(line[key])
+        for key in ("before", "after", "state"):
+            if key in line:
+                self._in_stamp(line[key])
+        for effect in listed(line.get("effects")):
+            if type(effect) is dict:
+                self._in_term(effect.get("request"))
+                self._in_stamp(effect.get("view"))
+        return self._is_met
+
+    def _in_stamp(self, stamp: Any) -> None:  # noqa: ANN401 # any JSON value
+        for one in listed(stamp.get("ranges")) if type(stamp) is dict else ():
+            if type(one) is dict:
+                for row in (one.get("head"), *listed(one.get("segments"))):
+                    if type(row) is list and row:
+                        self._in_list(row[-1])
+                if roll := listed(one.get("roll")):
+                    roll[2:3] = map(self._name_of, roll[2:3])
+
+    def _in_term(self, term: Any) -> None:  # noqa: ANN401 # any JSON value
+        """Look into arguments, replies and commands."""
+        if type(term) is dict:
+            self._in_object(term)
+        elif type(term) is list and term:
+            if type(term[0]) is str and (at := REPLICAS_AT.get(term[0], 0)) and at < len(term):
+                self._in_list(term[at])
+            for each in term:
+                if type(each) is list or type(each) is dict:
+                    self._in_term(each)
+
+    def _in_object(self, term: Line) -> None:
+        for key, each in term.items():
+            if type(each) is not list and type(each) is not dict:
+                continue
+            if key == "primary":
+                term[key] = self._name_of(each)
+            elif key in {"replica_set", "brokers"}:
+                self._in_list(each)
+            elif key in {"attributes", "broker_attributes"}:
+                term[key] = self._by_name(each)
+            elif key != "records":
+                self._in_term(each)
+
+    def _by_name(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
+        """Return a map by broker as an object. With names that are no strings it comes as pairs."""
+        if type(pairs) is not list or any(type(each) is not list for each in pairs):
+            return pairs
+        for each in filter(None, pairs):
+            each[0] = self._name_of(each[0])
+        is_map = all(len(each) == len(("name", "value")) and type(each[0]) is str for each in pairs)
+        return dict(pairs) if is_map else pairs
+
+    def _in_list(self, names: Any) -> None:  # noqa: ANN401 # any JSON value
+        for each in listed(names):
+            if type(each) is not str:
+                names[:] = map(self._name_of, names)
+                return
+
+    def _name_of(self, term: object) -> object:
+        """Return the string for a name. What is no name is left for its reader to refuse."""
+        if not term or not isinstance(term, list | dict):
+            return term
+        self._is_met, whole = True, json.dumps(term, sort_keys=True, ensure_ascii=False)
+        if whole not in self._known and len(self._known) < KEPT:
+            node = node_of(term) or whole
+            self._known[whole] = whole if node in self._taken else node
+            if node in self._taken:
+                self._shared.add(node)
+                self._check(node)
+            self._taken.add(node)
+        return self._known.get(whole, whole)
+
+    def _check(self, node: str) -> None:
+        if node in self._shared and node in self._stores:
+            said = f"several brokers run on {node:.80}, and a store's event names only that node"
+            self._report.flawed("stores", Exit.UNDETERMINED, f"{said}: name its broker there")
+
+
+def listed(term: object) -> list[Any]:
+    """Return a list as it is, and an empty one for anything else."""
+    return term if type(term) is list else []
+
+
+def node_of(name: object) -> str | None:
+    """Return the node in a broker's name: its last string with an @, or else its final string."""
+    parts = list(leaves(name))
+    nodes = [each for each in parts if type(each) is str and "@" in each] or parts[-1:]
+    return nodes[-1] if nodes and type(nodes[-1]) is str else None
+
+
+def leaves(term: object) -> Iterator[object]:
+    """Yield the plain values in a term, in their order."""
+    if isinstance(term, list | dict):
+        for each in term.values() if isinstance(term, dict) else term:
+            yield from leaves(each)
+    else:
+        yield term

@@ -1,0 +1,101 @@
+"""The records in an export request of OpenTelemetry's JSON.
+
+A request mixes events with the records of other software. Each record is read by itself, so that
+none can take its neighbours with it. As in all JSON of protobuf, null is a field that is left out.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import orjson
+
+from malachi_model.checker.judge.logs.events import Line, holds_event, json_of
+from malachi_model.checker.protocol.terms import MalformedError, fields, items
+
+OWN = frozenset(
+    {"args", "reply", "effects", "before", "after", "segment", "command", "state", "incarnation"}
+)
+"""Fields that tell an event from a foreign record that also has an `event`."""
+FIRST_KEY = re.compile(r'\{\s*"([^"]*)("?)')
+ESCAPE = re.compile(r"(?i)(\\ud[89ab]..\\ud[c-f]..)|(\\ud[89a-f]..)|\\.")
+"""An escape in a string. Its second group is half of a surrogate pair."""
+UNDECODED = "\N{REPLACEMENT CHARACTER}"
+
+
+class Cut(str):
+    """A body that begins as a JSON object and is none. It may be foreign, or a lost event."""
+
+    __slots__ = ()
+
+
+def repaired(raw: bytes) -> bytes:
+    """Return a request with a placeholder for each character that was cut in half."""
+    said = raw.decode(errors="replace")
+    return ESCAPE.sub(lambda found: UNDECODED if found[2] else found[0], said).encode()
+
+
+def records_of(request: Line) -> Iterator[Line]:
+    """Yield each record, with its resource and scope. Raises MalformedError for the envelope."""
+    for resource in objects(request, "resourceLogs"):
+        shared = plain_pairs(resource.get("resource"), "attributes")
+        for scope in objects(resource, "scopeLogs"):
+            for record in objects(scope, "logRecords"):
+                given = {key: one for key, one in record.items() if one not in ("0", 0, None)}
+                yield given | {"resource": shared, "scope": scope.get("scope") or {}}
+
+
+def with_plain_values(record: Line) -> tuple[Line, str]:
+    """Return a record as rules see it, and its body as text. Raises MalformedError."""
+    body = plain(record.get("body"))
+    held = object_of(body) if isinstance(body, str) else body
+    line = record | {"attributes": plain_pairs(record, "attributes"), "body": held}
+    return line, str(held if str(body).startswith('{"') else body)
+
+
+def object_of(body: str) -> object:
+    """Return the JSON that a body is, or the event that a logger has put text around, or the text.
+
+    Raises MalformedError for an event that is damaged.
+    """
+    begun = FIRST_KEY.match(body)
+    if not begun and not holds_event(body):
+        return body
+    try:
+        return json_of(body[body.find("{") : body.rfind("}") + 1].encode())
+    except orjson.JSONDecodeError as error:
+        is_foreign = begun and begun[2] and begun[1] not in OWN | {"event", "node", "footer"}
+        if is_foreign and not holds_event(body):
+            return Cut(body)
+        raise MalformedError(f"a body is not JSON: {error.msg}") from None
+
+
+def objects(term: Line, key: str) -> list[Line]:
+    """Return a list of objects, which may be left out or null. Raises MalformedError."""
+    return [fields(each, key) for each in items(term.get(key) or [], key) if each is not None]
+
+
+def plain_pairs(term: object, key: str) -> Line:
+    """Return a list of keys and values as an object, without what is no such pair."""
+    pairs = term.get(key) if isinstance(term, dict) else None
+    return {
+        one["key"]: plain(one.get("value"))
+        for one in (pairs if isinstance(pairs, list) else ())
+        if isinstance(one, dict) and isinstance(one.get("key"), str)
+    }
+
+
+def plain(value: Any) -> Any:  # noqa: ANN401 # any value of JSON
+    """Return a value without the name of its type. OpenTelemetry writes integers as strings."""
+    match value:
+        case {"intValue": str(digits)} if re.fullmatch("-?[0-9]{1,19}", digits):
+            return int(digits)
+        case {"arrayValue": dict(inside)}:
+            values = inside.get("values")
+            return list(map(plain, values)) if isinstance(values, list) else []
+        case {"kvlistValue": dict(inside)}:
+            return plain_pairs(inside, "values")
+        case dict():
+            return next((each for each in value.values() if each is not None), None)
+        case _:
+            return value

@@ -1,0 +1,51 @@
+"""The regular expressions of a mapping, also as PCRE, Elixir, Go and Java write them."""
+
+import re
+
+from malachi_model.checker.protocol.terms import MalformedError, Term, text
+
+CLASSES = {
+    "alnum": "a-zA-Z0-9",
+    "alpha": "a-zA-Z",
+    "blank": r" \t",
+    "digit": "0-9",
+    "graph": "!-~",
+    "lower": "a-z",
+    "print": " -~",
+    "punct": r"!-/:-@\[-`{-~",
+    "space": r"\s",
+    "upper": "A-Z",
+    "word": r"\w",
+    "xdigit": "0-9a-fA-F",
+}
+"""The classes of POSIX. Python would read `[[:digit:]]` as some letters and a bracket."""
+POSIX = re.compile(rf"\[:({'|'.join(CLASSES)}):\]")
+PIECE = re.compile(
+    r"""\\k[<{'](?P<again>\w+)[>}']
+      | \\.
+      | (?P<set>\[\^?\]?(?:\[:\w+:\]|\\.|[^\]\\])*+\]?)
+      | \(\?[<'](?P<group>\w+)[>']""",
+    re.VERBOSE | re.DOTALL,
+)
+"""What is written otherwise in Python, and the escapes and sets in which it is plain text."""
+
+
+def in_python(piece: re.Match[str]) -> str:
+    """Return a piece of a pattern in the syntax of `re`."""
+    if piece["group"]:
+        return f"(?P<{piece['group']}>"
+    if piece["again"]:
+        return f"(?P={piece['again']})"
+    if piece["set"]:
+        return "[" + POSIX.sub(lambda found: CLASSES[found[1]], piece[0][1:])
+    return {r"\z": r"\Z", r"\h": r"[ \t]"}.get(piece[0], piece[0])
+
+
+def pattern_of(term: Term, name: str) -> re.Pattern[str] | None:
+    """Return a compiled pattern, if one is given. Raises MalformedError."""
+    try:
+        return None if term is None else re.compile(PIECE.sub(in_python, text(term, name)))
+    except (re.error, OverflowError, ValueError) as error:
+        raise MalformedError(f"{name} is no regular expression: {error!s:.200}") from None
+    except RecursionError:
+        raise MalformedError(f"{name} is nested too deep: use fewer groups") from None
