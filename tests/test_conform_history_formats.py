@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import os
 from pathlib import Path
 from random import Random
 
@@ -116,6 +117,17 @@ def test_a_consumer_that_goes_on_from_a_committed_offset_is_given_records_again(
 
     assert saw(tmp_path, SENT, first, second) == Exit.OK
     assert saw(tmp_path, SENT, first + second) == Exit.OK
+
+
+def test_a_pipe_is_read_from_its_first_byte(tmp_path):
+    (tmp_path / "p").write_text(SENT)
+    (tmp_path / "c").write_text(consumer_log(ALL, [2], 0))
+    out, into = os.pipe()
+    with os.fdopen(into, "w") as pipe:
+        pipe.write(producer(stored("late", 4)))
+
+    with os.fdopen(out):
+        assert judged("--complete", tmp_path / "p", f"/dev/fd/{out}", tmp_path / "c") == Exit.BROKEN
 
 
 def test_a_consumer_that_goes_back_without_a_rebalance_delivers_again(

@@ -5,19 +5,16 @@ one key, because a partition has one order. What the offsets prove is told in th
 a record that was acknowledged at a lower offset is sent before one at a higher offset.
 """
 
-import shutil
-import sys
-import tempfile
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from malachi_model.checker.inputs import UnreadableError, read_lines
+from malachi_model.checker.inputs import UnreadableError, read_lines, rereadable
 from malachi_model.checker.judge.history import START, Consume, Ended, Event, HistoryError, Produce
 
 NEVER = float("inf")
@@ -380,21 +377,19 @@ class Source:
 
 @contextmanager
 def opened(paths: Sequence[Path]) -> Iterator[list[Source]]:
-    """Files by their paths; `-` is standard input, kept in a file, as files are read twice."""
+    """Files by their paths; `-` is standard input. Raises HistoryError."""
     for at, path in enumerate(paths):
         if any(path.exists() and path.samefile(each) for each in paths[:at] if each.exists()):
             raise HistoryError(f"{path} is given twice: name each file once")
     labels = [path.name for path in paths]
     if len(set(labels)) < len(labels):
         labels = list(map(str, paths))
-    with tempfile.TemporaryDirectory(prefix="malachi-") as folder:
+    with ExitStack() as stack:
         sources = []
         for path, label in zip(paths, labels, strict=True):
-            if str(path) == "-":
-                kept = Path(folder) / "input"
-                with kept.open("xb") as file:
-                    shutil.copyfileobj(sys.stdin.buffer, file)
-                sources.append(Source(kept, "standard input", "standard input"))
-            else:
-                sources.append(Source(path, str(path), label))
+            names = ("standard input",) * 2 if str(path) == "-" else (str(path), label)
+            try:
+                sources.append(Source(stack.enter_context(rereadable(path)), *names))
+            except UnreadableError as error:
+                raise HistoryError(f"{names[0]} cannot be read: {error}") from None
         yield sources
