@@ -150,7 +150,7 @@ def around(foreign, last=89, footer=None):
     reply = {"error": ["sealed", 90]} if last == 89 else {"ok": last}
     bodies = [header, fence(90), append(2, reply), {"footer": footer or {"events": 2}}]
     ours = [record(json.dumps(each), attributes=None, observedTimeUnixNano=None) for each in bodies]
-    return text_of([request(*ours[:2], foreign, *ours[2:])]).replace(b"LATIN", b"caf\xe9")
+    return text_of([request(*ours[:2], foreign, *ours[2:])]).replace(b"LATIN", b"Z\xfcrich")
 
 
 OTLP = ("--mapping", "otlp", "--require", "stores")
