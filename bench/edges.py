@@ -15,8 +15,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from malachi_model.checker.conform.exhaustive import Listener, Transition, read, term_of
+from malachi_model.checker.conform.exhaustive import Transition, read, term_of, transition_of
 from malachi_model.checker.protocol.calls import CALLS
+from malachi_model.checker.protocol.events import Event, Functions
 from malachi_model.checker.protocol.operations import OPERATIONS
 from malachi_model.checker.protocol.terms import MalformedError, text_of
 from malachi_model.checker.prove.calls import SCENES
@@ -51,12 +52,14 @@ def noted(
 
     def outer(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # any function
         args = [tuple(each) if isinstance(each, list) else each for each in given[: len(names)]]
-        listener = Listener(*given[len(names) :] or (None,))
+        effects = Functions({"command": given[-1]} if len(given) > len(names) else {})
         if len(given) > len(names):
-            given = (*given[: len(names)], listener.command)
+            given = (*given[: len(names)], effects.command)
         answered = function(front, *given)
-        pairs = tuple(zip(names, args, strict=True))
-        found.setdefault(Transition(op, front, pairs, listener.heard, front))
+        named = dict(zip(names, args, strict=True))
+        found.setdefault(
+            transition_of(Event("", op, named, tuple(effects.made), None, front, front))
+        )
         return answered
 
     return outer

@@ -31,6 +31,17 @@ def raft(
 
     It does so whatever the log answered, so the two can part where the view was behind.
     """
-    authority, reply = submit(authority, request, now)
-    view, _ = submit(view, request, now)
-    return authority, view, reply
+    authority, reply = raft_reply(authority, request, now)
+    return authority, raft_view(view, request, now), reply
+
+
+def raft_reply(
+    authority: View, request: Command, now: Millis | None = None
+) -> tuple[View, CommandReply]:
+    """[RNG-43] Apply a command in the shared log, which decides the reply."""
+    return submit(authority, request, now)
+
+
+def raft_view(view: View, request: Command, now: Millis | None = None) -> View:
+    """[RNG-43] Apply a command to the caller's own view, whatever the log answered."""
+    return submit(view, request, now)[0]

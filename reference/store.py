@@ -13,6 +13,7 @@ from malachi_model.spec.vocabulary import Broker, ByteSize, Count, Offset, Recor
 
 NO_QUORUM = Failed("no_quorum")
 """The batch may stand at the primary and at a minority all the same."""
+OUT_OF_RANGE = Failed("out_of_range")
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +85,30 @@ def read(log: Log, offset: Offset, at_most: Count) -> Records | Eof:
         if record.offset is not None and record.offset >= offset:
             found.append(record)
     return Records(tuple(found)) if found else Eof()
+
+
+def serve(copy: Log | None, offset: Offset, at_most: Count) -> Records | Eof | Failed:
+    """[RDG-35] Answer a read as a broker does: `eof` without a copy, an error below its start."""
+    if copy is None:
+        return Eof()
+    return OUT_OF_RANGE if offset < copy.start else read(copy, offset, at_most)
+
+
+def probe(copy: Log | None) -> tuple[Log, Offset, ByteSize] | None:
+    """[HEA-16] Return a copy with what its latch says, or None if it is open. It fences nothing."""
+    if copy is None or copy.latch is None:
+        return None
+    return copy, copy.latch.end, copy.latch.byte_size
+
+
+def come_back(log: Log) -> Log:
+    """[ROL-34] Return what a broker has of a log after its restart: the records and the latch."""
+    return log
+
+
+def remove(_copy: Log | None) -> Log | None:
+    """[HEA-23] Return what a broker keeps of a deleted copy: nothing, not even the latch."""
+    return None
 
 
 def cut(log: Log, edge: Offset) -> Log:

@@ -243,7 +243,7 @@ def test_a_clause_is_kept_where_it_is_cited() -> None:
 
 def test_what_the_reference_leaves_to_its_callers_is_kept_by_them() -> None:
     """[PRD-18] Nothing is done with a batch that failed."""
-    assert [place.file for place in keeping("PRD-18")] == ["checker/world/behaviours/rules.py"]
+    assert [place.file for place in keeping("PRD-18")] == ["reference/calling.py"]
 
 
 PLANE = "control plane"

@@ -8,12 +8,12 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.protocol.rules import NOW
+from malachi_model.checker.protocol.rules import Rules as SharedRules
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Goal
 from malachi_model.checker.world.assumptions import assumption_named
 from malachi_model.checker.world.behaviours.model import model_of as shared_world
-from malachi_model.checker.world.behaviours.rules import NOW
-from malachi_model.checker.world.behaviours.rules import Rules as SharedRules
 from malachi_model.checker.world.behaviours.worlds import world_named
 from malachi_model.checker.world.findings import (
     FINDINGS,

@@ -18,6 +18,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.protocol.rules import REFERENCE
 from malachi_model.checker.prove.obligations import CUT, law_names, obligations
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.proving import (
@@ -33,7 +34,6 @@ from malachi_model.checker.prove.refuting import KNOWN, REFUTED, has_rules, rule
 from malachi_model.checker.prove.running import Asked, Plain, Worker, ended, keep, kept, run_all
 from malachi_model.checker.prove.stand_ins import LazySeen
 from malachi_model.checker.prove.states import IDLE, STATES_BEFORE
-from malachi_model.checker.world.behaviours.rules import REFERENCE
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.projection import seen_by
 from malachi_model.spec.truth import Seen

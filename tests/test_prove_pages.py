@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 import pytest
 
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.prove.pages import consuming, one_read, streaming, waiting
 from malachi_model.checker.prove.paths import Given
 from malachi_model.checker.prove.proving import Obligation, again
@@ -20,7 +21,6 @@ from malachi_model.checker.prove.refuting import has_rules, rules_of
 from malachi_model.checker.prove.running import told
 from malachi_model.checker.prove.stand_ins import Run
 from malachi_model.checker.world.behaviours.parts import BROKERS, RANGE, segment_of
-from malachi_model.checker.world.behaviours.rules import Rules
 from malachi_model.reference import reading as reading_machine
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend

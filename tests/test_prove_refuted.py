@@ -13,6 +13,7 @@ from malachi_model.checker.commands import prove as command
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.prove import Outcome, write_text
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.protocol.rules import REFERENCE, Rules, exchanged
 from malachi_model.checker.prove.obligations import law_names, obligations
 from malachi_model.checker.prove.proving import (
     LISTING_LAWS,
@@ -26,8 +27,8 @@ from malachi_model.checker.prove.running import Asked, Plain, Worker
 from malachi_model.checker.prove.running import run as run_task
 from malachi_model.checker.prove.states import TAKEN_OUT
 from malachi_model.checker.search.explore import Options, search
-from malachi_model.checker.world.behaviours.rules import REFERENCE, Rules
 from malachi_model.checker.world.behaviours.settings import World
+from malachi_model.checker.world.findings import called_alone
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Dispatch, Offset
 from tests.schemas import validator
@@ -292,7 +293,9 @@ def test_what_only_large_numbers_break_is_reached_with_large_numbers() -> None:
     """[PRD-23] No run of small batches breaks the law; a batch of a million records does."""
     law = "an_answer_only_raises_the_counter"
 
-    found = reach(Rules(adopt_answer=adopt_below_a_million), {law}, 1, 200)
+    found = reach(
+        exchanged(REFERENCE, {"adopt_answer": called_alone(adopt_below_a_million)}), {law}, 1, 200
+    )
 
     assert found.traces[law].moves[-1].label.endswith("ends at 1000000")
     assert sum(found.numbers[law][f"{name}.1.records"] for name in ("f1", "f2")) > 1_000_000

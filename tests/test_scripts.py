@@ -8,9 +8,9 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit, explained
+from malachi_model.checker.protocol.rules import RAFT
 from malachi_model.checker.wording import MistakeError
 from malachi_model.checker.world import entries
-from malachi_model.checker.world.behaviours.rules import RAFT
 from malachi_model.checker.world.behaviours.settings import Script
 from malachi_model.checker.world.behaviours.worlds import worlds
 from malachi_model.checker.world.clients import steps

@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 
+from malachi_model.checker.protocol.rules import REFERENCE, Rules, exchanged
 from malachi_model.checker.prove.integers import Atom, NotSymbolicError, Number, deciding, unknown
 from malachi_model.checker.prove.offered import refusal
 from malachi_model.checker.prove.regions import EVERYWHERE, NOWHERE, Regions
@@ -23,11 +24,11 @@ from malachi_model.checker.search.breadth_first import Search, search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Limits
 from malachi_model.checker.world.behaviours.model import model_of
-from malachi_model.checker.world.behaviours.rules import REFERENCE, Rules
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.stepping import owner_of
 from malachi_model.checker.world.behaviours.worlds import model_named
 from malachi_model.checker.world.defects import DEFECTS
+from malachi_model.checker.world.findings import called_alone
 from malachi_model.checker.world.scopes import SCOPES, scope_named
 from malachi_model.reference import producing, store
 from malachi_model.reference.frontend import Frontend
@@ -61,7 +62,11 @@ def fence_with_short_bytes(log: Log) -> tuple[Log, Offset, ByteSize]:
 
 def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records() -> None:
     """[PRD-23] The searches on small batches hold, and say nothing of large ones."""
-    model = model_of("million", ONE_SEGMENT, Rules(adopt_answer=adopt_below_a_million))
+    model = model_of(
+        "million",
+        ONE_SEGMENT,
+        exchanged(REFERENCE, {"adopt_answer": called_alone(adopt_below_a_million)}),
+    )
 
     small = search(replace(model, goals=(), limits=()))
     found = search_all_integers(model)
@@ -222,7 +227,9 @@ def test_what_needs_the_value_of_an_unknown_integer_is_refused() -> None:
     def counting(front: Frontend, dispatch: Dispatch, last: Offset) -> tuple[Frontend, bool]:
         return REFERENCE.adopt_answer(front, dispatch, Offset(len(range(last)) + 0))
 
-    model = model_of("counting", ONE_SEGMENT, Rules(adopt_answer=counting))
+    model = model_of(
+        "counting", ONE_SEGMENT, exchanged(REFERENCE, {"adopt_answer": called_alone(counting)})
+    )
 
     with pytest.raises(NotSymbolicError, match="was asked for"):
         search_all_integers(model)
@@ -234,7 +241,9 @@ def test_a_fault_on_a_way_that_some_state_takes_is_raised() -> None:
             raise ArithmeticError(str(dispatch.count))
         return REFERENCE.adopt_answer(front, dispatch, last)
 
-    model = model_of("failing", ONE_SEGMENT, Rules(adopt_answer=failing))
+    model = model_of(
+        "failing", ONE_SEGMENT, exchanged(REFERENCE, {"adopt_answer": called_alone(failing)})
+    )
 
     with pytest.raises(Exception, match="ArithmeticError"):
         search_all_integers(model)

@@ -4,15 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.protocol.rules import REFERENCE, Rules, exchanged
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.world.behaviours.model import model_of
 from malachi_model.checker.world.behaviours.progress import FAIR
-from malachi_model.checker.world.behaviours.rules import REFERENCE, Rules
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.worlds import model_named
 from malachi_model.checker.world.defects import FAULTS
-from malachi_model.checker.world.seeding import exchanged
 from malachi_model.reference import refreshing
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import Offset, RangeId, Sequence

@@ -60,7 +60,7 @@ FUNCTIONS: Mapping[str, Callable[..., object]] = {
     "store_append": store.append,
     "store_force": store.append_past_latch,
     "store_fence": store.fence,
-    "authority_command": vnodes.command,
+    "authority_command": vnodes.submit,
 }
 """By the name of the call, also what others do to the stores and the control plane."""
 ALPHABET = string.digits + string.ascii_lowercase
@@ -155,7 +155,7 @@ class Listener:
                 self._tell = frame
                 held = list(frame.f_locals.values())
                 self.heard[-1].told.append(Told(held[-1]))
-        elif code is _code(vnodes.command) and self.heard[-1].told[-1].applied is None:
+        elif code is _code(vnodes.submit) and self.heard[-1].told[-1].applied is None:
             # In the mode raft the caller's view takes the command too: the first is the plane's.
             self._command = self._command or frame
 

@@ -12,6 +12,7 @@ from malachi_model.checker.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.output import complain, own, progress_line, say, write_json
 from malachi_model.checker.pages.explanations import laws as known_laws
 from malachi_model.checker.pages.traces import story
+from malachi_model.checker.protocol.rules import REFERENCE
 from malachi_model.checker.prove import running as keeping
 from malachi_model.checker.prove.obligations import CUT, clause_of_law, law_names, obligations
 from malachi_model.checker.prove.pages import LAW_NAMES
@@ -23,7 +24,6 @@ from malachi_model.checker.search.cache import why_not_kept
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.wording import counted, unknown
-from malachi_model.checker.world.behaviours.rules import REFERENCE
 from malachi_model.checker.world.defects import defect_named
 from malachi_model.checker.world.formatting import of_one_range
 

@@ -21,9 +21,9 @@ from malachi_model.checker.protocol.calls import (
     Run,
 )
 from malachi_model.checker.protocol.operations import OPERATIONS, Operation, operation_with
+from malachi_model.checker.protocol.rules import Function
 from malachi_model.checker.world.defects import FAULTS
 from malachi_model.checker.world.faults import reading
-from malachi_model.checker.world.seeding import Function
 from malachi_model.reference import producing, rolling
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
@@ -50,7 +50,6 @@ READS = ("read", "read_consume", "stream_history", "read_history")
 MADE_IN: Mapping[str, tuple[str, ...]] = {
     "record_fence": BOTH,
     "produce_plan": PRODUCES,
-    "heal": HEALS,
     "apply_heal_reply": HEALS,
     "is_awaiting_fence": ("awaiting_fence", "range_awaiting_fence"),
     "D55": ("read",),

@@ -176,7 +176,7 @@ class Call:
         known, given = {**self.later, **args} if self.later else args, {}
         for name, told in self._told:
             given[name] = known[told]
-        for name, kind in self._reached:
+        for name, kind in self.reached:
             given[name] = getattr(effects, kind)
         return self.function(front, **given)
 
@@ -189,14 +189,14 @@ class Call:
         those of the first kind, and the others happen as they do. So does what a call has gained
         later.
         """
-        reached = {name: getattr(effects, kind) for name, kind in self._reached}
+        reached = {name: getattr(effects, kind) for name, kind in self.reached}
         rest = {
             name: args.get(told, self.later[told])
             for name, told in self._told
             if told in self.later
         }
         told = [(name, told) for name, told in self._told if told not in self.later]
-        own = [name for name, kind in self._reached if kind in self.effects[:1]]
+        own = [name for name, kind in self.reached if kind in self.effects[:1]]
         names = [*(name for name, _ in told), *own]
 
         def original(seen: Frontend, *given: object) -> Any:  # noqa: ANN401 # of any call
@@ -222,7 +222,7 @@ class Call:
         )
 
     @cached_property
-    def _reached(self) -> tuple[tuple[str, Kind], ...]:
+    def reached(self) -> tuple[tuple[str, Kind], ...]:
         """The parameters that are effects, with their kinds."""
         return tuple((each, EFFECTS[each]) for each in self._parameters if each in EFFECTS)
 
@@ -240,6 +240,18 @@ class Call:
         if get_args(answered)[0] is Frontend:
             return lambda _, found: found
         return lambda _, found: (found[1], found[0])
+
+    @cached_property
+    def unsort(self) -> Callable[[Frontend, Any], Any]:
+        """The inverse of `sort`: returns the frontend and the reply as the function does."""
+        answered = self._types["return"]
+        if self.is_query:
+            return lambda _, reply: reply
+        if get_origin(answered) is not tuple:
+            return lambda front, reply: front if isinstance(reply, Ok) else reply
+        if get_args(answered)[0] is Frontend:
+            return lambda front, reply: (front, reply)
+        return lambda front, reply: (reply, front)
 
 
 OPTIONS = tuple(each.name for each in fields(Options) if not each.name.endswith("_fun"))

@@ -15,6 +15,7 @@ from dataclasses import replace
 from functools import cache
 from typing import TYPE_CHECKING, cast
 
+from malachi_model.checker.protocol.rules import REFERENCE, Rules
 from malachi_model.checker.prove import pages
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.proving import (
@@ -35,7 +36,6 @@ from malachi_model.checker.prove.proving import (
 )
 from malachi_model.checker.prove.states import FORMS, Entries, StateDrawer, entries_of, listing
 from malachi_model.checker.world.behaviours.parts import BROKERS, RANGE, Reading, segment_of
-from malachi_model.checker.world.behaviours.rules import REFERENCE, Rules
 from malachi_model.checker.world.projection import listing_of, seen_by, stored_in
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment, SealSegment

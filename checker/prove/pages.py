@@ -31,6 +31,7 @@ from dataclasses import dataclass, fields, replace
 from enum import Enum
 from typing import TYPE_CHECKING, cast
 
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.proving import Claim, Obligation, Taken, claim, laws_in
 from malachi_model.checker.prove.readers import (
@@ -57,7 +58,6 @@ from malachi_model.checker.prove.readers import (
 )
 from malachi_model.checker.prove.stand_ins import Run
 from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
-from malachi_model.checker.world.behaviours.rules import Rules
 from malachi_model.reference import reading as machine
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.laws import reading

@@ -31,6 +31,7 @@ from itertools import combinations
 from types import ModuleType
 from typing import cast
 
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.prove.paths import Draw, Explorer, Given, drawing
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.stand_ins import measuring
@@ -51,7 +52,6 @@ from malachi_model.checker.world.behaviours.parts import (
     Sent,
     segment_of,
 )
-from malachi_model.checker.world.behaviours.rules import Rules
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.invariants import clause_cited
 from malachi_model.checker.world.projection import closing_in, listing_of, seen_by, stored_in

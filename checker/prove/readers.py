@@ -12,9 +12,9 @@ its counter of a range is at the end of the listed segments or above.
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
+from malachi_model.checker.protocol.rules import NOW
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.stand_ins import Run
-from malachi_model.checker.world.behaviours import rules as sharing
 from malachi_model.checker.world.behaviours.model import first_view
 from malachi_model.checker.world.behaviours.parts import BROKERS, RANGE, TOPIC
 from malachi_model.reference import vnodes
@@ -358,7 +358,7 @@ UNTROUBLED: tuple[Trouble, ...] = (None,)
 FAILING: tuple[Trouble, ...] = (None, ("fails", 1), ("fails", 2))
 SHORT: tuple[Trouble, ...] = (("short", 1), ("short", 2))
 """What befalls which read of a page."""
-SPLIT = vnodes.command(first_view(), SplitRange(RANGE), sharing.NOW)[0]
+SPLIT = vnodes.command(first_view(), SplitRange(RANGE), NOW)[0]
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from functools import partial
 from importlib.resources import files
 from typing import NamedTuple
 
+from malachi_model.checker.protocol.rules import REFERENCE, Rules, exchanged
 from malachi_model.checker.prove.integers import NotSymbolicError
 from malachi_model.checker.prove.obligations import clause_of_law, obligations
 from malachi_model.checker.prove.pages import PAGES
@@ -30,12 +31,10 @@ from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.search.report import Limits, Trace
 from malachi_model.checker.world.behaviours.model import model_of
 from malachi_model.checker.world.behaviours.parts import Sent
-from malachi_model.checker.world.behaviours.rules import REFERENCE, Rules
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.worlds import world_named, worlds
 from malachi_model.checker.world.defects import FAULTS
 from malachi_model.checker.world.invariants import in_words
-from malachi_model.checker.world.seeding import exchanged
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.spec.vocabulary import ByteSize

@@ -31,6 +31,7 @@ from malachi_model import reference, spec
 from malachi_model.checker import prove, world
 from malachi_model.checker.differences import differences
 from malachi_model.checker.differences import shown as words
+from malachi_model.checker.protocol.rules import REFERENCE, Rules
 from malachi_model.checker.prove.obligations import obligations
 from malachi_model.checker.prove.paths import Given, drawing
 from malachi_model.checker.prove.proving import (
@@ -49,7 +50,6 @@ from malachi_model.checker.prove.stand_ins import Run, measuring
 from malachi_model.checker.search.cache import read_file, write_file
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.world.behaviours.parts import Copies
-from malachi_model.checker.world.behaviours.rules import REFERENCE, Rules
 from malachi_model.checker.world.formatting import of_one_range
 from malachi_model.spec.vocabulary import Record
 

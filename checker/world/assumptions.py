@@ -10,13 +10,14 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from malachi_model.checker.inputs import shipped_toml
+from malachi_model.checker.protocol.rules import Appending
 from malachi_model.checker.search.model import Model, Outcome, Step
-from malachi_model.checker.world.behaviours.parts import Begun, Sent
-from malachi_model.checker.world.behaviours.rules import Appending
+from malachi_model.checker.world.behaviours.parts import Sent
 from malachi_model.checker.world.defects import FAULTS
 from malachi_model.checker.world.findings import finding_named
 from malachi_model.checker.world.seeding import judged_by, world_with
 from malachi_model.reference import store
+from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
@@ -101,7 +102,7 @@ def act_on_the_own_view(_: object, front: Frontend, _newest: View) -> Frontend:
     return front
 
 
-def read_stays(_: object, begun: tuple[Begun, ...], _place: int) -> tuple[Begun, ...]:
+def read_stays(_: object, begun: tuple[PendingRead, ...], _place: int) -> tuple[PendingRead, ...]:
     """[RFR-4] Keep a read that was installed, so that it can be installed once more."""
     return begun
 

@@ -11,13 +11,14 @@ from functools import cache, partial, wraps
 from typing import Any, Literal
 
 from malachi_model.checker.inputs import shipped_toml
+from malachi_model.checker.protocol.rules import Changes
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Report
 from malachi_model.checker.world.behaviours import rules
 from malachi_model.checker.world.behaviours.worlds import mode_of
 from malachi_model.checker.world.faults import remedies
-from malachi_model.checker.world.seeding import Changes, judged_by, names_of, world_with
+from malachi_model.checker.world.seeding import judged_by, names_of, world_with
 
 Mode = Literal["authoritative", "raft"]
 """How commands are applied."""

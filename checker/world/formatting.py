@@ -3,19 +3,18 @@
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import fields
 
+from malachi_model.checker.protocol.rules import NOW
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.world.behaviours.consuming import where
 from malachi_model.checker.world.behaviours.orders import in_words, segment_in_words
 from malachi_model.checker.world.behaviours.parts import (
     Answered,
-    Begun,
     Consumer,
     Copies,
     Expiring,
     Failed,
     FailingOver,
     Fence,
-    Healing,
     Held,
     Left,
     Logs,
@@ -31,9 +30,9 @@ from malachi_model.checker.world.behaviours.parts import (
     Troubles,
     place,
 )
-from malachi_model.checker.world.behaviours.rules import NOW
 from malachi_model.checker.world.clients.parts import Surroundings
 from malachi_model.checker.world.projection import blocks_of, listing_in, listing_of, seen_by
+from malachi_model.reference.calling import Healing, PendingRead
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, merged
@@ -423,6 +422,6 @@ def _asked(consumer: Consumer) -> str:
     return f"{_placed(answer.records) or 'an empty page'}{skips}, then {where(answer.cursor)}"
 
 
-def _read(begun: Begun) -> str:
+def _read(begun: PendingRead) -> str:
     missing = f", without {' '.join(sorted(begun.unread))}" if begun.unread else ""
     return f"under way: {lists(begun.view)}{missing}"

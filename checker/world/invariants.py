@@ -14,9 +14,9 @@ from operator import itemgetter
 from typing import get_type_hints
 
 from malachi_model.checker.inputs import shipped_toml
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.world import states, transitions
-from malachi_model.checker.world.behaviours.rules import Rules
 from malachi_model.checker.world.projection import Remembering
 from malachi_model.checker.world.signatures import Matches, Signature, signatures_of
 from malachi_model.checker.world.transitions import Deed, Selection, condition_for, deed_of

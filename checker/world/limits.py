@@ -6,6 +6,7 @@ A bound that is missing here is what the world is made of, and is felt always.
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any
 
+from malachi_model.checker.protocol.rules import NOW, WINDOW, Rules
 from malachi_model.checker.search.model import Limit
 from malachi_model.checker.world.behaviours.parts import (
     Fence,
@@ -16,7 +17,6 @@ from malachi_model.checker.world.behaviours.parts import (
     segment_of,
 )
 from malachi_model.checker.world.behaviours.producing import overflows
-from malachi_model.checker.world.behaviours.rules import NOW, WINDOW, Rules
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.vocabulary import SegmentId

@@ -8,7 +8,6 @@ from malachi_model.checker.world.behaviours.parts import (
     RANGE,
     TOPIC,
     Answered,
-    Begun,
     Consumer,
     Copies,
     FailingOver,
@@ -20,6 +19,7 @@ from malachi_model.checker.world.behaviours.parts import (
     past_of,
     position_of,
 )
+from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata, ranges_of, segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
@@ -220,7 +220,7 @@ def known_by(front: Frontend) -> Known:
     return Known(catalog_of(front.view), front.heads, front.journal)
 
 
-def viewed_in(begun: Begun) -> Viewed:
+def viewed_in(begun: PendingRead) -> Viewed:
     """A read, as it is installed, and what was commanded since of the vnodes that it read."""
     since = tuple(each for each in begun.since if owner_of(begun.view, each) not in begun.unread)
     return Viewed(catalog_of(begun.view), begun.unread, since)

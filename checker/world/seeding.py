@@ -6,28 +6,16 @@ tests: each hands it the function that is right there.
 """
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
-from functools import wraps
 from typing import Any, TypeVar
 
+from malachi_model.checker.protocol.rules import Changes, Function, exchanged, in_raft
 from malachi_model.checker.search.model import Law, Model, ProgressGoal, StepLaw
 from malachi_model.checker.world.behaviours.model import model_of
-from malachi_model.checker.world.behaviours.parts import Begun
-from malachi_model.checker.world.behaviours.rules import Rules
-from malachi_model.checker.world.behaviours.worlds import (
-    findings_in,
-    in_raft,
-    rules_of,
-    world_named,
-)
+from malachi_model.checker.world.behaviours.worlds import findings_in, rules_of, world_named
 from malachi_model.checker.world.invariants import judged
-from malachi_model.reference import producing, ranges, refreshing
-from malachi_model.reference.frontend import Frontend
 
-Function = Callable[..., Any]
-Changes = Mapping[str, object]
-"""By the name of a rule the fault that takes its place; or its value, where it is no function."""
 Fault = TypeVar("Fault", bound=Function)
 CITED = re.compile(r"^\[[^]]+\] ")
 """The clauses that a docstring begins with."""
@@ -53,79 +41,6 @@ def world_with(
     rules = exchanged(in_raft(rules_of(scope)) if is_raft else rules_of(scope), changes)
     model = model_of(scope, chosen, rules, findings)
     return judged(model, rules, {tempting}, findings) if tempting else model
-
-
-def exchanged(rules: Rules, changes: Changes) -> Rules:
-    """Rules with faults, or remedies, in the place of some."""
-    found: dict[str, Any] = {}
-    for name, change in changes.items():
-        if name in COMPOSED:
-            rule, compose = COMPOSED[name]
-            found[rule] = compose(changes)
-        elif hasattr(rules, name):
-            found[name] = seeded(change, getattr(rules, name)) if callable(change) else change
-    return replace(rules, **found)
-
-
-def seeded(fault: Function, original: Function | None) -> Function:
-    """A fault as the function that it takes the place of: it is called alike."""
-
-    @wraps(fault)
-    def function(*given: object) -> Any:  # noqa: ANN401 # whatever the original answers
-        return fault(original, *given)
-
-    return function
-
-
-def chosen_of(changes: Changes, *functions: Function) -> Iterator[Function]:
-    """Functions of the reference, or the faults that take their places."""
-    for original in functions:
-        fault = changes.get(original.__name__)
-        yield seeded(fault, original) if callable(fault) else original
-
-
-def installing(changes: Changes) -> Function:
-    """What a caller does with a read, where a function that it calls is exchanged."""
-    put, replay, drop = chosen_of(
-        changes,
-        refreshing.put_cache,
-        refreshing.replay_journal,
-        refreshing.drop_stale_active_segments,
-    )
-
-    def install(front: Frontend, read: Any, *tell: object) -> Any:  # noqa: ANN401 # a view or more
-        given = (read.view, read.unread) if isinstance(read, Begun) else (read,)
-        taken, emptied = refreshing.take_journal(front)
-        replayed = replay(
-            put(emptied, *given), taken, *(tell if "is_told_again" in changes else ())
-        )
-        return drop(replayed)
-
-    return install
-
-
-def adopting(changes: Changes) -> Function:
-    """What a caller does with an answer, where its frontend adopts it otherwise."""
-    (adopt,) = chosen_of(changes, producing.adopt_offsets)
-    return lambda front, sent, last: (adopt(front, sent.range_id, sent.segment_id, last), True)
-
-
-def reshaping_by(changes: Changes) -> Function:
-    """How a caller has its frontend split one range or merge two, where it does so otherwise."""
-    split, merge = chosen_of(changes, ranges.split_range, ranges.merge_ranges)
-    return lambda front, parents, tell: (split if len(parents) == 1 else merge)(
-        front, *parents, tell
-    )
-
-
-COMPOSED: Mapping[str, tuple[str, Callable[[Changes], Function]]] = {
-    "put_cache": ("install", installing),
-    "replay_journal": ("install", installing),
-    "drop_stale_active_segments": ("install", installing),
-    "adopt_offsets": ("adopt_answer", adopting),
-    "split_range": ("reshape", reshaping_by),
-}
-"""The functions of a frontend that several rules of callers call, each with that rule."""
 
 
 def judged_by(model: Model, laws: Collection[str]) -> Model:

@@ -9,10 +9,10 @@ from functools import cache
 from itertools import combinations
 from typing import Any, NamedTuple
 
+from malachi_model.checker.protocol.rules import NOW, WINDOW
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.world.behaviours.consuming import serving
 from malachi_model.checker.world.behaviours.parts import SPARE, Copies, past_of, position_of
-from malachi_model.checker.world.behaviours.rules import NOW, WINDOW
 from malachi_model.checker.world.projection import (
     Remembering,
     blocks_of,

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, S
 from functools import cache, cached_property, partial
 from typing import Any, NamedTuple, get_args
 
+from malachi_model.checker.protocol.rules import NOW, WINDOW
 from malachi_model.checker.search.model import Parts, Step
 from malachi_model.checker.world.behaviours.orders import Members, Open, Racks
 from malachi_model.checker.world.behaviours.parts import (
@@ -23,7 +24,7 @@ from malachi_model.checker.world.behaviours.parts import (
     position_of,
     segment_of,
 )
-from malachi_model.checker.world.behaviours.rules import NOW, WINDOW, ControlPlane
+from malachi_model.checker.world.behaviours.rules import ControlPlane
 from malachi_model.checker.world.behaviours.stepping import owner_of
 from malachi_model.checker.world.projection import (
     Remembering,

@@ -11,12 +11,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from malachi_model.checker.differences import shown
+from malachi_model.checker.protocol.rules import NOW
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world import fencecore
 from malachi_model.checker.world.behaviours import parts as part
 from malachi_model.checker.world.behaviours.model import first_view
-from malachi_model.checker.world.behaviours.rules import NOW
 from malachi_model.checker.world.clients.parts import History, Surroundings, Task
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.store import Latch, Log

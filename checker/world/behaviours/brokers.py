@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import combinations
 
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
     RANGE,
@@ -20,7 +21,6 @@ from malachi_model.checker.world.behaviours.parts import (
     copy_named,
     segment_of,
 )
-from malachi_model.checker.world.behaviours.rules import Rules
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Conditions,
@@ -32,7 +32,6 @@ from malachi_model.checker.world.behaviours.stepping import (
     step,
 )
 from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.reading import read_consume
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec import replies
@@ -256,7 +255,7 @@ class _Consume:
             return self.rules.serve(held, replica_set, broker, offset, most)
 
         try:
-            page = read_consume(front, RANGE, consumer.cursor, PAGE, read)
+            page = self.rules.read_consume(front, RANGE, consumer.cursor, PAGE, read)
         except _ElsewhereError:
             return ()
         if not isinstance(page, Page) or not page.records:

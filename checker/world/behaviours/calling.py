@@ -4,6 +4,7 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from malachi_model.checker.protocol.rules import NOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.orders import (
     OTHER,
@@ -25,19 +26,12 @@ from malachi_model.checker.world.behaviours.parts import (
     BROKERS,
     GROUP,
     TOPIC,
-    Begun,
     Reads,
     Told,
     record_of,
     segment_of,
 )
-from malachi_model.checker.world.behaviours.rules import (
-    NOW,
-    ControlPlane,
-    Delivery,
-    Rules,
-    unmarked,
-)
+from malachi_model.checker.world.behaviours.rules import ControlPlane, unmarked
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Outcomes,
@@ -47,6 +41,7 @@ from malachi_model.checker.world.behaviours.stepping import (
     step,
 )
 from malachi_model.reference import vnodes
+from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import age_rolls
 from malachi_model.reference.frontend import CommandFun, Frontend, Options
@@ -265,7 +260,7 @@ class _Refresh:
 
     def read(self, reads: Reads, view: View) -> Outcomes:
         """Take a view that may be old when it is installed."""
-        return [Outcome(f"{self.name} reads the control plane", (reads.begin(Begun(view)),))]
+        return [Outcome(f"{self.name} reads the control plane", (reads.begin(PendingRead(view)),))]
 
     def part(self, reads: Reads, view: View) -> Outcomes:
         """Read all vnodes but one."""
@@ -274,7 +269,7 @@ class _Refresh:
         return [
             Outcome(
                 f"{label} {vnode} does not answer",
-                (reads.begin(Begun(replace(view, vnodes=held), frozenset({vnode}))),),
+                (reads.begin(PendingRead(replace(view, vnodes=held), frozenset({vnode}))),),
             )
             for vnode, held in blank.items()
         ]

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
 
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
     GROUP,
@@ -16,7 +17,7 @@ from malachi_model.checker.world.behaviours.parts import (
     less,
 )
 from malachi_model.checker.world.behaviours.refreshing import last_segments, recover
-from malachi_model.checker.world.behaviours.rules import ControlPlane, Rules
+from malachi_model.checker.world.behaviours.rules import ControlPlane
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.stepping import Outcomes, step
 from malachi_model.checker.world.projection import blocks_of
@@ -36,7 +37,6 @@ from malachi_model.spec.vocabulary import (
     Page,
     RangeId,
     SegmentId,
-    Sequence,
     State,
 )
 
@@ -241,17 +241,8 @@ class _Reading:
 
     def _unrecovered(self, front: Frontend) -> Frontend:
         """The frontend after a recovery in which the primaries of open segments are mute."""
-        for segment_id, segment in last_segments(front):
-            range_id, floor, end = (
-                segment_id.range_id,
-                Sequence(segment_id.seq + 1),
-                edge_of(segment),
-            )
-            if end is None:
-                front = self.rules.seed_unrecovered_range(front, range_id, floor)
-            else:
-                front = self.rules.seed_range_state(front, range_id, end, floor)
-        return front
+        ends = tuple((each, edge_of(segment)) for each, segment in last_segments(front))
+        return self.rules.recover(front, ends)
 
 
 def where(cursor: ConsumeCursor) -> str:

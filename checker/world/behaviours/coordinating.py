@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from malachi_model.checker.protocol.rules import NOW, Delivery, Rules, is_not_looked_at
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.orders import in_words
 from malachi_model.checker.world.behaviours.parts import (
@@ -17,7 +18,6 @@ from malachi_model.checker.world.behaviours.parts import (
     Copy,
     Expiring,
     FailingOver,
-    Healing,
     Pass,
     Probed,
     Scrubbing,
@@ -26,14 +26,7 @@ from malachi_model.checker.world.behaviours.parts import (
     copy_named,
     segment_of,
 )
-from malachi_model.checker.world.behaviours.rules import (
-    LATER,
-    NOW,
-    ControlPlane,
-    Delivery,
-    Rules,
-    is_not_looked_at,
-)
+from malachi_model.checker.world.behaviours.rules import LATER, ControlPlane
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Conditions,
@@ -45,6 +38,7 @@ from malachi_model.checker.world.behaviours.stepping import (
     step,
 )
 from malachi_model.reference import ranges
+from malachi_model.reference.calling import Healing
 from malachi_model.reference.coordinating import (
     FenceAnswer,
     RetentionPolicy,
@@ -177,7 +171,7 @@ class _Sending:
     def _outcome(
         self, held: Pass, front: Frontend, commands: tuple[Command, ...], plane: ControlPlane
     ) -> Outcome:
-        healed, reply = self.rules.heal(front, commands, plane.tell)
+        healed, reply = self.rules.apply_heal_reply(front, commands, plane.tell)
         left = self.finish(held, reply) if self.finish else None
         label = f"the coordinator {' and '.join(map(in_words, commands))}"
         return Outcome(label, (left, healed, plane.view))
@@ -305,7 +299,7 @@ class _Replacement(_Task):
         for replicas in self._others(segment.replica_set):
             plane = ControlPlane(self.rules, view)
             command = SetSegmentReplicas(self.segment_id, replicas)
-            moved = self.rules.heal(installed, (command,), plane.tell)[0]
+            moved = self.rules.apply_heal_reply(installed, (command,), plane.tell)[0]
             outcomes.append(Outcome(f"somebody {in_words(command)}", (moved, plane.view)))
         return outcomes
 
@@ -396,7 +390,7 @@ class _Removal(_Task):
     def _is_next(self, broker: Broker, held: Pass) -> bool:
         if not isinstance(held, self.kind) or held.segment_id != self.segment_id:
             return False
-        may_go = isinstance(held, Scrubbing) or self.rules.may_remove_copies(held)
+        may_go = isinstance(held, Scrubbing) or self.rules.may_remove_copies(held.is_listed)
         return may_go and broker in held.brokers
 
     def keeping(self, broker: Broker, name: str) -> Step:
@@ -430,7 +424,7 @@ class _SelfHealing(_Removal):
         reads = (*writes, *brokers)
         yield step(f"{place} is copied", "copy", reads, writes, self.copy, busy)
         yield step(f"{place} cannot be copied", "leave short", reads, own[:1], self.leave, busy)
-        yield from self.sending("name", Healing, self.name_replicas, self.rules.after_naming)
+        yield from self.sending("name", Healing, self.name_replicas, self.after_naming)
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, broker, "control", *self.world.slots)
             up = {**self.removing(broker), broker: is_up}
@@ -466,6 +460,11 @@ class _SelfHealing(_Removal):
         if held.holders or self._holders(held, parts):
             return ()
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
+
+    def after_naming(self, held: Healing, reply: CommandReply) -> Pass:
+        """[HEA-7] Return what is left of the pass: the old copy, if it may be deleted."""
+        may_go = self.rules.may_clear_old_copy(reply)
+        return Scrubbing(held.segment_id, held.dead) if may_go else None
 
     def name_replicas(self, held: Healing, _front: Frontend) -> tuple[Command, ...]:
         """[HEA-17] Give the segment its new replica in the place of the dead one."""

@@ -3,6 +3,7 @@
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
     Answered,
@@ -15,7 +16,7 @@ from malachi_model.checker.world.behaviours.parts import (
     segment_of,
 )
 from malachi_model.checker.world.behaviours.refreshing import last_segments
-from malachi_model.checker.world.behaviours.rules import ControlPlane, Rules, is_oldest_sealed
+from malachi_model.checker.world.behaviours.rules import ControlPlane, is_oldest_sealed
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.stepping import Outcomes, being, is_left, step
 from malachi_model.checker.world.behaviours.storing import Place, places_of

@@ -7,6 +7,7 @@ restarts and expiries.
 
 from collections.abc import Collection, Hashable
 
+from malachi_model.checker.protocol.rules import NOW, REFERENCE, Rules
 from malachi_model.checker.search.model import Model, Step
 from malachi_model.checker.world.behaviours.brokers import serving, storing
 from malachi_model.checker.world.behaviours.calling import (
@@ -32,11 +33,6 @@ from malachi_model.checker.world.behaviours.progress import with_progress
 from malachi_model.checker.world.behaviours.refreshing import refreshing
 from malachi_model.checker.world.behaviours.reshaping import reshaping
 from malachi_model.checker.world.behaviours.rolling import rolling
-from malachi_model.checker.world.behaviours.rules import (
-    NOW,
-    REFERENCE,
-    Rules,
-)
 from malachi_model.checker.world.behaviours.settings import Duty, World
 from malachi_model.checker.world.behaviours.writing import first_parts, writing
 from malachi_model.checker.world.clients.steps import scripted

@@ -7,6 +7,7 @@ do the same things are the same state.
 from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
+from malachi_model.reference.calling import Healing, PendingRead
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
@@ -32,7 +33,6 @@ from malachi_model.spec.vocabulary import (
     SegmentId,
     Sequence,
     TopicName,
-    VnodeId,
 )
 
 TOPIC = TopicName("t")
@@ -221,20 +221,6 @@ class Expiring:
 
 
 @dataclass(frozen=True, slots=True)
-class Healing:
-    """A sealed segment that is given a new replica in the place of a dead one."""
-
-    segment_id: SegmentId
-    replica_set: tuple[Broker, ...]
-    dead: Broker
-    spare: Broker
-    start: Offset
-    edge: Offset
-    holders: tuple[Broker, ...] = ()
-    """Who holds all of it, once it is copied; the new replica last."""
-
-
-@dataclass(frozen=True, slots=True)
 class Scrubbing:
     """A copy that is a replica no longer is to be cleared away."""
 
@@ -370,26 +356,15 @@ class Told:
 
 
 @dataclass(frozen=True, slots=True)
-class Begun:
-    """A read of the control plane that has begun and is not installed yet."""
-
-    view: View
-    """What it read, with nothing in the vnodes that did not answer."""
-    unread: frozenset[VnodeId] = frozenset()
-    since: tuple[Command, ...] = ()
-    """The own commands that took since it began, oldest first."""
-
-
-@dataclass(frozen=True, slots=True)
 class Reads:
     """One frontend's reads of the control plane."""
 
     left: int
     """How many more it may begin."""
-    begun: tuple[Begun, ...] = ()
+    begun: tuple[PendingRead, ...] = ()
     """Those under way, in the order in which they began."""
 
-    def begin(self, begun: Begun) -> "Reads":
+    def begin(self, begun: PendingRead) -> "Reads":
         """The same, with one more under way."""
         return Reads(self.left - 1, (*self.begun, begun))
 

@@ -3,17 +3,10 @@
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from malachi_model.checker.protocol.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import TOPIC, Answered, Batch, Failed, Held, Sent
-from malachi_model.checker.world.behaviours.rules import (
-    NOW,
-    WINDOW,
-    ControlPlane,
-    Delivery,
-    Rules,
-    out_of_reach,
-    unmarked,
-)
+from malachi_model.checker.world.behaviours.rules import ControlPlane, out_of_reach, unmarked
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Outcomes,
@@ -24,11 +17,13 @@ from malachi_model.checker.world.behaviours.stepping import (
     step,
 )
 from malachi_model.checker.world.behaviours.storing import appending
+from malachi_model.reference.calling import is_own_fence
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.rolling import is_sealed
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.replies import Appended, Planned, Refusal, Sealed
 from malachi_model.spec.truth import Acknowledged
-from malachi_model.spec.vocabulary import Dispatch, Offset, Record, SegmentId, State
+from malachi_model.spec.vocabulary import Dispatch, Offset, Record, SegmentId
 
 Overflow = Callable[..., bool]
 
@@ -162,7 +157,7 @@ class Producing:
     def let_go(self, front: Frontend, slot: Held) -> Outcomes:
         """[ROL-42] Fail a held batch whose fence brought no seal in time."""
         waits = self._is_waiting(front, slot.segment_id)
-        if not self.rules.is_let_go(waits, calls_sealed(front, slot.segment_id)):
+        if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
             return ()
         label = f"{self.name} waits for its fence no longer and fails {self.slot}"
         return [Outcome(label, (Failed(),))]
@@ -178,7 +173,7 @@ class Producing:
     def _is_next(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
         if isinstance(slot, Held):
             is_waiting = self._is_waiting(front, slot.segment_id)
-            return not is_waiting and calls_sealed(front, slot.segment_id)
+            return self.rules.is_released(is_waiting, is_sealed(front, slot.segment_id))
         return slot is None and None not in earlier
 
     def _is_waiting(self, front: Frontend, segment_id: SegmentId) -> bool:
@@ -203,7 +198,7 @@ class Producing:
         label = f"{self.name} hears that {self.world.name_of(segment_id)} is sealed at {end}"
         if self.world.is_reshaped:
             return Outcome(label, (heard, Failed()))
-        is_own = self._is_waiting(front, segment_id) or calls_sealed(front, segment_id)
+        is_own = is_own_fence(front, segment_id, NOW, WINDOW, self.rules)
         if self.rules.is_planned_again(is_own, slot.is_again):
             return Outcome(f"{label}, and holds {self.slot}", (heard, Held(segment_id)))
         return Outcome(f"{label}, and fails {self.slot}", (heard, Failed()))
@@ -217,9 +212,3 @@ class Producing:
         if verb == "sends":
             return f"{self.name} sends {end} to {place}"
         return f"{self.name} {verb} {place} and sends {end}"
-
-
-def calls_sealed(front: Frontend, segment_id: SegmentId) -> bool:
-    """Whether a frontend's view says that a segment is sealed."""
-    segment = metadata_of(front.view, TOPIC).segments.get(segment_id)
-    return segment is not None and segment.state is State.SEALED

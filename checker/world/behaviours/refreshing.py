@@ -3,19 +3,19 @@
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import TOPIC, Reading
-from malachi_model.checker.world.behaviours.rules import Rules
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import Outcomes, fault, step
 from malachi_model.checker.world.behaviours.storing import primaries
 from malachi_model.checker.world.projection import Remembering
-from malachi_model.reference.controlplane import segments_of
+from malachi_model.reference import calling
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.truth import Listing, edge_of
-from malachi_model.spec.vocabulary import Offset, Segment, SegmentId, Sequence
+from malachi_model.spec.vocabulary import Offset, Segment, SegmentId
 
 
 def refreshing(world: World, rules: Rules) -> Iterator[Step]:
@@ -96,26 +96,22 @@ class _Refreshing:
         ((segment_id, segment),) = last_segments(front)
         if edge_of(segment) is not None:
             return ()
-        floor = Sequence(segment_id.seq + 1)
-        waiting = self.rules.seed_unrecovered_range(front, segment_id.range_id, floor)
+        waiting = self.rules.recover(front, ((segment_id, None),))
         label = f"{self.name} finds the primary of s{segment_id.seq} mute"
         return [Outcome(label, (waiting, Reading(reading.left)))]
 
 
 def recover(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Frontend:
     """[RFR-29] Learn the end of each range that a frontend lists."""
-    for segment_id, segment in last_segments(front):
-        end, floor = end_of((segment_id, segment), held), Sequence(segment_id.seq + 1)
-        front = rules.seed_range_state(front, segment_id.range_id, end, floor)
-    return front
+    return rules.recover(
+        front, tuple((each[0], end_of(each, held)) for each in last_segments(front))
+    )
 
 
 @Remembering
 def last_segments(front: Frontend) -> Listing:
     """The last segment of each range of which a frontend lists any."""
-    metadata = metadata_of(front.view, TOPIC)
-    listings = (segments_of(metadata, range_id) for range_id in sorted(metadata.ranges))
-    return tuple(listing[-1] for listing in listings if listing)
+    return calling.last_segments(metadata_of(front.view, TOPIC))
 
 
 def end_of(last: tuple[SegmentId, Segment], held: Mapping[SegmentId, Log]) -> Offset:

@@ -4,16 +4,11 @@ from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from functools import partial
 
+from malachi_model.checker.protocol.rules import NOW, Delivery, RangeIds, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import BROKERS, TOPIC, Fence, Reshaping, range_of
 from malachi_model.checker.world.behaviours.rolling import close
-from malachi_model.checker.world.behaviours.rules import (
-    NOW,
-    ControlPlane,
-    Delivery,
-    RangeIds,
-    Rules,
-)
+from malachi_model.checker.world.behaviours.rules import ControlPlane
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Outcomes,

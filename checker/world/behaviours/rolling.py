@@ -3,6 +3,7 @@
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
+from malachi_model.checker.protocol.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
     RANGE,
@@ -12,15 +13,7 @@ from malachi_model.checker.world.behaviours.parts import (
     Fence,
     segment_of,
 )
-from malachi_model.checker.world.behaviours.rules import (
-    NOW,
-    PAST,
-    WINDOW,
-    ControlPlane,
-    Delivery,
-    Rules,
-    out_of_reach,
-)
+from malachi_model.checker.world.behaviours.rules import PAST, ControlPlane, out_of_reach
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Outcomes,

@@ -4,9 +4,9 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import Answered, Copies, Sent, segment_of
-from malachi_model.checker.world.behaviours.rules import Rules
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import Outcomes, fault, step
 from malachi_model.reference.store import NO_QUORUM, Log

@@ -6,6 +6,7 @@ from functools import cache, partial
 from itertools import chain
 from typing import Any, NamedTuple
 
+from malachi_model.checker.protocol.rules import REFERENCE, Rules, in_raft
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.world.behaviours.calling import COMMANDED
 from malachi_model.checker.world.behaviours.parts import (
@@ -14,10 +15,7 @@ from malachi_model.checker.world.behaviours.parts import (
 )
 from malachi_model.checker.world.behaviours.rules import (
     LATCHED,
-    RAFT,
-    REFERENCE,
     REMEMBERED,
-    Rules,
     serve_what_a_majority_holds,
 )
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, Script, World
@@ -141,11 +139,6 @@ def listed_as(name: str) -> Mapping[str, Any]:
 def mode_of(name: str) -> str:
     """The mode of a world: `raft` or `authoritative`."""
     return parsed(name).mode
-
-
-def in_raft(rules: Rules) -> Rules:
-    """The same rules in the mode `raft`."""
-    return replace(rules, bring=RAFT.bring, is_raft=True)
 
 
 def rules_of(name: str) -> Rules:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from malachi_model.checker.protocol.rules import NOW, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
     BROKERS,
@@ -21,7 +22,7 @@ from malachi_model.checker.world.behaviours.parts import (
     range_of,
 )
 from malachi_model.checker.world.behaviours.refreshing import recover
-from malachi_model.checker.world.behaviours.rules import NOW, ControlPlane, Rules
+from malachi_model.checker.world.behaviours.rules import ControlPlane
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.stepping import Outcomes
 from malachi_model.checker.world.projection import blocks_of, listing_in

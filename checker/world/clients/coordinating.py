@@ -3,12 +3,13 @@
 The coordinator runs on a frontend, which refreshes at the beginning of each pass.
 """
 
-from malachi_model.checker.world.behaviours.parts import Expiring, Healing, Scrubbing, place
+from malachi_model.checker.world.behaviours.parts import place
 from malachi_model.checker.world.clients.operating import SEGMENT, range_named, wish_for
 from malachi_model.checker.world.clients.parts import RECORD_SIZE, size_of
 from malachi_model.checker.world.clients.refreshing import install, refresh
 from malachi_model.checker.world.clients.scene import Scene, act, message, values_of
 from malachi_model.reference import coordinating, healing, ranges
+from malachi_model.reference.calling import Healing
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer, RetentionPolicy
 from malachi_model.reference.store import Log
@@ -108,7 +109,7 @@ def decide_failover(scene: Scene, live: tuple[Broker, ...], heard: Heard) -> Non
             ]
     plan = scene.rules.failover_plan(metadata, live, answers, scene.now, damaged)
     _say_sealed(scene, plan)
-    scene.front, _ = scene.rules.heal(scene.front, plan, scene.tell)
+    scene.front, _ = scene.rules.apply_heal_reply(scene.front, plan, scene.tell)
     for segment_id in answers:
         scene.has_recorded(COORDINATOR, segment_id)
 
@@ -160,7 +161,7 @@ def heal(scene: Scene) -> None:
             command = SetSegmentReplicas(segment_id, rules.healed_set(work))
             scene.say(f"{place(segment_id)} moves to {' '.join(command.replica_set)}")
             scene.front, reply = rules.apply_heal_reply(scene.front, (command,), scene.tell)
-            if isinstance(rules.after_naming(work, reply), Scrubbing):
+            if rules.may_clear_old_copy(reply):
                 scene.keep(segment_id, dead, rules.remove(copies.get(dead)))
     for segment_id in () if scene.has_failed else sorted(scene.history.closed_by):
         wish = replace(wish_for(scene, segment_id.range_id.topic), brokers=_live(scene))
@@ -200,7 +201,7 @@ def _remove(scene: Scene, segment_id: SegmentId) -> None:
     if rules.is_removal_repeated(reply):
         scene.front, reply = rules.delete_segment(scene.front, segment_id, scene.tell)
     copies, is_listed = scene.copies(segment_id), not isinstance(reply, Ok | NoSuchSegment)
-    if rules.may_remove_copies(Expiring(segment_id, tuple(copies), is_listed)):
+    if rules.may_remove_copies(is_listed):
         for broker, log in copies.items():
             scene.keep(segment_id, broker, rules.remove(log))
 

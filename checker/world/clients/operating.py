@@ -213,7 +213,7 @@ def wish_for(scene: Scene, topic: TopicName) -> Wish:
 
 
 def _command(scene: Scene, command: commands.Command) -> CommandReply:
-    scene.front, reply = scene.rules.heal(scene.front, (command,), scene.tell)
+    scene.front, reply = scene.rules.apply_heal_reply(scene.front, (command,), scene.tell)
     return reply
 
 

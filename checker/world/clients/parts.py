@@ -4,7 +4,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from malachi_model.checker.world.behaviours.parts import Begun
+from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.store import Log
 from malachi_model.spec.answers import Written
 from malachi_model.spec.maps import Map
@@ -100,7 +100,7 @@ class Surroundings:
     """Copies that answer as if they were empty."""
     held: tuple[tuple[str, SegmentId, Request], ...] = ()
     """Produces that wait for their frontend's own fence."""
-    reads: Map[str, tuple[Begun, ...]] = Map()
+    reads: Map[str, tuple[PendingRead, ...]] = Map()
     """By frontend the reads of the control plane that it may still install."""
 
 

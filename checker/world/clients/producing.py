@@ -2,8 +2,8 @@
 
 from functools import partial
 
+from malachi_model.checker.protocol.rules import WINDOW
 from malachi_model.checker.world.behaviours.parts import TOPIC, place
-from malachi_model.checker.world.behaviours.rules import WINDOW
 from malachi_model.checker.world.clients.operating import POLICIES, wish_for
 from malachi_model.checker.world.clients.parts import (
     BITS,

@@ -1,9 +1,10 @@
 """The acts by which a frontend catches up: refreshes, recoveries and restarts."""
 
-from malachi_model.checker.world.behaviours.parts import TOPIC, Begun
+from malachi_model.checker.world.behaviours.parts import TOPIC
 from malachi_model.checker.world.clients.parts import Exposure, Setting
 from malachi_model.checker.world.clients.scene import Scene, act, message
 from malachi_model.reference import ranges, vnodes
+from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.refreshing import is_unrecovered
 from malachi_model.reference.store import Log
 from malachi_model.spec.answers import Written
@@ -36,7 +37,7 @@ def refresh(scene: Scene) -> None:
         )
     else:
         scene.expose(is_overtaken=False)
-    read = Begun(view, unread)
+    read = PendingRead(view, unread)
     scene.surround(reads=reads.set(scene.name, (*reads[scene.name], read)))
     scene.detail("it reads the control plane")
     scene.then(install, read, len(scene.front.journal or ()), promised, confirmed)
@@ -45,7 +46,7 @@ def refresh(scene: Scene) -> None:
 @message
 def install(
     scene: Scene,
-    read: Begun,
+    read: PendingRead,
     journaled: int,
     promised: frozenset[Written],
     confirmed: Map[Setting, int],

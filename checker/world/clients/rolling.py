@@ -1,7 +1,7 @@
 """The acts that close segments: rolls by size and by age, splits, merges, and the passing time."""
 
+from malachi_model.checker.protocol.rules import WINDOW, RangeIds
 from malachi_model.checker.world.behaviours.parts import TOPIC, place
-from malachi_model.checker.world.behaviours.rules import WINDOW, RangeIds
 from malachi_model.checker.world.clients.operating import RANGE, range_named
 from malachi_model.checker.world.clients.parts import FRONTENDS
 from malachi_model.checker.world.clients.producing import TIMEOUT, release

@@ -4,8 +4,9 @@ import re
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
+from malachi_model.checker.protocol.rules import NOW, Delivery, Rules
 from malachi_model.checker.world.behaviours.parts import place
-from malachi_model.checker.world.behaviours.rules import NOW, ControlPlane, Delivery, Rules
+from malachi_model.checker.world.behaviours.rules import ControlPlane
 from malachi_model.checker.world.behaviours.settings import Script
 from malachi_model.checker.world.clients.parts import (
     FRONTENDS,

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from operator import not_
 from typing import Any, NamedTuple, cast
 
+from malachi_model.checker.protocol.rules import NOW, Rules
 from malachi_model.checker.search.model import Model, Outcome, Parts, Step
 from malachi_model.checker.world.behaviours.parts import TOPIC
-from malachi_model.checker.world.behaviours.rules import NOW, Rules
 from malachi_model.checker.world.behaviours.settings import Script
 from malachi_model.checker.world.behaviours.stepping import (
     Condition,

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from malachi_model.checker.world.behaviours.rules import NOW, bring_own
+from malachi_model.checker.protocol.rules import NOW, bring_own
 from malachi_model.checker.world.seeding import change, defect
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata, active_segment, segments_of

@@ -3,12 +3,12 @@
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from malachi_model.checker.world.behaviours.parts import Begun
 from malachi_model.checker.world.faults import readings, remedies
 from malachi_model.checker.world.faults.remedies import move_behind_own_seal
 from malachi_model.checker.world.faults.rolling import Moving, with_counter
 from malachi_model.checker.world.seeding import change, defect
 from malachi_model.reference import producing, refreshing, rolling, vnodes
+from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.vnodes import View, metadata_of
@@ -152,7 +152,7 @@ def journal_replayed_twice(original: Moving, front: Frontend, *given: object) ->
 
 @change("install", "refresh", UNREAD)
 def blank_while_journaled(
-    original: Moving, front: Frontend, read: Begun, *given: object
+    original: Moving, front: Frontend, read: PendingRead, *given: object
 ) -> Frontend:
     """A vnode that did not answer is blank where there is something to replay."""
     blank = replace(read, unread=frozenset[VnodeId]())
@@ -184,7 +184,9 @@ def read_never(_: object, front: Frontend, _view: View) -> Frontend:
 
 
 @defect("D137", "still_to_install", "overlap", 4, "a_read_that_began_earlier_is_given_up")
-def older_read_installed(_: object, begun: tuple[Begun, ...], place: int) -> tuple[Begun, ...]:
+def older_read_installed(
+    _: object, begun: tuple[PendingRead, ...], place: int
+) -> tuple[PendingRead, ...]:
     """[RFR-4] A read is installed behind one that began later."""
     return begun[:place] + begun[place + 1 :]
 
@@ -283,7 +285,7 @@ def heal_always_ok(original: Commanding, front: Frontend, *given: object) -> Com
     return original(front, *given)[0], Ok()
 
 
-@defect("D47", "heal", "moves", 2, "the_next_batch_goes_to_the_replicas_on_record")
+@defect("D47", "apply_heal_reply", "moves", 2, "the_next_batch_goes_to_the_replicas_on_record")
 def heal_skips_cache(original: Commanding, front: Frontend, *given: object) -> Commanded:
     """[HEA-2, HEA-29] A repair changes the view of the frontend that it goes through, and not its
     cached head.

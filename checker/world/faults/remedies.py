@@ -6,9 +6,10 @@ They are called as faults are: with the function that they take the place of fir
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
-from malachi_model.checker.world.behaviours.parts import TOPIC, Begun
-from malachi_model.checker.world.behaviours.rules import NOW
+from malachi_model.checker.protocol.rules import NOW
+from malachi_model.checker.world.behaviours.parts import TOPIC
 from malachi_model.reference import producing, refreshing, rolling, store, vnodes
+from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import Metadata, segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.store import Log
@@ -93,7 +94,7 @@ def overtaken_read_dropped(original: Moving, front: Frontend, view: View) -> Fro
     return refreshing.drop_stale_active_segments(emptied) if taken else original(front, view)
 
 
-def unknown_vnode_awaited(original: Moving, front: Frontend, begun: Begun) -> Frontend:
+def unknown_vnode_awaited(original: Moving, front: Frontend, begun: PendingRead) -> Frontend:
     """[RFR-2] Install no read that lacks a vnode of which nothing is held: topics moved there."""
     return original(front, begun) if begun.unread <= set(front.view.vnodes) else front
 
@@ -107,14 +108,14 @@ def install_no_reshape(original: Moving, front: Frontend, view: View) -> Fronten
 
 
 def replay_since_the_read(
-    original: Moving, front: Frontend, begun: Begun, *given: object
+    original: Moving, front: Frontend, begun: PendingRead, *given: object
 ) -> Frontend:
     """[RFR-8] Replay what was commanded since this read began and took, and nothing older."""
     return original(replace(front, journal=begun.since), begun, *given)
 
 
 def untaken_replay_dropped(
-    original: Moving, front: Frontend, begun: Begun, *given: object
+    original: Moving, front: Frontend, begun: PendingRead, *given: object
 ) -> Frontend:
     """[RFR-9] Install no read on which something is refused that took: what is held is newer."""
     _, emptied = refreshing.take_journal(front)

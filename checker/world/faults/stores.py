@@ -2,17 +2,18 @@
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
-from malachi_model.checker.world.behaviours.parts import Healing, Pass, Scrubbing
-from malachi_model.checker.world.behaviours.rules import Appending, in_set_order
+from malachi_model.checker.protocol.rules import Appending
+from malachi_model.checker.world.behaviours.rules import in_set_order
 from malachi_model.checker.world.faults.controlplane import head_removed
 from malachi_model.checker.world.seeding import change, defect
 from malachi_model.reference import store
+from malachi_model.reference.calling import Healing
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import Copy, FenceAnswer
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import Command, SealSegment, SetSegmentReplicas
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Appended, CommandReply, ReadReply, Sealed
+from malachi_model.spec.replies import Appended, ReadReply, Sealed
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
@@ -243,12 +244,12 @@ def orphan_sealed_too_high(original: Planning, *given: object) -> Plan:
     )
 
 
-@defect("D08", "after_naming", "healing", 11, NAMED)
-def heal_reply_discarded(_: object, held: Pass, _reply: CommandReply) -> Pass:
+@defect("D08", "may_clear_old_copy", "healing", 11, NAMED)
+def heal_reply_discarded(*_: object) -> bool:
     """[HEA-7] The old copy is cleared away although the command was lost that leads readers
     elsewhere.
     """
-    return Scrubbing(held.segment_id, held.dead) if isinstance(held, Healing) else None
+    return True
 
 
 @defect("D97", "may_name", "healing", 8, "a_new_replica_is_named_only_once_it_is_copied")

@@ -1,0 +1,152 @@
+"""Every call of a frontend goes through `call`, and leaves one `Event`.
+
+`routed` lets a model's rules make their calls through any function, so the same steps can be
+observed, recorded, or run on another implementation.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import fields, replace
+from typing import Any, NamedTuple
+
+from malachi_model.checker.protocol.calls import (
+    CALLS,
+    Answered,
+    Arguments,
+    Call,
+    Effects,
+    Kind,
+    opened_with,
+)
+from malachi_model.checker.protocol.rules import Function, Rules
+from malachi_model.reference.frontend import Frontend, no_policy
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.maps import Map
+
+VALUES = (str, bytes, tuple, Map)
+"""Arguments that can be iterated, and are values already."""
+RULE_OF: Mapping[str, str] = {
+    call.name: call.function.__name__
+    for call in CALLS.values()
+    if call.function.__name__ in {each.name for each in fields(Rules)}
+}
+"""By the name of a call, its field in `Rules`. `open` is made by `Rules.reopen`."""
+
+
+class Effected(NamedTuple):
+    """One effect of a call."""
+
+    kind: Kind
+    asked: tuple[Any, ...]
+    """The arguments of the effect's function in `Effects`."""
+    answer: Any
+    """What that function returned: for a command, the view and the reply."""
+
+
+class Event(NamedTuple):
+    """One call of a frontend."""
+
+    frontend: str
+    call: str
+    args: Arguments
+    effects: tuple[Effected, ...]
+    reply: Any
+    before: Frontend
+    after: Frontend
+
+
+class Functions:
+    """Effects that are served by one function for each kind, and are written down."""
+
+    def __init__(self, functions: Mapping[Kind, Function]) -> None:
+        self._functions = functions
+        self.made: list[Effected] = []
+
+    def command(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
+        """Send a command to the control plane."""
+        return self._make("command", asked)
+
+    def replicate(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
+        """Send a batch to its primary."""
+        return self._make("replicate", asked)
+
+    def read(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
+        """Read from a store."""
+        return self._make("read", asked)
+
+    def policy(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
+        """Look up a storage policy."""
+        return self._make("policy", asked)
+
+    def _make(self, kind: Kind, asked: tuple[object, ...]) -> object:
+        function: Function = self._functions.get(kind, no_policy)
+        answer = function(*asked)
+        self.made.append(Effected(kind, asked, answer))
+        return answer
+
+
+Make = Callable[[Call, Frontend, Arguments, Functions], Answered]
+"""Makes one call, and returns the frontend after it and the reply."""
+
+
+def run(rules: Rules, made: Call, front: Frontend, args: Arguments, effects: Effects) -> Answered:
+    """Make a call with the function that the rules have for it."""
+    if made.name not in RULE_OF:
+        return made.run(front, args, effects)
+    given = [args[name] for name in made.arguments if name in args]
+    given += [getattr(effects, kind) for kind in _effects_of(made)]
+    return made.sort(front, getattr(rules, RULE_OF[made.name])(front, *given))
+
+
+def call(
+    make: Make, frontend: str, made: Call, front: Frontend, args: Arguments, effects: Functions
+) -> Event:
+    """Make a call, and return its event."""
+    after, reply = make(made, front, args, effects)
+    return Event(frontend, made.name, args, tuple(effects.made), reply, front, after)
+
+
+def routed(rules: Rules, make: Make) -> Rules:
+    """Return rules whose calls of a frontend are all made by `make`."""
+
+    def reopen(front: Frontend, view: View) -> Frontend:
+        args = {**opened_with(front.options), "view": view}
+        return make(CALLS["open"], front, args, Functions({}))[0]
+
+    changed: dict[str, Any] = {rule: _as_rule(CALLS[name], make) for name, rule in RULE_OF.items()}
+    return replace(rules, reopen=reopen, **changed)
+
+
+def observed(rules: Rules, listener: Callable[[Event], None]) -> Rules:
+    """Return rules that do the same, and pass each event, without a name, to a listener."""
+
+    def plain(made: Call, front: Frontend, args: Arguments, effects: Functions) -> Answered:
+        return run(rules, made, front, args, effects)
+
+    def make(made: Call, front: Frontend, args: Arguments, effects: Functions) -> Answered:
+        event = call(plain, "", made, front, args, effects)
+        listener(event)
+        return event.after, event.reply
+
+    return routed(rules, make)
+
+
+def _effects_of(made: Call) -> list[Kind]:
+    """The kinds of a call's effects, in the order of its function's parameters."""
+    return [kind for _, kind in made.reached]
+
+
+def _as_rule(made: Call, make: Make) -> Function:
+    """Return a function that is called like the reference's, and goes through `make`."""
+    names, kinds = tuple(made.arguments), _effects_of(made)
+
+    def rule(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
+        args = {
+            name: tuple(each)
+            if isinstance(each, Iterable) and not isinstance(each, VALUES)
+            else each
+            for name, each in zip(names, given, strict=False)
+        }
+        effects = Functions(dict(zip(kinds, given[len(names) :], strict=False)))
+        return made.unsort(*make(made, front, args, effects))
+
+    return rule

@@ -1,0 +1,241 @@
+"""What the callers of a frontend decide: the server around it, and the coordinators.
+
+A frontend sends nothing by itself. Its caller sends batches and fences, hands the answers back,
+refreshes, recovers and repairs. Every model of the cluster takes those decisions from here.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from malachi_model.reference import producing, ranges, refreshing, rolling
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.frontend import CommandFun, Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply, NoSuchSegment, Ok
+from malachi_model.spec.vocabulary import (
+    Broker,
+    Count,
+    Dispatch,
+    Millis,
+    Offset,
+    RangeId,
+    Segment,
+    SegmentId,
+    Sequence,
+    VnodeId,
+)
+
+Commanded = tuple[Frontend, CommandReply]
+Ends = tuple[tuple[SegmentId, Offset | None], ...]
+"""The last segment of each range, and where it ends; None where its primary did not answer."""
+
+
+def reopen(front: Frontend, view: View) -> Frontend:
+    """[RFR-28] Return an empty frontend with the same options, on a view that was just read."""
+    return Frontend(front.options, view)
+
+
+@dataclass(frozen=True, slots=True)
+class Calls:
+    """The functions of a frontend that the decisions below call.
+
+    A checker passes other ones to seed a defect, to observe each call, or to drive another
+    implementation.
+    """
+
+    reopen: Callable[[Frontend, View], Frontend] = reopen
+    journal: Callable[[Frontend], Frontend] = refreshing.journal
+    take_journal: Callable[[Frontend], tuple[tuple[Command, ...], Frontend]] = (
+        refreshing.take_journal
+    )
+    put_cache: Callable[[Frontend, View, Iterable[VnodeId]], Frontend] = refreshing.put_cache
+    replay_journal: Callable[[Frontend, Iterable[Command]], Frontend] = refreshing.replay_journal
+    drop_stale_active_segments: Callable[[Frontend], Frontend] = (
+        refreshing.drop_stale_active_segments
+    )
+    seed_range_state: Callable[[Frontend, RangeId, Offset, Sequence], Frontend] = (
+        refreshing.seed_range_state
+    )
+    seed_unrecovered_range: Callable[[Frontend, RangeId, Sequence], Frontend] = (
+        refreshing.seed_unrecovered_range
+    )
+    adopt_offsets: Callable[[Frontend, RangeId, SegmentId, Offset], Frontend] = (
+        producing.adopt_offsets
+    )
+    is_awaiting_fence: Callable[[Frontend, RangeId, SegmentId, Millis, Millis], bool] = (
+        rolling.is_awaiting_fence
+    )
+    split_range: Callable[[Frontend, RangeId, CommandFun], Commanded] = ranges.split_range
+    merge_ranges: Callable[[Frontend, RangeId, RangeId, CommandFun], Commanded] = (
+        ranges.merge_ranges
+    )
+
+
+CALLS = Calls()
+
+
+# Batches
+
+
+def adopt_answer(
+    front: Frontend, dispatch: Dispatch, last: Offset, calls: Calls = CALLS
+) -> tuple[Frontend, bool]:
+    """[PRD-31, PRD-34] Hand the primary's offsets to the frontend. True: acknowledge the batch."""
+    return calls.adopt_offsets(front, dispatch.range_id, dispatch.segment_id, last), True
+
+
+def give_up(front: Frontend, _range_id: RangeId, _count: Count) -> Frontend:
+    """[PRD-18] Return the frontend after a batch failed: unchanged, so its offsets stay used."""
+    return front
+
+
+def is_own_fence(
+    front: Frontend, segment_id: SegmentId, now: Millis, window: Millis, calls: Calls = CALLS
+) -> bool:
+    """[PRD-29] Whether a `sealed` refusal is due to this frontend's fence, awaited or recorded."""
+    is_awaited = calls.is_awaiting_fence(front, segment_id.range_id, segment_id, now, window)
+    return is_awaited or rolling.is_sealed(front, segment_id)
+
+
+def is_planned_again(is_own: bool, is_again: bool) -> bool:
+    """[PRD-29] Whether a refused batch is held for a second plan: once, after an own fence."""
+    return is_own and not is_again
+
+
+def is_released(is_waiting: bool, is_recorded: bool) -> bool:
+    """[PRD-29, ROL-42] Whether a held batch is planned again now: only after a recorded seal."""
+    return is_recorded and not is_waiting
+
+
+def is_let_go(is_waiting: bool, is_recorded: bool) -> bool:
+    """[ROL-42] Whether a held batch fails now: the wait is over, and no seal was recorded."""
+    return not is_waiting and not is_recorded
+
+
+# Splits and merges
+
+
+def is_due(parents: tuple[RangeId, ...], ready: tuple[RangeId, ...]) -> bool:
+    """[ROL-41] Whether a split or a merge is sent now: once every parent's head is sealed."""
+    return ready == parents
+
+
+def reshape(
+    front: Frontend, parents: tuple[RangeId, ...], command_fun: CommandFun, calls: Calls = CALLS
+) -> Commanded:
+    """[RNG-14] Split one parent, or merge two."""
+    if len(parents) == 1:
+        return calls.split_range(front, parents[0], command_fun)
+    first, second = parents
+    return calls.merge_ranges(front, first, second, command_fun)
+
+
+# Refresh, recovery and restart
+
+
+@dataclass(frozen=True, slots=True)
+class PendingRead:
+    """A read of the control plane that has begun and is not installed yet."""
+
+    view: View
+    """What it read. A vnode that did not answer is empty."""
+    unread: frozenset[VnodeId] = frozenset()
+    since: tuple[Command, ...] = ()
+    """The frontend's own commands since the read began, oldest first."""
+
+
+def install(front: Frontend, read: PendingRead, calls: Calls = CALLS) -> Frontend:
+    """[RFR-3] Install a read of the control plane: four calls with nothing between them."""
+    taken, front = calls.take_journal(front)
+    front = calls.put_cache(front, read.view, tuple(sorted(read.unread)))
+    return calls.drop_stale_active_segments(calls.replay_journal(front, taken))
+
+
+def still_to_install(begun: tuple[PendingRead, ...], place: int) -> tuple[PendingRead, ...]:
+    """[RFR-4] The reads that may still be installed after this one: those that began later."""
+    return begun[place + 1 :]
+
+
+def is_recovering(_front: Frontend) -> bool:
+    """[RFR-29] Whether a frontend recovers after it has installed a read: always."""
+    return True
+
+
+def last_segments(metadata: Metadata) -> tuple[tuple[SegmentId, Segment], ...]:
+    """[RFR-29] The segments that a recovery looks at: the last one of each range."""
+    last = {segment_id.range_id: segment_id for segment_id in sorted(metadata.segments)}
+    return tuple((segment_id, metadata.segments[segment_id]) for segment_id in last.values())
+
+
+def recover(front: Frontend, ends: Ends, calls: Calls = CALLS) -> Frontend:
+    """[RFR-29] Seed each range with its end, or as unrecovered where its primary was mute."""
+    for (range_id, seq), end in ends:
+        if end is None:
+            front = calls.seed_unrecovered_range(front, range_id, Sequence(seq + 1))
+        else:
+            front = calls.seed_range_state(front, range_id, end, Sequence(seq + 1))
+    return front
+
+
+def restart(front: Frontend, view: View, calls: Calls = CALLS) -> Frontend:
+    """[RFR-28] Return a frontend after a restart: its options, a fresh view, an empty journal."""
+    return calls.journal(calls.reopen(front, view))
+
+
+def is_heard(sent_in: int, incarnation: int) -> bool:
+    """[RFR-28] Whether an answer reaches its frontend: not if that restarted since it asked."""
+    return sent_in == incarnation
+
+
+# Failover, healing and retention
+
+
+def may_fence(asked: tuple[Broker, ...], replica_set: tuple[Broker, ...]) -> bool:
+    """[HEA-25] Whether a failover sends its fences: only if it can ask a majority."""
+    return 2 * len(asked) > len(replica_set)
+
+
+@dataclass(frozen=True, slots=True)
+class Healing:
+    """A sealed segment that gets a new replica in place of a dead one."""
+
+    segment_id: SegmentId
+    replica_set: tuple[Broker, ...]
+    dead: Broker
+    spare: Broker
+    start: Offset
+    edge: Offset
+    holders: tuple[Broker, ...] = ()
+    """The brokers that hold all of it, the new replica last. Empty until it is copied."""
+
+
+def may_name(healing: Healing) -> bool:
+    """[HEA-17] Whether the new replica may be listed: once the segment is copied to it."""
+    return bool(healing.holders)
+
+
+def healed_set(healing: Healing) -> tuple[Broker, ...]:
+    """[HEA-26] The new replica set: first the brokers that hold the whole segment."""
+    kept = (each for each in (*healing.replica_set, healing.spare) if each != healing.dead)
+    return (*healing.holders, *(each for each in kept if each not in healing.holders))
+
+
+def may_clear_old_copy(reply: CommandReply) -> bool:
+    """[HEA-7] Whether the replaced copy may be deleted: only once the new set is listed."""
+    return isinstance(reply, Ok)
+
+
+def is_unlisted(reply: CommandReply) -> bool:
+    """[HEA-23] Whether the reply to `delete_segment` shows that the segment is not listed."""
+    return isinstance(reply, Ok | NoSuchSegment)
+
+
+def may_remove_copies(is_listed: bool) -> bool:
+    """[HEA-23] Whether the copies of an expired segment may be deleted: not while it is listed."""
+    return not is_listed
+
+
+def is_removal_repeated(_reply: CommandReply) -> bool:
+    """[HEA-23] Whether retention sends a removal again at once: no, it waits for its next run."""
+    return False
