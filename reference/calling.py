@@ -15,11 +15,13 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply, NoSuchSegment, Ok
 from malachi_model.spec.vocabulary import (
     Broker,
+    ByteSize,
     Count,
     Dispatch,
     Millis,
     Offset,
     RangeId,
+    Roll,
     Segment,
     SegmentId,
     Sequence,
@@ -113,7 +115,12 @@ def is_let_go(is_waiting: bool, is_recorded: bool) -> bool:
     return not is_waiting and not is_recorded
 
 
-# Splits and merges
+# Rolls, splits and merges
+
+
+def end_without_fence(_front: Frontend, _roll: Roll) -> tuple[Offset, ByteSize] | None:
+    """[ROL-36] Return what a caller knows of a segment's end before its fence answers: nothing."""
+    return None
 
 
 def is_due(parents: tuple[RangeId, ...], ready: tuple[RangeId, ...]) -> bool:

@@ -108,11 +108,6 @@ def bring_own(_newest: View, held: View, request: Command, _reply: CommandReply)
     return commanding.raft_view(held, request, NOW)
 
 
-def ask_the_store(_front: Frontend, _roll: Roll) -> tuple[Offset, ByteSize] | None:
-    """[ROL-36] Return what a caller knows of a segment's end before its fence answers: nothing."""
-    return None
-
-
 def serve(
     held: Copies, _replica_set: tuple[Broker, ...], broker: Broker, offset: Offset, at_most: Count
 ) -> ReadReply:
@@ -226,7 +221,9 @@ class Rules(Calls):
     is_planned_again: Callable[[bool, bool], bool] = calling.is_planned_again
     is_released: Callable[[bool, bool], bool] = calling.is_released
     is_let_go: Callable[[bool, bool], bool] = calling.is_let_go
-    end_without_fence: Callable[[Frontend, Roll], tuple[Offset, ByteSize] | None] = ask_the_store
+    end_without_fence: Callable[[Frontend, Roll], tuple[Offset, ByteSize] | None] = (
+        calling.end_without_fence
+    )
     is_due: Callable[[RangeIds, RangeIds], bool] = calling.is_due
     still_to_install: Callable[[tuple[PendingRead, ...], int], tuple[PendingRead, ...]] = (
         calling.still_to_install
