@@ -1,10 +1,9 @@
-"""Do searches that leave states out agree with whole ones? `python -m bench.agreement`.
+"""Do searches up to symmetry agree with whole ones? `python -m bench.agreement`.
 
-Every listed scope up to a size, and every named defect, is searched whole, with partial order
-reduction, and up to symmetry where its model declares any. The verdicts must be the same, and for
-what holds the goals too; a broken law must be shown. It prints a line for each model, with the
-share of its states that was left, and exits with 1 where two searches disagree. A model with
-progress goals is refused by both, and says so.
+Every listed scope up to a size, and every named defect, is searched in both ways if its model
+declares symmetries and has no progress goals. The verdicts must be the same, and where they hold,
+the goals too. It prints a line for each model, with the share of its states that was left, and
+exits with 1 where two searches disagree.
 """
 
 import argparse
@@ -18,8 +17,6 @@ from malachi_model.checker.search.report import Report
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.scopes import SCOPES
 
-WAYS = {"reduced": Options(reduction=True), "symmetric": Options(symmetry=True)}
-
 
 @dataclass(frozen=True, slots=True)
 class Compared:
@@ -27,24 +24,20 @@ class Compared:
 
     name: str
     whole: Report
-    others: dict[str, Report]
-    """By way to leave states out; a way that the model does not allow is missing."""
+    symmetric: Report
 
     def disagreements(self) -> Iterator[str]:
-        """Say where a search that leaves states out comes to something else."""
-        for way, report in self.others.items():
-            if verdict(report) != verdict(self.whole):
-                yield f"{self.name}: {verdict(report)} {way}, {verdict(self.whole)} whole"
-            elif report.trace is None and reached(report) != reached(self.whole):
-                yield f"{self.name}: other goals are reached {way} than whole"
+        """Yield a line if the two searches have different results."""
+        whole, symmetric = self.whole, self.symmetric
+        if verdict(symmetric) != verdict(whole):
+            yield f"{self.name}: {verdict(symmetric)} up to symmetry, {verdict(whole)} whole"
+        elif symmetric.trace is None and reached(symmetric) != reached(whole):
+            yield f"{self.name}: other goals are reached up to symmetry than whole"
 
     def line(self) -> str:
-        """Tell of the sizes, for people."""
-        shares = [
-            f"{way} {report.states / self.whole.states:.0%}" for way, report in self.others.items()
-        ]
-        said = ", ".join(shares) or "judged on its progress: nothing may be left out"
-        return f"{self.name:<28} {verdict(self.whole):<10} {self.whole.states:>9,} states, {said}"
+        """Return the verdict and the sizes as one line."""
+        share = f"{self.symmetric.states / self.whole.states:.0%} up to symmetry"
+        return f"{self.name:<28} {verdict(self.whole):<10} {self.whole.states:>9,} states, {share}"
 
 
 def verdict(report: Report) -> str:
@@ -59,13 +52,11 @@ def reached(report: Report) -> list[bool]:
     return [goal.reached for goal in report.goals]
 
 
-def compared(name: str, model: Model) -> Compared:
-    """Search a model in every way that it allows."""
-    others = {}
-    if not model.progress and model.accepting is None:
-        ways = [way for way in WAYS if way != "symmetric" or model.symmetries]
-        others = {way: search(model, options=WAYS[way]) for way in ways}
-    return Compared(name, search(model), others)
+def compared(name: str, model: Model) -> Compared | None:
+    """Search a model in both ways. Return None if it cannot be searched up to symmetry."""
+    if not model.symmetries or model.progress or model.accepting is not None:
+        return None
+    return Compared(name, search(model), search(model, options=Options(symmetry=True)))
 
 
 def models(most: int) -> Iterator[tuple[str, Model]]:
@@ -83,9 +74,9 @@ def main() -> int:
     parser.add_argument("--most", type=int, default=60_000, help="states of a scope (60,000)")
     disagreements: list[str] = []
     for name, model in models(parser.parse_args().most):
-        found = compared(name, model)
-        print(found.line(), flush=True)
-        disagreements += found.disagreements()
+        if found := compared(name, model):
+            print(found.line(), flush=True)
+            disagreements += found.disagreements()
     for each in disagreements:
         print(f"WRONG: {each}", file=sys.stderr)
     return 1 if disagreements else 0

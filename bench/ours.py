@@ -13,14 +13,12 @@ def main() -> None:
     parser.add_argument("size", nargs=3, type=int, metavar="F S B")
     parser.add_argument("--workers", type=int, default=2)
     parser.add_argument("--symmetry", action="store_true")
-    parser.add_argument("--reduction", action="store_true")
     given = parser.parse_args()
     options = Options(
         engine="compiled",
         workers=given.workers,
         plain_states=FIRST_STATES,
         symmetry=given.symmetry,
-        reduction=given.reduction,
     )
     report = search(fencecore(*given.size), options=options)
     print(

@@ -157,7 +157,7 @@ def machine() -> str:
 def main() -> int:
     """Race as the command line says; answer 1 where counts differ."""
     given = _arguments()
-    entrants = [pythons.ours(given.ours), *pythons.ours_reduced(COMMAND), *PEERS]
+    entrants = [pythons.ours(given.ours), pythons.ours_symmetric(COMMAND), *PEERS]
     chosen = [one for one in entrants if not given.only or one.name in given.only]
     rules = Rules(given.runs, given.long, given.limit)
     report, said = [], []
@@ -181,8 +181,7 @@ def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.race", description=__doc__)
     sizes = [Size(2, 2, 2), Size(2, 3, 2)]
     parser.add_argument("--sizes", nargs="+", type=_size, default=sizes, metavar="F,S,B")
-    reduced = [entrant.name for entrant in pythons.ours_reduced(COMMAND)]
-    names = [OURS, *reduced, *(peer.name for peer in PEERS)]
+    names = [OURS, pythons.ours_symmetric(COMMAND).name, *(peer.name for peer in PEERS)]
     parser.add_argument("--only", nargs="+", choices=names, help="leave the others out")
     parser.add_argument("--runs", type=int, default=3, help="the median counts (3)")
     parser.add_argument("--ours", default=COMMAND, metavar="CMD", help="{F} {S} {B}: the size")

@@ -257,12 +257,12 @@ def test_an_entrant_that_leaves_states_out_may_count_fewer(tmp_path: Path) -> No
     assert race.row(lanes[1], 1.0)["states"] == 1_500
 
 
-def test_our_own_ways_to_leave_states_out_race_too(tmp_path: Path) -> None:
-    lanes = _race(tmp_path, *pythons.ours_reduced(race.COMMAND))
+def test_our_search_up_to_symmetry_races_too(tmp_path: Path) -> None:
+    lanes = _race(tmp_path, pythons.ours_symmetric(race.COMMAND))
 
     assert race.strangers(lanes) == []
-    assert [lane.wrong for lane in lanes] == [None, None]
-    assert [lane.counts and lane.counts.states for lane in lanes] == [1_458, 2_857]
+    assert [lane.wrong for lane in lanes] == [None]
+    assert [lane.counts and lane.counts.states for lane in lanes] == [1_458]
 
 
 def test_an_entrant_that_overran_says_how_many_times_ours_that_is(tmp_path: Path) -> None:

@@ -8,9 +8,9 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.contract import check_contract
-from malachi_model.checker.search.explore import Options, search
+from malachi_model.checker.search.explore import Options, search, with_reduction
 from malachi_model.checker.search.model import Law, Limit, Model
-from malachi_model.checker.search.report import Felt, ModelError, Report
+from malachi_model.checker.search.report import Felt, Limits, ModelError, Report
 from malachi_model.checker.world.fencecore import fencecore
 from malachi_model.checker.world.scopes import scope_named
 from tests.search_models import below, counters
@@ -72,10 +72,16 @@ def test_a_bound_that_a_part_of_the_states_does_not_hit_is_unknown() -> None:
     assert felt(broken)["sum"] == "unknown"
 
 
-def test_a_search_that_leaves_states_out_does_not_say_that_a_bound_is_not_hit() -> None:
-    report = search(bounded(LEFT, SUM), options=Options(reduction=True))
+def test_a_search_with_reduction_is_the_whole_search_and_keeps_its_limits() -> None:
+    model, warned = fencecore(2, 1, 1), []
 
-    assert felt(report)["sum"] == "unknown"
+    whole = search(model)
+    asked = search(model, options=Options(reduction=True, warn=warned.append))
+    called = with_reduction(model, Limits(), None)
+
+    assert {replace(each, seconds=0) for each in (asked, called)} == {replace(whole, seconds=0)}
+    assert ["all states are searched" in each for each in warned] == [True]
+    assert with_reduction(model, Limits(max_states=1), None).stopped_by == "max_states"
 
 
 def test_a_search_up_to_symmetry_feels_what_a_whole_one_feels() -> None:

@@ -105,8 +105,7 @@ OPTIONS = (
     click.option(
         "--reduction",
         is_flag=True,
-        help="Search only one order of steps that commute, in plain Python. No listed scope gets"
-        " smaller by it.",
+        help="Has no effect: all states are searched. It is accepted for older scripts.",
     ),
     click.option("--resume", is_flag=True, help="Continue a search that was saved there."),
 )

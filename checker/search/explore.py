@@ -20,7 +20,6 @@ from malachi_model.checker.search.checkpoints import (
 )
 from malachi_model.checker.search.judging import Tally, report_of
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.reduction import PATIENCE, Reduced
 from malachi_model.checker.search.report import (
     CheckpointError,
     Limits,
@@ -40,6 +39,8 @@ PLAIN_STATES = 5_000
 """A search with more states than this goes on in machine code."""
 FIRST_STATES = 400
 """So many states are searched in plain Python where a large world is expected."""
+PATIENCE = 500
+"""Has no effect. Programs written against a release may import it."""
 
 Engine = Literal["auto", "plain", "compiled"]
 
@@ -67,8 +68,7 @@ class Options:
     symmetry: bool = False
     """Whether to search only one of the states that differ in names alone."""
     reduction: bool = False
-    """Whether to leave out orders of steps that commute, as long as there are any; in plain
-    Python."""
+    """Has no effect: there is no partial order reduction, and the whole model is searched."""
     warn: Callable[[str], None] | None = None
     """Hears what takes long or is not as it should be, and does no harm."""
 
@@ -91,10 +91,8 @@ def search(
     limits = Limits(max_states, max_seconds, progress)
     if options.symmetry and options.reduction:
         raise ModelError(f"{model.name}: search up to symmetry or with reduction, not both")
-    if options.reduction:
-        report = with_reduction(model, limits, options.warn)
-        if report is not None:
-            return report
+    if options.reduction and options.warn is not None:
+        options.warn(f"{model.name}: there is no partial order reduction: all states are searched")
     with collector_paused():
         return _searched(model, limits, options)
 
@@ -118,22 +116,10 @@ def _searched(model: Model, limits: Limits, options: Options) -> Report:
     return begun.report()
 
 
-def with_reduction(
-    model: Model, limits: Limits, warn: Callable[[str], None] | None
-) -> Report | None:
-    """Search with orders of steps left out; answer nothing where none can be."""
-    run = Reduced(model, limits)
+def with_reduction(model: Model, limits: Limits, warn: Callable[[str], None] | None) -> Report:
+    """Search the whole model. Programs written against a release may call this."""
     with collector_paused():
-        if run.run(PATIENCE):
-            if warn is not None and not run.has_left_out and run.stopped_by is None:
-                warn(f"{model.name}: no order of steps could be left out: all states are searched")
-            return run.report()
-    if warn is not None:
-        warn(
-            f"{model.name}: no order of steps was left out in the first {PATIENCE:,} states;"
-            " it is searched whole"
-        )
-    return None
+        return _searched(model, limits, Options(warn=warn))
 
 
 def _most_in_python(options: Options, begun: Search) -> int | None:
