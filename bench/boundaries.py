@@ -5,8 +5,8 @@ python -m bench.boundaries > tests/data/boundaries.json
 
 import json
 
-from malachi_model.checker.prove.calls import SCENES
-from malachi_model.checker.prove.cases import cases, explored
+from bench.scene_cases import cases, explored
+from bench.scenes import SCENES
 
 
 def main() -> None:

@@ -15,13 +15,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from bench.scene_cases import Case, called
+from bench.scenes import SCENES
 from malachi_model.checker.conform.exhaustive import Transition, read, term_of, transition_of
 from malachi_model.checker.protocol.calls import CALLS
 from malachi_model.checker.protocol.events import Event, Functions
 from malachi_model.checker.protocol.operations import OPERATIONS
 from malachi_model.checker.protocol.terms import MalformedError, text_of
-from malachi_model.checker.prove.calls import SCENES
-from malachi_model.checker.prove.cases import Case, called
 from malachi_model.reference.frontend import Frontend
 
 BOUNDARIES = Path(__file__).resolve().parent.parent / "tests" / "data" / "boundaries.json"

@@ -15,8 +15,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from malachi_model.checker.prove.calls import SCENES
-from malachi_model.checker.prove.cases import Difference, departure, explored
+from bench.scene_cases import Difference, departure, explored
+from bench.scenes import SCENES
 from malachi_model.checker.prove.paths import ExcludedError, Random
 from malachi_model.checker.prove.stand_ins import measuring
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import combinations
 
-from malachi_model.checker.prove.cases import domain_of
+from bench.scene_cases import domain_of
 from malachi_model.checker.prove.integers import Atom
 from malachi_model.checker.prove.paths import Path
 from malachi_model.checker.prove.solving import Clause, Solver, Values

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from malachi_model.checker.prove.calls import REFUSED, SCENES, WITHOUT_NUMBERS, Scene
-from malachi_model.checker.prove.cases import departure, difference, explored, with_quotients
+from bench.scene_cases import departure, difference, explored, with_quotients
+from bench.scenes import REFUSED, SCENES, WITHOUT_NUMBERS, Scene
 from malachi_model.checker.prove.paths import Given
 from tests.covering import overlapping, uncovered
 from tests.test_spec_clauses import FUNCTIONS, NEIGHBOURS

@@ -23,7 +23,7 @@ LARGE = 1 << 40
 
 
 class ExcludedError(Exception):
-    """The values drawn are none that the scene speaks of."""
+    """The drawn values contradict an assumption, so the run is dropped."""
 
 
 class Draw(ABC):

@@ -8,7 +8,7 @@ import random
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from malachi_model.checker.prove.calls import Scene
+from bench.scenes import Scene
 from malachi_model.checker.prove.integers import Atom, value_of
 from malachi_model.checker.prove.paths import (
     ExcludedError,
