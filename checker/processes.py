@@ -5,6 +5,7 @@ import pickle
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
@@ -14,6 +15,8 @@ from typing import Generic, TypeVar
 
 from malachi_model.checker.search.report import REQUEST
 
+STARTED = time.time() - time.process_time()
+"""About when this process started: this module is among the first that a command imports."""
 INTERRUPTED = "interrupted before there was anything to report"
 SIGNALS = tuple(
     getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)

@@ -20,6 +20,8 @@ Value = TypeVar("Value")
 Value_co = TypeVar("Value_co", covariant=True)
 Other = TypeVar("Other")
 
+_CACHE_IGNORES = ("hash",)  # it places keys, as in any map
+
 BITS = 5
 WIDTH = 1 << BITS
 """The most entries of a leaf, and the number of children of a branch."""

@@ -10,6 +10,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 __all__ = ["replace"]
+_CACHE_IGNORES = ("exec",)  # it defines a function that copies fields
 
 
 @cache

@@ -66,6 +66,80 @@ def test_verdicts_are_shared_whichever_laws_a_command_imports_first(copy):
     assert cached(done) == [REFRESHING]
 
 
+READS = {
+    "variable": ("import os", "int(os.environ['SLACK'])"),
+    "new folder": ("from malachi_model.shared import tuning", "tuning.SLACK"),
+    "file": (
+        "import functools\n@functools.cache\ndef slack(): return int(open('slack').read())",
+        "slack()",
+    ),
+}
+
+
+@pytest.mark.parametrize("kind", READS)
+def test_a_rule_that_something_outside_it_breaks_is_not_cached_as_holding(copy, kind, monkeypatch):
+    top, slack = READS[kind]
+    text = copy.with_first_line(ROLLING, "record_seal", f"end_offset += {slack}") + top
+    (copy.root / "shared").mkdir(exist_ok=True)
+
+    def given(value):
+        monkeypatch.setenv("SLACK", value)
+        (copy.root / "slack").write_text(value)
+        (copy.root / "shared/tuning.py").write_text(f"SLACK = {value}")
+        return copy.run("check", WRITING)
+
+    with copy.edited(ROLLING, text):
+        right, broken = given("0"), given("1")
+
+    assert (right.returncode, broken.returncode) == (Exit.OK, Exit.BROKEN)
+    said = "malachi-model: verdicts are not cached: reference.rolling.os depends on os, which"
+    assert right.stderr.startswith(said) if kind == "variable" else right.stderr == ""
+
+
+def test_every_shipped_model_has_a_key_and_leaves_no_state_behind(copy):
+    """In a process of its own, as pytest rewrites the assertions of what it imports."""
+    program = """
+from checker.pages.recorded import expected_records, record_of
+from checker.search.explore import search
+from checker.world.assumptions import ASSUMPTIONS
+from checker.world.scopes import SCOPES
+from checker.world.searches import Job, Searches
+jobs = [Job(each.build) for each in (*SCOPES, *expected_records(), *map(record_of, ASSUMPTIONS))]
+with Searches() as searches:
+    print(sum(searches.cached(job) is not None for job in jobs))
+    for job in jobs[::12]:
+        searches.searched(job, lambda model: search(model, max_states=1))
+"""
+    every = os.environ | copy.variables
+
+    said = subprocess.check_output(
+        [sys.executable, "-c", program], env=every, text=True, stderr=subprocess.STDOUT
+    )
+
+    assert said == "2\n"
+
+
+def test_a_proof_is_cached_until_anything_that_its_rules_read_changes(copy):
+    program = (
+        "from malachi_model.checker.prove.running import *; asked, name = Asked(1), 'initially'\n"
+        "print(Proofs(asked, REFERENCE).kept(name) is not None)\n"
+        "run_all([name], asked, None, 1, lambda result: print(result.get(UNCACHED)))"
+    )
+
+    def proved(**variables):
+        every = os.environ | copy.variables | variables
+        return subprocess.check_output([sys.executable, "-c", program], env=every, text=True)
+
+    text = copy.with_first_line(ROLLING, "record_seal", "end_offset += SLACK")
+    with copy.edited(ROLLING, f"{text}SLACK = int(__import__('os').environ['SLACK'])"):
+        said = [proved(SLACK=each) for each in "001"]
+    with copy.edited(ROLLING, text.replace("+= SLACK", "+= time.time() < 0") + "import time"):
+        with_clock = proved()
+
+    assert said == ["False\nNone\n", "True\nNone\n", "False\nNone\n"]
+    assert with_clock.startswith("False\nreference.rolling.time depends on time")
+
+
 def test_another_size_is_changed_and_shows_the_first_new_and_lost_state_until_recorded(copy):
     line = "sealed_at += len(front.heads) + 1"
     with (

@@ -36,6 +36,7 @@ def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, said)
     file.write_text(f'[mine]\nsentence = "first"\nworld.bits = 1\n{line}\n', "utf-8")
     monkeypatch.setattr(entries, "_file", lambda: file)
     monkeypatch.setattr(worlds, "worlds", cache(worlds.worlds.__wrapped__))
+    monkeypatch.setattr(worlds, "_unsized", entries.read_entries)
     for module in (worlds, scopes):
         monkeypatch.setattr(module, "listed", entries.read_entries)
 

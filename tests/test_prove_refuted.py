@@ -232,16 +232,14 @@ def test_a_law_that_is_made_false_is_refuted_by_the_command(
 ) -> None:
     """[ROL-44] Always, or on large numbers only: those no run of a small world comes to."""
     # The processes that prove import the law themselves, so it is changed where they start.
-    place = "malachi_model.checker.prove.running"
     lines = [
-        "import runpy, sys",
         "from malachi_model.checker.prove import claims",
         "from malachi_model.spec.laws import supporting",
         "def changed(seen, listing):",
         f"    '''[ROL-44] It is not.'''\n    return {change}",
         "changed.__name__ = 'nobody_counts_before_the_first_segment'",
         "claims.FRONT_LAWS = (changed,)",
-        f"runpy.run_module({place!r}, run_name='__main__')",
+        "from malachi_model.checker.prove.running import main; main()",
     ]
     program = "\n".join(lines)
     own = Worker.command

@@ -13,16 +13,15 @@ from malachi_model.checker.output import complain, own, progress_line, say, writ
 from malachi_model.checker.pages.explanations import laws as known_laws
 from malachi_model.checker.pages.traces import story
 from malachi_model.checker.protocol.rules import REFERENCE
-from malachi_model.checker.prove import running as keeping
 from malachi_model.checker.prove.obligations import CUT, clause_of_law, law_names, obligations
 from malachi_model.checker.prove.pages import LAW_NAMES
 from malachi_model.checker.prove.refuting import MOST_STATES, Reach, has_rules, reach, rules_of
-from malachi_model.checker.prove.running import Asked, Plain, run_all
+from malachi_model.checker.prove.running import UNCACHED, Asked, Plain, Proofs, run_all
 from malachi_model.checker.prove.states import TAKEN_OUT
 from malachi_model.checker.prove.unknown_batches import named
-from malachi_model.checker.search.cache import why_not_kept
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.search.verdicts import remove_oldest
 from malachi_model.checker.wording import counted, unknown
 from malachi_model.checker.world.defects import defect_named
 from malachi_model.checker.world.formatting import of_one_range
@@ -393,30 +392,26 @@ def rules_named(defect: str) -> str:
 def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> list[Plain]:
     """What came of every obligation, in their order: kept from before, or worked on now."""
     names = list(obligations(REFERENCE, asked.segments))
-    results: dict[str, Plain] = {}
-    for name in names:
-        found = None if is_fresh else keeping.kept(name, asked, defect)
-        if found is not None:
-            results[name] = found
+    proofs = None if is_fresh else Proofs(asked, rules_of(defect))
+    results = {name: found for name in names if proofs and (found := proofs.kept(name))}
     left = [name for name in names if name not in results]
     if left:
         complain(f"{counted(len(left), 'step')} to prove, which takes up to a minute; {KEPT}")
-    lost: list[OSError] = []
+        remove_oldest()
+    reasons: list[object] = []
     with progress_line() as show:
 
         def done(result: Plain) -> None:
             name = str(result["step"])
             results[name] = result
-            try:
-                keeping.keep(name, asked, defect, result)
-            except OSError as error:
-                lost.append(error)
+            if UNCACHED in result:
+                reasons.append(result.pop(UNCACHED))
             if show is not None:
                 show(f"{len(results)} of {len(names)} steps, last: {name}")
 
         run_all(left, asked, defect, jobs, done)
-    if lost:
-        complain(f"what was proved is proved anew each time: {why_not_kept(lost[0])}")
+    if reasons:
+        complain(f"proofs are not cached: {reasons[0]}")
     return [results[name] for name in names]
 
 

@@ -64,7 +64,7 @@ from malachi_model.spec.replies import Appended, Sealed
 from malachi_model.spec.truth import Acknowledged, Listing, Stored
 from malachi_model.spec.vocabulary import ByteSize, Offset
 
-_CLAUSES: dict[Judgement, str] = {}
+_CACHE_IGNORES = ("time",)  # it measures, and decides nothing
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,9 +100,7 @@ def laws_in(module: ModuleType) -> tuple[Judgement, ...]:
 
 def clause_of(law: Judgement) -> str:
     """The clause of a law."""
-    if law not in _CLAUSES:
-        _CLAUSES[law] = clause_cited(law)
-    return _CLAUSES[law]
+    return clause_cited(law)
 
 
 def claim(law: Judgement, *shown: object) -> Claim:

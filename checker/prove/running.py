@@ -4,31 +4,24 @@ Each process takes the next name as soon as it is free: names come in, one a lin
 out as JSON. A process that ends before its answer leaves its obligation unknown, and another takes
 its place.
 
-A result is kept under a hash of all code that was run, of the solver and Python, and of what was
-asked. Only what was decided is kept.
+The process that decides an obligation stores the result, under the key of the code that it has in
+memory: see `search.verdicts`.
 """
 
-import hashlib
 import json
 import os
-import platform
 import signal
 import subprocess
 import sys
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
-from functools import cache
-from importlib.metadata import version
 from pathlib import Path
 from queue import SimpleQueue
 from threading import Thread
 from typing import Any
 
 import malachi_model
-from malachi_model import reference, spec
-from malachi_model.checker import prove, world
 from malachi_model.checker.differences import differences
 from malachi_model.checker.differences import shown as words
 from malachi_model.checker.protocol.rules import REFERENCE, Rules
@@ -47,11 +40,14 @@ from malachi_model.checker.prove.readers import InWords
 from malachi_model.checker.prove.refuting import rules_of
 from malachi_model.checker.prove.solving import Scripts
 from malachi_model.checker.prove.stand_ins import Run, measuring
-from malachi_model.checker.search.cache import read_file, write_file
+from malachi_model.checker.search.fingerprints import UnknownValueError
 from malachi_model.checker.search.model import Parts
+from malachi_model.checker.search.verdicts import Verdicts
 from malachi_model.checker.world.behaviours.parts import Copies
 from malachi_model.checker.world.formatting import of_one_range
 from malachi_model.spec.vocabulary import Record
+
+_CACHE_IGNORES = ("Path",)  # the folder for scripts, which are only written
 
 Plain = dict[str, object]
 """What can be written as JSON."""
@@ -277,7 +273,7 @@ class Worker(Thread):
         """What starts a process: its last argument says what is asked."""
         given = json.dumps({"asked": self.asked.as_plain(), "defect": self.defect})
         # Not what stands in the current folder: -P keeps it off the path.
-        return [sys.executable, "-P", "-m", "malachi_model.checker.prove.running", given]
+        return [sys.executable, "-P", "-c", f"from {__name__} import main; main()", given]
 
 
 def path() -> str:
@@ -291,70 +287,47 @@ def ended(name: str, why: str = "the process that worked on it ended") -> Plain:
     return {**nothing, "unknown": why, "laws": []}
 
 
-def main(arguments: list[str]) -> None:
-    """Work on each name that is read."""
+def main() -> None:
+    """Work on each name that is read. An answer says under `UNCACHED` why it was not stored."""
     # An interrupt is for whoever started this, also where somebody sends it to this process.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    given = json.loads(arguments[0])
-    asked = asked_in(given["asked"])
-    rules = rules_of(given["defect"])
-    for line in sys.stdin:
-        sys.stdout.write(json.dumps(run(line.strip(), asked, rules)) + "\n")
+    given = json.loads(sys.argv[1])
+    proofs = Proofs(asked_in(given["asked"]), rules_of(given["defect"]))
+    for name in map(str.strip, sys.stdin):
+        result, reason = proofs.work_on(name)
+        sys.stdout.write(json.dumps(result | ({UNCACHED: reason} if reason else {})) + "\n")
         sys.stdout.flush()
 
 
-ROOTS = (spec, reference, world, prove)
-"""The packages in which all stands that a result depends on."""
+UNCACHED = "uncached"
 
 
-def kept(name: str, asked: Asked, defect: str | None) -> Plain | None:
-    """What came of an obligation before; none where that is not known."""
-    with suppress(OSError, ValueError):
-        told, _, text = (read_file(_place(name, asked, defect)) or "").partition("\n")
-        if told == _sum(text):
-            found: Plain = json.loads(text)
-            return found
-    return None
+class Proofs:
+    """The stored results of obligations, for what is asked of some rules."""
 
+    def __init__(self, asked: Asked, rules: Rules) -> None:
+        self._asked, self._rules = asked, rules
+        self._verdicts: Verdicts | None = None
+        self._reason: str | None = None
+        try:
+            self._verdicts = Verdicts((run, rules, asked.segments, asked.laws, asked.without))
+        except UnknownValueError as error:
+            self._reason = str(error)
 
-def keep(name: str, asked: Asked, defect: str | None, result: Plain) -> None:
-    """Keep what came of an obligation, if all of it was decided; OSError where that fails."""
-    if result["unknown"] is not None or any(law["verdict"] == "unknown" for law in _laws(result)):
-        return
-    text = json.dumps(result)
-    write_file(_place(name, asked, defect), f"{_sum(text)}\n{text}")
+    def kept(self, name: str) -> Plain | None:
+        """Return the stored result of an obligation, or None."""
+        return None if self._verdicts is None else self._verdicts.read(self._verdicts.key(name))
 
+    def work_on(self, name: str) -> tuple[Plain, str | None]:
+        """Return the result of an obligation, and what kept it from being stored.
 
-def _sum(text: str) -> str:
-    """A file that was damaged says something else than it began with."""
-    return hashlib.sha256(text.encode()).hexdigest()
-
-
-def _laws(result: Plain) -> Iterable[Plain]:
-    laws = result["laws"]
-    assert isinstance(laws, list), "a result lists its laws"
-    return laws
-
-
-def _place(name: str, asked: Asked, defect: str | None) -> str:
-    """The file of an obligation below the folder for such files."""
-    plain = asked.as_plain()
-    what = {word: plain[word] for word in ("segments", "laws", "without")}
-    words = json.dumps([name, what, defect, sources()])
-    digest = hashlib.sha256(words.encode()).hexdigest()[:32]
-    return f"proofs/{digest}.json"
-
-
-@cache
-def sources() -> str:
-    """A hash of every module that a result depends on, and of what runs it."""
-    digest = hashlib.sha256()
-    for root in ROOTS:
-        for path in sorted(Path(root.__path__[0]).rglob("*.py")):
-            digest.update(path.read_bytes())
-    digest.update(f"{platform.python_version()} {version('z3-solver')}".encode())
-    return digest.hexdigest()
-
-
-if __name__ == "__main__":
-    main(sys.argv[1:])
+        Only a result that is decided for every invariant is stored.
+        """
+        if self._verdicts is None:
+            return run(name, self._asked, self._rules), self._reason
+        self._verdicts.forget()
+        result = run(name, self._asked, self._rules)
+        laws: Any = result["laws"]
+        if result["unknown"] is not None or any(law["verdict"] == "unknown" for law in laws):
+            return result, self._verdicts.doubt()
+        return result, self._verdicts.write(self._verdicts.key(name), result)

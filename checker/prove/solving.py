@@ -15,6 +15,8 @@ import z3
 
 from malachi_model.checker.prove.integers import Atom
 
+_CACHE_IGNORES = ("Answers", "Scripts", "Solver")  # the key has this text and the version of Z3
+
 Values = dict[str, int]
 """What each unknown is; one that is not named is 0."""
 Clause = tuple[Atom, ...]

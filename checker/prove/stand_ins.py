@@ -36,6 +36,8 @@ from malachi_model.spec.truth import Listing, Seen
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Millis, RangeId, Record, Roll
 
+_CACHE_IGNORES = ("_LISTINGS", "builtins", "id", "sys")  # a memo, `len`, and the loaded modules
+
 Key = TypeVar("Key")
 Value = TypeVar("Value")
 

@@ -1,22 +1,27 @@
-"""Fingerprints of loaded modules, and which of their functions a search runs.
+"""Fingerprints of a value and of all that code can reach from it.
 
-A fingerprint is taken of what is in memory: code, constants, defaults, closures and classes. So it
-ignores comments and line numbers, and it notices a constant that a changed helper has computed.
+A fingerprint is taken of what is in memory: code, defaults, closures, classes, and the globals that
+the code names. So it covers whatever an import has read or computed, and it ignores comments.
 
-The bodies of the *watched* functions are fingerprinted one by one. A result depends on all the
-rest, and on those bodies that ran.
+Code that can read anything else while it runs has no fingerprint. It may use the modules of this
+project, wherever they are, and the libraries in `PURE`: no file, variable of the environment,
+clock, random number or process is within their reach. There are two ways to use more:
+
+- A function without parameters under `functools.cache` counts as the value that it returns.
+- A module lists in `_CACHE_IGNORES` those of its globals and builtins that change no result.
 """
 
+import dis
+import gc
+import inspect
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import Field
 from enum import Enum
 from functools import cached_property
 from hashlib import sha256
-from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR, signature
-from pathlib import PurePath
 from types import (
     BuiltinFunctionType,
     CellType,
@@ -31,21 +36,46 @@ from types import (
     NoneType,
     UnionType,
 )
-from typing import Any
+from typing import Any, get_args, get_origin
 
-ATOMS = frozenset({NoneType, bool, int, float, str, bytes, type(...)})
-BY_TEXT = (GenericAlias, UnionType, MemberDescriptorType, GetSetDescriptorType, PurePath)
-LIBRARIES = sys.stdlib_module_names | {"malachi_model", "immutables"}
-"""Packages whose contents are known by name: the caller accounts for their versions."""
+PROJECT = "malachi_model."
+PURE = frozenset(
+    {
+        *("abc", "base64", "binascii", "bisect", "collections", "collections_abc", "contextlib"),
+        *("copy", "copyreg", "dataclasses", "difflib", "enum", "fractions", "functools"),
+        *(
+            "hashlib",
+            "heapq",
+            "immutables",
+            "inspect.isfunction",
+            "inspect.signature",
+            "itertools",
+            "json",
+            "keyword",
+        ),
+        *("math", "numbers", "operator", "re", "reprlib", "string", "struct", "textwrap", "types"),
+        *("typing", "unicodedata", "zlib"),
+    }
+)
+"""Libraries whose results depend on their arguments alone. The caller covers their versions."""
+IMPURE_BUILTINS = frozenset(
+    {"__import__", "breakpoint", "eval", "exec", "globals", "hash", "id", "input", "open"}
+)
 BOOKKEEPING = frozenset(
     {
         *("__builtins__", "__cached__", "__file__", "__loader__", "__path__", "__spec__"),
         *("__firstlineno__", "__slotnames__", "__warningregistry__", "__signature__", "_abc_impl"),
-        "__classdictcell__",
+        *("__classdictcell__", "__annotations_cache__", "_value2member_map_"),
     }
 )
-"""What Python itself notes in modules and classes."""
-SUSPENDS = CO_GENERATOR | CO_COROUTINE | CO_ASYNC_GENERATOR
+"""What Python itself notes in modules, classes and functions."""
+ATOMS = frozenset({NoneType, bool, int, float, str, bytes, type(...)})
+SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+IMPORT_NAME, LOAD_GLOBAL = dis.opmap["IMPORT_NAME"], dis.opmap["LOAD_GLOBAL"]
+FEW_NAMES = 128
+"""With more names than this, the argument of `LOAD_GLOBAL` takes more than a byte."""
+
+Namespace = dict[str, Any]
 
 
 class UnknownValueError(Exception):
@@ -53,151 +83,291 @@ class UnknownValueError(Exception):
 
 
 def digest(text: str) -> str:
-    """Answer a hash of a text."""
+    """Return a hash of a string."""
     return sha256(text.encode(errors="backslashreplace")).hexdigest()[:32]
 
 
 class Fingerprints:
-    """The fingerprints of some modules. Values of the `ignored` classes count for nothing."""
+    """The fingerprint of a root, and those of other values beside it. Raises UnknownValueError.
 
-    def __init__(
-        self,
-        modules: Sequence[ModuleType],
-        watched: tuple[str, ...],
-        ignored: tuple[type, ...] = (),
-    ) -> None:
-        self._ignored = ignored
-        self._modules = {module.__name__ for module in modules}
+    The bodies of the functions in the `watched` packages are fingerprinted one by one: a result
+    depends on `rest`, and on those bodies that ran.
+    """
+
+    def __init__(self, root: object, watched: tuple[str, ...] = ()) -> None:
+        self.bodies: dict[FunctionType, str] = {}
+        self.memos: list[Any] = []
+        """The functions that remember their results."""
+        self._watched = watched
         self._known: dict[int, tuple[str, object]] = {}
         """By identity; holding a value keeps its identity from being used again."""
-        self._depth = 0
-        self._memos: list[Any] = []
-        defined: dict[str, Any] = {}
-        for module in modules:
-            for name, value in vars(module).items():
-                is_definition = isinstance(value, (FunctionType, type))
-                if (
-                    is_definition
-                    and value.__module__ == module.__name__
-                    and id(value) not in self._known
-                ):
-                    defined[f"{module.__name__}.{name}"] = value
-                    self._known[id(value)] = f"{module.__name__}.{name}", value
-        self._watched = {
-            value: name
-            for name, value in defined.items()
-            if name.startswith(watched) and _can_be_watched(value)
-        }
-        self.bodies = {name: self.of(each.__code__) for each, name in self._watched.items()}
-        """The code of each watched function, by its name."""
-        definitions = [(name, [*self._members(value)]) for name, value in defined.items()]
-        self.rest = self.of([definitions, *map(_namespace, modules)])
-        """Everything else."""
+        self._globals: dict[tuple[int, str], None] = {}
+        self._beside: dict[tuple[int, str], str] = {}
+        """The fingerprints of globals that the root does not reach."""
+        self._waiting: list[tuple[Namespace, str]] = []
+        self._held: dict[int, tuple[str, Any, Any]] = {}
+        """What can change, with the global that leads to it and its contents."""
+        self._place, self._depth = "the model", 0
+        with self._refusing():
+            self.rest = self._closure(root)
+        self._watched = ()
 
     def of(self, value: object) -> str:
-        """Answer the fingerprint of a value; what the modules define stands in it by name."""
+        """Return the fingerprint of the root and a value, whatever was asked for before."""
+        with self._aside():
+            texts, needed = [self.rest, self._of(value)], [*self._waiting]
+        for namespace, name in needed:
+            key = id(namespace), name
+            if key not in self._beside:
+                with self._aside():
+                    self._follow(namespace, name)
+                    self._beside[key] = self._closure(None)
+            texts.append(self._beside[key])
+        return digest(" ".join(texts))
+
+    @contextmanager
+    def _aside(self) -> Iterator[None]:
+        """Forget afterwards what was met within, so that the next value meets it too."""
+        known, followed, self._place = len(self._known), len(self._globals), "the model"
+        try:
+            with self._refusing():
+                yield
+        finally:
+            self._waiting.clear()
+            while len(self._known) > known:
+                self._known.popitem()
+            while len(self._globals) > followed:
+                self._globals.popitem()
+
+    @contextmanager
+    def _refusing(self) -> Iterator[None]:
+        """Treat a value that raises when it is inspected as one without a fingerprint."""
+        try:
+            yield
+        except UnknownValueError:
+            raise
+        except Exception as error:
+            raise self._unknown(f"a value that raises {type(error).__name__}") from error
+
+    def changed(self) -> str | None:
+        """Return the name of a global that has changed since it was fingerprinted, if any."""
+        for place, holder, before in self._held.values():
+            if type(before) is list:
+                if gc.get_referents(holder) != before:
+                    return place
+            elif holder != before and _items(holder) != _items(before):
+                return place
+        return None
+
+    def _closure(self, root: object) -> str:
+        lines = [self._of(root)]
+        while self._waiting:
+            namespace, name = self._waiting.pop()
+            value, module = namespace[name], namespace["__name__"]
+            self._place = place = f"{module.removeprefix(PROJECT)}.{name}"
+            is_definition = _home(value) is namespace and value.__qualname__ == name
+            if is_definition and f"{module}.".startswith(self._watched) and _is_plain(value):
+                self.bodies[value] = digest(place + self._of(value.__code__))[:16]
+            lines.append(f"{place} {self._joined(value) if is_definition else self._of(value)}")
+        return digest("\n".join(sorted(lines)))
+
+    def _follow(self, namespace: Namespace, name: str) -> None:
+        """Add a global to the fingerprint."""
+        key = id(namespace), name
+        if key in self._globals or name in namespace.get("_CACHE_IGNORES", ()):
+            return
+        if name.isidentifier():  # pytest adds others, where it rewrites assertions
+            self._globals[key] = None
+            self._waiting.append((namespace, name))
+
+    def _hold(self, value: Any, place: str = "") -> None:  # noqa: ANN401 - any value
+        """Note what a value holds now."""
+        if id(value) not in self._held:
+            is_table = type(value) in {dict, MappingProxyType}
+            before = value.copy() if is_table else gc.get_referents(value)
+            self._held[id(value)] = place or self._place, value, before
+
+    def _of(self, value: Any) -> str:  # noqa: ANN401 - any value
         if type(value) in ATOMS:
             return repr(value)
         known = self._known.get(id(value))
-        if known is None:
+        if known is not None:
+            return known[0]
+        if (home := _home(value)) is not None:
+            self._follow(home, value.__qualname__)
+            text = f"{home['__name__']}.{value.__qualname__}"
+        else:
             self._depth += 1
             self._known[id(value)] = f"cycle {self._depth}", value
             try:
-                text = ",".join(map(self.of, self._members(value)))
+                text = self._joined(value)
             finally:
                 self._depth -= 1
-                del self._known[id(value)]
-            known = self._known[id(value)] = digest(f"{type(value).__name__} {text}"), value
-        return known[0]
+        self._known[id(value)] = text, value
+        return text
+
+    def _joined(self, value: object) -> str:
+        return digest(f"{type(value).__name__} {','.join(map(self._of, self._members(value)))}")
 
     def _members(self, value: Any) -> Iterable[object]:  # noqa: ANN401, C901, PLR0911, PLR0912 - a case for each kind
-        """Answer all that tells a value from others of its kind."""
+        """Return all that distinguishes a value from others of its kind."""
         kind = type(value)
-        if kind is tuple or kind is list:
+        if kind is tuple:
             return tuple(value)
-        if kind is dict or kind is MappingProxyType:
-            return (*value, *value.values())
-        if kind is set or kind is frozenset:
-            return sorted(map(self.of, value))
+        if kind is frozenset:
+            return sorted(map(self._of, value))
         match value:
             case CodeType():
-                return (_parameters(value), _instructions(value), *value.co_consts)
+                return _parameters(value), _instructions(value), *value.co_consts
             case FunctionType():
                 return self._of_function(value)
-            case _ if isinstance(value, BY_TEXT):
-                return (repr(value),)
-            case type() if value.__module__ in self._modules:
-                return value.__qualname__, kind, value.__bases__, _namespace(value)
+            case type() if value.__module__.startswith(PROJECT):
+                self._hold(namespace := vars(value))
+                return value.__qualname__, kind, *value.__bases__, "", *_items(namespace)
             case type():
-                return _library(value.__module__), value.__qualname__
-            case _ if kind.__module__ == "typing":
+                return (self._library(value.__module__, value.__qualname__),)
+            case MemberDescriptorType() | GetSetDescriptorType():
                 return (repr(value),)
+            case Field():
+                return value.name, value.default, value.default_factory, value.init, value.compare
+            case ModuleType() if value.__name__.startswith(PROJECT):
+                self._hold(vars(value))
+                for name in sorted(vars(value).keys() - BOOKKEEPING):
+                    self._follow(vars(value), name)
+                return (value.__name__,)
             case ModuleType():
-                return (
-                    value.__name__ if value.__name__ in self._modules else _library(value.__name__),
-                )
-            case CellType():
-                return () if value == CellType() else (value.cell_contents,)
-            case MethodType():
-                return value.__func__, value.__self__
+                return (self._library(value.__name__),)
+            case BuiltinFunctionType() if isinstance(value.__self__, ModuleType):
+                return (self._library(value.__self__.__name__, value.__name__),)
             case BuiltinFunctionType():
                 return value.__qualname__, value.__self__
+            case _ if isinstance(value, GenericAlias | UnionType) or kind.__module__ == "typing":
+                return repr(value), get_origin(value), *get_args(value)
+            case MethodType():
+                return value.__func__, value.__self__
             case property():
-                return value.fget, value.fset
+                return value.fget, value.fset, value.fdel
             case cached_property():
                 return (value.func,)
             case classmethod() | staticmethod():
                 return (value.__func__,)
-            case Field():
-                return value.name, value.default, value.default_factory, value.init, value.compare
+            case _ if hasattr(kind, "cache_clear"):
+                return self._of_memo(value)
+            case _:
+                members = tuple(self._of_object(value))
+                self._hold(value)
+                return members
+
+    def _of_object(self, value: Any) -> Iterable[object]:  # noqa: ANN401, PLR0911 - a case for each kind
+        kind = type(value)
+        if kind is dict:
+            return *value, *value.values()
+        if kind is list:
+            return tuple(value)
+        if kind is set:
+            return sorted(map(self._of, value))
+        match value:
+            case CellType() | MappingProxyType():
+                return gc.get_referents(value)
             case Enum():
-                return kind, value.name, value.value
+                return kind, *_items(vars(value))
             case re.Pattern():
                 return value.pattern, value.flags
+            case Iterator() | bytearray():
+                raise self._unknown(f"a {kind.__name__}")
             case Mapping() if kind.__hash__ is not None:
-                return kind, *sorted(map(self.of, value.items()))
-            case _ if hasattr(value, "cache_clear"):
-                self._memos.append(value)
-                return kind, value.__wrapped__
+                return kind, *sorted(map(self._of, value.items()))
             case _:
-                return () if kind in self._ignored else (kind, *_reduced(value))
+                self._of(kind)  # refuses an object of an unknown library before pickle asks it
+                made = value.__reduce_ex__(4)
+                parts = (tuple(each) if isinstance(each, Iterator) else each for each in made)
+                return kind, getattr(value, "__dict__", None), *parts
+
+    def _of_memo(self, memo: Any) -> Iterable[object]:  # noqa: ANN401 - whatever has `cache_clear`
+        function = memo.__wrapped__
+        if _takes_nothing(function) and memo.cache_info().maxsize != 0:
+            return "returns", memo()
+        if memo not in self.memos:
+            self.memos.append(memo)
+        return type(memo), function
 
     def _of_function(self, function: FunctionType) -> Iterator[object]:
-        home = function.__globals__.get("__name__", "")
-        if home not in self._modules and not home.startswith("namedtuple_"):
-            _library(home)
-        code = function.__code__
-        yield _parameters(code) if function in self._watched else code
-        yield from (home, function.__name__, function.__doc__, function.__annotations__ or None)
-        yield from (function.__defaults__, function.__kwdefaults__, _namespace(function) or None)
+        home, code = function.__globals__.get("__name__", ""), function.__code__
+        annotations = function.__annotations__
+        if home.startswith(PROJECT):
+            self._hold(function.__globals__, f"a global of {home.removeprefix(PROJECT)}")
+            self._follow_names(code, function.__globals__)
+            for quoted in (each for each in annotations.values() if type(each) is str):
+                for name in sorted(function.__globals__.keys() & re.findall(r"\w+", quoted)):
+                    self._follow(function.__globals__, name)
+        elif not home.startswith("namedtuple_"):
+            self._library(home, code.co_qualname)
+        self._hold(vars(function))
+        yield _parameters(code) if function in self.bodies else code
+        yield f"{home} {function.__name__} {[*annotations]} {function.__doc__}"
+        yield from (*annotations.values(), function.__defaults__, function.__kwdefaults__)
         # From Python 3.14 on, annotations hold the namespace of their class a second time.
         cells = zip(code.co_freevars, function.__closure__ or (), strict=True)
         yield from (cell for name, cell in cells if name != "__classdict__")
+        yield from _items(vars(function))
 
-    @contextmanager
-    def watching(self) -> Iterator[set[str]]:
-        """Gather the names of the watched functions that run. Only their first call is slower.
+    def _follow_names(self, code: CodeType, namespace: Namespace) -> None:
+        """Follow the globals that code may use, and what it imports while it runs."""
+        allowed = ("hash",) if code.co_name == "__hash__" else namespace.get("_CACHE_IGNORES", ())
+        for name in _globals_of(code):
+            if name in namespace:
+                self._follow(namespace, name)
+            elif name in IMPURE_BUILTINS and name not in allowed:
+                raise self._unknown(name)
+        for inner in code.co_consts:
+            if type(inner) is CodeType:
+                self._follow_names(inner, namespace)
+        if IMPORT_NAME in code.co_code[::2]:
+            steps = [each for each in dis.get_instructions(code) if each.opname != "EXTENDED_ARG"]
+            for level, names, step in zip(steps, steps[1:], steps[2:], strict=False):
+                for name in (names.argval or ("",)) if step.opcode == IMPORT_NAME else ():
+                    self._follow_import("." * level.argval + step.argval, name)
 
-        Memos are emptied first: an answer from one would hide the functions that computed it.
-        """
-        ran: set[str] = set()
-        for memo in self._memos:
-            memo.cache_clear()
-        undo = [_watch(function, name, ran) for function, name in self._watched.items()]
-        try:
-            yield ran
-        finally:
-            for restore in undo:
-                restore()
+    def _follow_import(self, module: str, name: str) -> None:
+        if not module.startswith(PROJECT):
+            self._library(module, name)
+        elif module in sys.modules and name in vars(sys.modules[module]):
+            self._follow(vars(sys.modules[module]), name)
+        else:
+            raise self._unknown(f"an import of {module} inside a function")
+
+    def _library(self, module: str, name: str = "") -> str:
+        whole = f"{module}.{name}".removesuffix(".")
+        is_builtin = module == "builtins" and name and name not in IMPURE_BUILTINS
+        if not (is_builtin or whole in PURE or module.partition(".")[0].lstrip("_") in PURE):
+            raise self._unknown(whole)
+        return whole
+
+    def _unknown(self, what: str) -> UnknownValueError:
+        return UnknownValueError(f"{self._place} depends on {what}, which the cache cannot follow")
 
 
-def _namespace(owner: object) -> dict[str, object]:
-    is_package = hasattr(owner, "__path__")  # it lists its modules in the order of their import
-    return {
-        name: value
-        for name, value in vars(owner).items()
-        if name not in BOOKKEEPING and not (is_package and isinstance(value, ModuleType))
-    }
+def _home(value: object) -> Namespace | None:
+    """Return the globals of the project's module that defines a function or a class, if any."""
+    if isinstance(value, FunctionType | type) and str(value.__module__).startswith(PROJECT):
+        namespace: Namespace = getattr(sys.modules.get(value.__module__), "__dict__", {})
+        if namespace.get(value.__qualname__) is value:
+            return namespace
+    return None
+
+
+def _items(namespace: Mapping[str, object]) -> list[object]:
+    """Return the names and values of a namespace in turn, without what Python notes there."""
+    return [each for pair in namespace.items() if pair[0] not in BOOKKEEPING for each in pair]
+
+
+def _globals_of(code: CodeType) -> Iterable[str]:
+    """Return the names that code may look up among its globals and builtins."""
+    names, words = code.co_names, code.co_code
+    if len(names) > FEW_NAMES or not code.co_flags & inspect.CO_OPTIMIZED:
+        return names
+    steps = zip(words[::2], words[1::2], strict=True)
+    return [names[argument >> 1] for operation, argument in steps if operation == LOAD_GLOBAL]
 
 
 def _parameters(code: CodeType) -> str:
@@ -210,50 +380,16 @@ def _instructions(code: CodeType) -> str:
     return f"{code.co_code.hex()} {code.co_exceptiontable.hex()} {names}"
 
 
-def _library(module: str) -> str:
-    if module.partition(".")[0] not in LIBRARIES:
-        raise UnknownValueError(f"changes of the module {module} would not be noticed")
-    return module
+def _takes_nothing(function: object) -> bool:
+    if not isinstance(function, FunctionType):
+        return False
+    code = function.__code__
+    takes_any = code.co_flags & (inspect.CO_VARARGS | inspect.CO_VARKEYWORDS)
+    return not (code.co_argcount or code.co_kwonlyargcount or takes_any)
 
 
-def _reduced(value: object) -> Iterable[object]:
-    """Answer what pickle would make a value from."""
-    try:
-        made = value.__reduce_ex__(4)
-    except TypeError:
-        raise UnknownValueError(f"a {type(value).__name__} has no fingerprint") from None
-    return [list(each) if isinstance(each, Iterator) else each for each in made]
-
-
-def _can_be_watched(value: object) -> bool:
-    """Answer whether Python lets `_stand_in` take the place of a function's code."""
+def _is_plain(value: object) -> bool:
+    """Return whether a value is a function that is neither a closure nor a generator."""
     return isinstance(value, FunctionType) and not (
         value.__closure__ or value.__code__.co_flags & SUSPENDS
     )
-
-
-def _stand_in(*values: object, **named: object) -> object:
-    first_call: Any = "replaced by _watch"
-    return first_call(*values, **named)
-
-
-def _watch(function: FunctionType, name: str, ran: set[str]) -> Callable[[], None]:
-    """Give a function code that notes its first call and puts its own back; answer how to undo it.
-
-    The function stays the same object, so that this works whoever holds it.
-    """
-    code, stand_in = function.__code__, _stand_in.__code__
-
-    def restore() -> None:
-        function.__code__ = code
-        vars(function).pop("__signature__", None)
-
-    def first_call(*values: object, **named: object) -> object:
-        ran.add(name)
-        restore()
-        return function(*values, **named)
-
-    constants = (first_call if isinstance(each, str) else each for each in stand_in.co_consts)
-    vars(function)["__signature__"] = signature(function)
-    function.__code__ = stand_in.replace(co_consts=tuple(constants))
-    return restore

@@ -1,53 +1,169 @@
-"""Reports of finished searches on disk, each with the fingerprints of the functions that it ran.
+"""Results of searches and proofs on disk, under a key that covers all that they depend on.
 
-A file holds the last few reports of one search, so that undoing a change costs no search. It
-begins with a hash of its name and content; a file that does not match it is ignored.
+The key is made of the fingerprint of the model, the source text of the checker, and the versions
+of Python and of the installed packages. A result is stored with the fingerprints of the watched
+functions that ran, and is valid while these are unchanged.
+
+A file holds the last few results of one key, so that undoing a change costs nothing. It begins
+with a hash of its name and content; a file that does not match it is ignored.
 """
 
 import os
 import pickle
+import sys
 import zlib
 from base64 import b64decode, b64encode
-from collections.abc import Mapping
-from contextlib import suppress
-from dataclasses import replace
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from hashlib import sha256
+from inspect import signature
+from pathlib import Path
+from types import FunctionType
+from typing import Any
 
-from malachi_model.checker.search.cache import cache_folder, read_file, write_file
-from malachi_model.checker.search.fingerprints import digest
-from malachi_model.checker.search.report import Report
+from malachi_model.checker.processes import STARTED
+from malachi_model.checker.search.cache import cache_folder, read_file, why_not_kept, write_file
+from malachi_model.checker.search.fingerprints import (
+    PROJECT,
+    Fingerprints,
+    UnknownValueError,
+    digest,
+)
 
+CHECKER = Path(__file__).resolve().parents[1]
 FOLDER = "verdicts"
 MOST_VERSIONS = 4
 MOST_FILES = 4_000
 
-Bodies = Mapping[str, str]
-"""Fingerprints of functions, by name."""
+
+class Verdicts:
+    """The stored results of what is computed from a root. Raises UnknownValueError."""
+
+    def __init__(self, root: object, watched: tuple[str, ...] = ()) -> None:
+        self._found = Fingerprints(root, watched)
+        self._bodies = frozenset(self._found.bodies.values())
+        self._ran: set[str] = set()
+        self._sources = sorted(str(path) for path in CHECKER.rglob("[!.]*.py"))
+        self._tools = _tools(self._sources)
+        self._doubt: str | None = None
+
+    def key(self, value: object) -> str:
+        """Return the key of one computation. Raises UnknownValueError."""
+        return digest(self._tools + self._found.of(value))
+
+    def read(self, key: str) -> Any:  # noqa: ANN401 - whatever was written
+        """Return the stored result, or None."""
+        return read_verdict(key, self._bodies)
+
+    def write(self, key: str, result: object) -> str | None:
+        """Store a result; return why not, where it is not stored."""
+        if (doubt := self.doubt()) is not None:
+            return doubt
+        try:
+            if any(os.stat(path).st_ctime >= STARTED for path in self._sources):  # noqa: PTH116
+                return "a source file of the checker was saved during this run"
+            write_verdict(key, frozenset(self._ran), result)
+        except OSError as error:
+            return why_not_kept(error)
+        return None
+
+    def doubt(self) -> str | None:
+        """Return why results of this process may depend on what it computed before, if they may."""
+        if self._doubt is None and (place := self._found.changed()) is not None:
+            self._doubt = f"{place} changes while rules run (use functools.cache for a memo)"
+        return self._doubt
+
+    @contextmanager
+    def watching(self) -> Iterator[None]:
+        """Note which watched functions run. Only their first call is slower.
+
+        Memos are emptied first: a result from one would hide the functions that computed it.
+        """
+        for memo in self._found.memos:
+            memo.cache_clear()
+        undo = [_watch(each, body, self._ran) for each, body in self._found.bodies.items()]
+        try:
+            yield
+        finally:
+            for restore in undo:
+                restore()
+
+    def forget(self) -> None:
+        """Empty the memos of the rules, so that the next computation does not depend on the last.
+
+        Those of the checker stay: they describe invariants and worlds, and are slow to fill.
+        """
+        for memo in self._found.memos:
+            if not memo.__wrapped__.__module__.startswith(f"{PROJECT}checker."):
+                memo.cache_clear()
 
 
-def _versions(key: str) -> list[tuple[Bodies, bytes]]:
+def _tools(sources: list[str]) -> str:
+    """Return a hash of the checker's text, and of what runs it."""
+    found = sha256()
+    try:
+        for path in sources:
+            found.update(sha256(Path(path).read_bytes()).digest())
+    except OSError as error:
+        raise UnknownValueError(f"{error.filename} cannot be read") from error
+    packages: set[str] = set()
+    for folder in sys.path:
+        with suppress(OSError):
+            packages.update(name for name in os.listdir(folder) if name.endswith(".dist-info"))  # noqa: PTH208
+    python = sys.version, sys.flags.optimize, os.environ.get("PYTHONHASHSEED")
+    return f"{found.hexdigest()} {python} {sorted(packages)}"
+
+
+def _stand_in(*values: object, **named: object) -> object:
+    first_call: Any = "replaced by _watch"
+    return first_call(*values, **named)
+
+
+def _watch(function: FunctionType, body: str, ran: set[str]) -> Callable[[], None]:
+    """Give a function code that notes its first call and puts its own back; return how to undo it.
+
+    The function stays the same object, so that this works whoever holds it. Python 3.11 has no
+    other way but a profiler, which doubles the time of a search.
+    """
+    code, stand_in = function.__code__, _stand_in.__code__
+
+    def restore() -> None:
+        function.__code__ = code
+        vars(function).pop("__signature__", None)
+
+    def first_call(*values: object, **named: object) -> object:
+        ran.add(body)
+        restore()
+        return function(*values, **named)
+
+    constants = (first_call if isinstance(each, str) else each for each in stand_in.co_consts)
+    vars(function)["__signature__"] = signature(function)
+    function.__code__ = stand_in.replace(co_consts=tuple(constants))
+    return restore
+
+
+def _versions(key: str) -> list[tuple[frozenset[str], bytes]]:
     check, _, content = (read_file(f"{FOLDER}/{key}") or "").partition("\n")
     if check != digest(key + content):
         return []
     return list(pickle.loads(zlib.decompress(b64decode(content))))  # noqa: S301 - see `cache` for whose files are read
 
 
-def read_verdict(key: str, bodies: Bodies) -> Report | None:
-    """Answer a stored report, if every function that it ran is still the same."""
-    for ran, report in _versions(key):
-        if ran.items() <= bodies.items():
+def read_verdict(key: str, bodies: frozenset[str]) -> Any:  # noqa: ANN401 - whatever was written
+    """Return a stored result whose functions are all among these bodies, or None."""
+    for ran, result in _versions(key):
+        if ran <= bodies:
             with suppress(OSError):
                 os.utime(cache_folder() / FOLDER / key)
-            stored: Report = pickle.loads(report)  # noqa: S301 - as above
-            return replace(stored, is_cached=True)
+            return pickle.loads(result)  # noqa: S301 - as above
     return None
 
 
-def write_verdict(key: str, ran: Bodies, report: Report) -> None:
-    """Store a report. Of two processes that do so at once, the later one wins."""
-    with suppress(OSError):
-        versions = [(ran, pickle.dumps(report)), *_versions(key)][:MOST_VERSIONS]
-        content = b64encode(zlib.compress(pickle.dumps(versions), 1)).decode()
-        write_file(f"{FOLDER}/{key}", f"{digest(key + content)}\n{content}")
+def write_verdict(key: str, ran: frozenset[str], result: object) -> None:
+    """Store a result; OSError where that fails. Of two processes at once, the later one wins."""
+    versions = [(ran, pickle.dumps(result)), *_versions(key)][:MOST_VERSIONS]
+    content = b64encode(zlib.compress(pickle.dumps(versions), 1)).decode()
+    write_file(f"{FOLDER}/{key}", f"{digest(key + content)}\n{content}")
 
 
 def remove_oldest() -> None:

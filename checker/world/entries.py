@@ -12,6 +12,8 @@ from malachi_model.checker.world.behaviours.parts import Left, Troubles
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, Script, World
 from malachi_model.checker.world.kinds import Level, Size
 
+_CACHE_IGNORES = ("_file", "read_text")  # models use them only to find the line of a mistake
+
 Table = Mapping[str, Any]
 
 KEYS: Table = {

@@ -62,6 +62,8 @@ from malachi_model.spec.vocabulary import (
     VnodeId,
 )
 
+_CACHE_IGNORES = ("id",)  # it is the key of a memo
+
 MOST_KEPT = 1 << 16
 Given = ParamSpec("Given")
 Answer = TypeVar("Answer")

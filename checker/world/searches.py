@@ -1,44 +1,26 @@
 """Many searches at once: on all cores, and from the cache where their code is unchanged."""
 
 import os
-import sys
-import time
 from collections.abc import Callable, Generator, Sequence
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from functools import cached_property
-from hashlib import sha256
 from importlib import import_module
-from pathlib import Path
 from typing import NamedTuple
 
-from malachi_model.checker.checkouts import INSTALLED, MODELLED
 from malachi_model.checker.output import complain
 from malachi_model.checker.processes import side_by_side
 from malachi_model.checker.search.explore import Engine, Options, search
-from malachi_model.checker.search.fingerprints import Fingerprints, UnknownValueError, digest
+from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import NoMachineCodeError, Report, collector_paused
-from malachi_model.checker.search.verdicts import read_verdict, remove_oldest, write_verdict
-from malachi_model.checker.world.kinds import Size
-from malachi_model.checker.world.sizes import SIZE
+from malachi_model.checker.search.verdicts import Verdicts, remove_oldest
+from malachi_model.checker.world.behaviours.model import model_of
+from malachi_model.checker.world.behaviours.worlds import model_of_scope
 
-STARTED = time.time() - time.process_time()
 SWITCH = "MALACHI_MODEL_NO_CACHE"
-SEARCHING = (
-    "checker/*.py",
-    "checker/search/**/*.py",
-    "checker/protocol/*.py",
-    "checker/world/counts.py",
-    "checker/world/searches.py",
-    "checker/world/sizes.py",
-)
-"""The code around models: its text is fingerprinted, and that of models as it is in memory."""
-CLAUSES = "malachi_model.spec.clauses."
-WATCHED = (
-    CLAUSES,
-    *(f"malachi_model.{each}." for each in ("reference", "spec.laws", "checker.world.faults")),
-)
-"""A change inside one of these functions matters only to the searches that ran it."""
+RULES = (f"{PROJECT}spec.", f"{PROJECT}reference.")
+"""A change inside a function of these packages matters only to the searches that ran it."""
 MANY = 20
 """Among so many batches several have progress goals, and would each import NumPy."""
 TOGETHER = 6
@@ -67,55 +49,57 @@ class Searches(ExitStack):
         super().__init__()
         self._is_cached = is_cached and os.environ.get(SWITCH, "") in {"", "0"}
         self._keys: dict[Job, str] = {}
-        self._hashed: list[Path] = []
+        self._said: set[str] = set()
 
     @cached_property
-    def _fingerprints(self) -> Fingerprints | None:
-        if not self._is_cached:
-            return None
+    def _verdicts(self) -> Verdicts | None:
         try:
-            found = Fingerprints(list(map(import_module, _modules())), WATCHED, (Size,))
+            return Verdicts((model_of_scope, model_of), RULES) if self._is_cached else None
         except UnknownValueError as error:
-            complain(f"verdicts are not cached: {error}")
+            self._say(str(error))
             return None
-        pages, files = sorted(INSTALLED.glob("spec/*.md")), _files()
-        chapters, self._hashed = _hash_of(pages), [*pages, *files]
-        for name in found.bodies:
-            found.bodies[name] += chapters if name.startswith(CLAUSES) else ""
-        found.rest += f"{sys.version} {sys.flags.optimize} {_hash_of(files)}"
-        return found
 
     @cached_property
-    def _ran(self) -> set[str]:
-        if self._fingerprints is None:
-            return set()
-        remove_oldest()
-        return self.enter_context(self._fingerprints.watching())
+    def _watching(self) -> Verdicts | None:
+        if self._verdicts is not None:
+            remove_oldest()
+            self.enter_context(self._verdicts.watching())
+        return self._verdicts
+
+    def _say(self, reason: str | None) -> None:
+        """Say once why a verdict is not cached."""
+        if reason is not None and reason not in self._said:
+            self._said.add(reason)
+            complain(f"verdicts are not cached: {reason}")
 
     def cached(self, job: Job) -> Report | None:
-        """The report of a job, if it is stored."""
-        found = self._fingerprints
-        if found is None:
+        """Return the report of a job, if it is stored."""
+        if self._verdicts is None:
             return None
         try:
-            key = self._keys[job] = digest(found.rest + found.of(job.build))
-        except UnknownValueError:
+            key = self._keys[job] = self._verdicts.key(job.build)
+        except UnknownValueError as error:
+            self._say(str(error))
             return None
-        return read_verdict(key, found.bodies)
+        stored: Report | None = self._verdicts.read(key)
+        return None if stored is None else replace(stored, is_cached=True)
 
     def searched(self, job: Job, how: Callable[[Model], Report]) -> Report:
         """Search in this process a job that `cached` did not know, and store its report."""
-        ran, key = self._ran, self._keys.get(job)
-        report = how(job.build())
-        if key and self._fingerprints and report.stopped_by is None and self._is_unedited():
-            write_verdict(key, {name: self._fingerprints.bodies[name] for name in ran}, report)
+        report, reason = self._searched(job, how)
+        self._say(reason)
         return report
 
-    def _is_unedited(self) -> bool:
-        """Whether no file was saved during this run: its hash might not be of the text that ran."""
-        with suppress(OSError):
-            return all(path.stat().st_ctime < STARTED for path in self._hashed)
-        return False
+    def _searched(self, job: Job, how: Callable[[Model], Report]) -> tuple[Report, str | None]:
+        """Return the report of a job, and why it was not stored."""
+        verdicts, key = self._watching, self._keys.get(job)
+        if verdicts is None:
+            return how(job.build()), None
+        verdicts.forget()
+        report = how(job.build())
+        if key is None or report.stopped_by is not None:
+            return report, verdicts.doubt()
+        return report, verdicts.write(key, report)
 
     def all(self, jobs: Sequence[Job], workers: int) -> Generator[tuple[int, Report], None, None]:
         """The finished report of each job with its index, as they come; jobs begin in order."""
@@ -129,14 +113,15 @@ class Searches(ExitStack):
         if not all(jobs[at].is_small for at in left):
             _load_machine_code()
         # Done once, before the forks: watching begins, and a first model fills the common memos.
-        _ = self._ran, jobs[left[0]].build()
+        _ = self._watching, jobs[left[0]].build()
         if len(batches) > MANY:
             import_module("malachi_model.checker.search.progress")
         with collector_paused():
             searched = side_by_side(
-                lambda job: self.searched(job, job.search), jobs, workers, batches
+                lambda job: self._searched(job, job.search), jobs, workers, batches
             )
-            for at, report in searched:
+            for at, (report, reason) in searched:
+                self._say(reason)
                 if report.stopped_by is None:
                     yield at, report
 
@@ -163,42 +148,3 @@ def _load_machine_code() -> None:
         from malachi_model.checker.search.compiled import kernels, machinecode, search  # noqa: F401, PLC0415 - slow to import
 
         machinecode.machine_for(kernels.WORDS, complain)
-
-
-def _modules() -> list[str]:
-    """The names of the modules of models."""
-    paths = (
-        path.relative_to(INSTALLED)
-        for each in MODELLED
-        for path in sorted(INSTALLED.glob(f"{each}/**/*.py"))
-    )
-    names = (path.with_suffix("").parts for path in paths if path.as_posix() not in SEARCHING)
-    return [
-        ".".join(("malachi_model", *parts)).removesuffix(".__init__")
-        for parts in names
-        if all(map(str.isidentifier, parts))
-    ]
-
-
-def _files() -> list[Path]:
-    """The code around models, and their data."""
-    beside = (path for folder in MODELLED for path in INSTALLED.glob(f"{folder}/**/[!.]*.*"))
-    data = (
-        path
-        for path in beside
-        if path.suffix not in {".py", ".pyc", ".md"}
-        and path.name not in {"layers.txt", "counts.txt"}
-        and "__pycache__" not in path.parts
-        and path.is_file()
-    )
-    return sorted([*data, *(path for pattern in SEARCHING for path in INSTALLED.glob(pattern))])
-
-
-def _hash_of(paths: Sequence[Path]) -> str:
-    found = sha256()
-    for path in paths:
-        content = path.read_bytes()
-        if path.name == "scopes.toml":  # a recorded size changes no search
-            content = SIZE.sub("", content.decode()).encode()
-        found.update(f"{path.relative_to(INSTALLED)} {len(content)} ".encode() + content)
-    return found.hexdigest()

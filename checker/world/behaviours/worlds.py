@@ -80,6 +80,15 @@ def listed() -> Mapping[str, Mapping[str, Any]]:
 
 
 @cache
+def _unsized() -> Mapping[str, Mapping[str, Any]]:
+    """The same with empty sizes. Models read this, so that a new size leaves verdicts cached."""
+    return {
+        name: {key: () if key == "size" else value for key, value in entry.items()}
+        for name, entry in listed().items()
+    }
+
+
+@cache
 def worlds() -> Mapping[str, World]:
     """The worlds whose settings are listed."""
     found: dict[str, World] = dict(COMMANDED)
@@ -132,8 +141,8 @@ def parsed(name: str) -> Name:
 
 def listed_as(name: str) -> Mapping[str, Any]:
     """What `scopes.toml` says of a scope under any spelling; nothing where it is not listed."""
-    alike = (entry for each, entry in listed().items() if parsed(each) == parsed(name))
-    return listed().get(name) or next(alike, {})
+    alike = (entry for each, entry in _unsized().items() if parsed(each) == parsed(name))
+    return _unsized().get(name) or next(alike, {})
 
 
 def mode_of(name: str) -> str:
@@ -159,7 +168,7 @@ def findings_in(name: str) -> tuple[str, ...]:
         return tuple(entry.get("findings", ()))
     alike = (
         each["findings"]
-        for other, each in listed().items()
+        for other, each in _unsized().items()
         if "findings" in each and mode_of(other) == mode_of(name)
         if kind_of(world_named(other) or world) == kind_of(world)
     )
