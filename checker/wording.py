@@ -21,7 +21,7 @@ class MistakeError(Exception):
 
 def nearest(name: str, words: Sequence[str]) -> list[str]:
     """Those that begin so, then those that are spelt much alike, in capitals or not."""
-    plain, known = name.lower(), {word.lower(): word for word in words}
+    plain, known = name[: 4 * LONGEST].lower(), {word.lower(): word for word in words}
     begun = [word for word in known if len(plain) >= LONG and word.startswith(plain)]
     near = dict.fromkeys([*begun, *get_close_matches(plain, known, n=MOST)])
     return [known[word] for word in near][:MOST]
@@ -42,6 +42,14 @@ def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = No
 def counted(number: int, noun: str) -> str:
     """`1 state`, `2 states`."""
     return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
+def shortened(line: str, longest: int = 2_000) -> str:
+    """Return a line of a report, without its middle if a long value has made it too long."""
+    if len(line) <= longest:
+        return line
+    kept = longest // 4
+    return f"{line[:kept]}... ({len(line) - 2 * kept:,} characters) ...{line[-kept:]}"
 
 
 def in_brief(term: object, longest: int = 400) -> str:

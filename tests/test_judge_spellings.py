@@ -297,7 +297,14 @@ def test_a_pattern_of_python_keeps_its_meaning(seed):
 
 
 @pytest.mark.parametrize(
-    "pattern", ["(" * 5_000 + ")" * 5_000, "(?:a|" * 2_000 + ")" * 2_000, "a{99999999999999999999}"]
+    "pattern",
+    [
+        "(" * 5_000 + ")" * 5_000,
+        "(?:a|" * 2_000 + ")" * 2_000,
+        "a{99999999999999999999}",
+        "a" * 200_000,
+    ],
+    ids=len,
 )
 @pytest.mark.parametrize("key", ["match", "skip"])
 def test_a_pattern_that_cannot_be_compiled_gets_one_line(judge, tmp_path, pattern, key):

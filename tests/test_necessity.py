@@ -58,7 +58,7 @@ def test_the_command_says_why_a_law_stands_apart(capsys: pytest.CaptureFixture[s
     code = run(["defects", "--only", "a_refresh_never_takes_the_view_back"])
 
     said = capsys.readouterr().out
-    assert code == Exit.OK
+    assert code == Exit.NOTHING
     assert said.startswith(f"apart, for {TEMPTING}:\n  a_refresh_never_takes_the_view_back: ")
     assert said.endswith(
         "0 invariants: 0 notice a change alone, 0 stay for a reason, and 1 other apart\n"
@@ -137,7 +137,7 @@ def test_the_command_says_why_a_law_stays(capsys: pytest.CaptureFixture[str]) ->
     code = run(["defects", "--only", staying.law, "--format", "json"])
 
     (row,) = json.loads(capsys.readouterr().out)["only"]
-    assert code == Exit.OK
+    assert code == Exit.NOTHING
     assert (row["change"], row["stays"], row["problems"]) == (None, staying.stays, [])
 
 

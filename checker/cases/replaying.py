@@ -210,7 +210,7 @@ SCHEMA = "malachi-model/replay/1"
 
 Verdict = Literal["agrees", "differs", "malformed", "unfinished", "empty"]
 """Nothing is wrong; a call differs, or a deviation is stale; something could not be read; it was
-interrupted; there was no call at all, or a folder held no recording. The one that counts is the
+interrupted; there was no call at all, or a folder or a file held none. The one that counts is the
 first of differs, malformed, unfinished, empty that applies."""
 
 EXIT_CODES: dict[Verdict, int] = {
@@ -293,7 +293,7 @@ class ReplayResult:
     """Known deviations that none of the recordings shows which the table was made over."""
     malformed: tuple[Complaint, ...] = ()
     unselected: tuple[Complaint, ...] = ()
-    """Folders that hold no recording."""
+    """Folders that hold no recording, and recordings that hold no call."""
     without_footer: tuple[Complaint, ...] = ()
     """Recordings that nothing shows to be whole: they have no footer."""
     interrupted: bool = False
@@ -446,7 +446,11 @@ def replay_trace(trace: Trace, tally: Tally) -> None:
         tally.pinned.add(stem)
     if calls != pinned:
         tally.malformed.append(Complaint(str(trace.path), None, wrong_length(calls, pinned)))
-    if not trace.is_ended and not is_pinned:
+    if not calls:
+        tally.unselected.append(
+            Complaint(str(trace.path), None, "holds no call: nothing to replay")
+        )
+    elif not trace.is_ended and not is_pinned:
         tally.without_footer.append(Complaint(str(trace.path), None, WITHOUT_FOOTER))
 
 

@@ -114,7 +114,9 @@ def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
             say(line)
     if any(each.problems for _, each in tried):
         return Exit.BROKEN
-    return Exit.UNFINISHED if untried else Exit.OK
+    if untried:
+        return Exit.UNFINISHED
+    return Exit.OK if tried else Exit.NOTHING
 
 
 def _tried(task: tuple[Finding, str]) -> Closed | None:

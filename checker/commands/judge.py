@@ -19,6 +19,7 @@ from malachi_model.checker.judge.logs.tracing import Traced, Tracer
 from malachi_model.checker.judge.records import Anomaly
 from malachi_model.checker.output import say, write_json
 from malachi_model.checker.protocol.terms import printable
+from malachi_model.checker.wording import shortened
 
 AT_THE_END = frozenset({"open", "empty", "end"})
 """Flaws behind which the report usually follows at once."""
@@ -90,21 +91,22 @@ def judge(
     if form == "json":
         write_json("judge", report.content() | {"anomalies": list(map(content_of, traced))})
     else:
-        for line in (*told(clients, traced, len(anomalies)), *report.lines(KEPT if is_all else 1)):
-            say(printable(line))
+        causes = told(clients, traced, len(anomalies), is_judged=report.has_history)
+        for line in (*causes, *report.lines(KEPT if is_all else 1)):
+            say(printable(shortened(line)))
     return worst([report.exit(require or None, allows_harm=allow_harm), Exit(bool(anomalies))])
 
 
 def announce(word: str, found: Violation, *, is_all: bool) -> None:
     """Tell at once what does not end the judge: a pipe may stay open for months."""
     if is_all or word == "harm":
-        click.echo(printable(f"{found.place}: {word}: {found.text}"), err=True)
+        click.echo(printable(shortened(f"{found.place}: {word}: {found.text}")), err=True)
 
 
 def warn(sort: str, text: str) -> None:
     """Tell at once of damage, which on an open pipe would look like a healthy cluster."""
     if sort not in AT_THE_END:
-        click.echo(printable(text), err=True)
+        click.echo(printable(shortened(text)), err=True)
 
 
 def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:
@@ -120,19 +122,21 @@ def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:
     elif found.unread:
         said = f"{path}: no reading to the end shows {found.unread:,} of the acknowledged records"
         report.flawed("history", Exit.UNDETERMINED, said)
+    elif not found.delivered:
+        report.flawed("history", Exit.UNDETERMINED, f"{path}: no client read a record")
     else:
-        report.has_history = bool(found.delivered)
+        report.has_history = True
     return found.anomalies
 
 
-def told(path: Path | None, traced: list[Traced], total: int) -> Iterator[str]:
+def told(path: Path | None, traced: list[Traced], total: int, *, is_judged: bool) -> Iterator[str]:
     """The anomalies with their causes."""
     for anomaly, cause, text in traced:
         yield f"{path}:{anomaly.line}: {anomaly.kind}: {anomaly.text}"
         yield f"  cause: {cause or 'unknown'}: {text}"
     if total > len(traced):
         yield f"{path}: {total - len(traced):,} more anomalies are not traced"
-    elif path and not total:
+    elif path and not total and is_judged:
         yield f"{path}: no anomaly"
 
 

@@ -62,7 +62,8 @@ def mutants(
     Changes that are noticed only by a crash or a time-out are counted separately.
 
     The run fails if nothing notices a change, unless checker/workshop/survivors.toml gives a
-    reason; and if something notices a change that is listed there.
+    reason; and if something notices a change that is listed there. If no change is
+    killed, and not all are listed, the exit code is 3.
     """
     if resume and path is None:
         raise CommandError("--resume goes on from a journal: name its file by --journal")
@@ -122,7 +123,14 @@ def exit_of(result: Result) -> Exit:
         return Exit.BROKEN
     if result.untried:
         return Exit.UNFINISHED
-    return Exit.OK if result.sites.chosen else Exit.NOTHING
+    if not result.sites.chosen:
+        return Exit.NOTHING
+    return Exit.OK if is_conclusive(result) else Exit.UNDETERMINED
+
+
+def is_conclusive(result: Result) -> bool:
+    """Return whether a mutant was killed, or else each one survived as it is listed to."""
+    return bool(result.of("killed")) or not (result.of("raised") or result.unlisted())
 
 
 def write_text(result: Result) -> None:
@@ -145,6 +153,8 @@ def write_text(result: Result) -> None:
     )
     for problem in result.problems():
         say(problem)
+    if exit_of(result) is Exit.UNDETERMINED:
+        say("undecided: no invariant and no assertion noticed any of these mutants")
 
 
 def row(title: str, result: Result, module: str | None) -> str:

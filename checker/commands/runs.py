@@ -18,7 +18,7 @@ from malachi_model.checker.exits import CommandError, Exit, worst
 from malachi_model.checker.output import complain, progress_line, say, write_json
 from malachi_model.checker.pages.traces import keep_exported
 from malachi_model.checker.protocol.terms import MalformedError, printable
-from malachi_model.checker.wording import counted
+from malachi_model.checker.wording import counted, shortened
 
 SUFFIX = ".toml"
 SHOWN = 20
@@ -80,7 +80,7 @@ class Run:
                 raise CaseError(located(path, read(path), error)) from None
         except CaseError as error:
             self.unreadable.append(str(error))
-            complain(str(error))
+            complain(shortened(str(error)))
 
     @property
     def exit(self) -> Exit:
@@ -146,7 +146,7 @@ def write_case(path: Path, result: CaseResult, *, is_told: bool) -> None:
     taken, steps = len(result.taken), len(result.case.steps)
     whole = counted(steps, "step") if taken == steps else f"{taken} of {counted(steps, 'step')}"
     for line in lines_of(path, result, whole, is_told=is_told):
-        say(printable(line))
+        say(printable(shortened(line)))
 
 
 def lines_of(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> Iterator[str]:
@@ -224,7 +224,7 @@ def replay(paths: tuple[str, ...], form: Format) -> int:
     else:
         write_replay(result)
     for complaint in (*result.malformed, *result.unselected):
-        complain(complaint.text())
+        complain(shortened(complaint.text()))
     for warning in result.without_footer[:WARNED]:
         complain(f"warning: {warning.text()}")
     if len(result.without_footer) > WARNED:
@@ -235,7 +235,7 @@ def replay(paths: tuple[str, ...], form: Format) -> int:
 def write_replay(result: ReplayResult) -> None:
     """Differences first, then the counts."""
     for difference in result.differences[:SHOWN]:
-        say(difference.text())
+        say("\n".join(map(shortened, difference.text().split("\n"))))
     if len(result.differences) > SHOWN:
         say(f"and {len(result.differences) - SHOWN} more calls that differ (--format json)")
     for stale in result.stale:

@@ -93,7 +93,9 @@ def simulate_command(
         write_walk(scope, report, again)
     if report.verdict == "broken":
         return Exit.BROKEN
-    return Exit.OK if report.stopped_by is None else Exit.UNFINISHED
+    if report.stopped_by is not None:
+        return Exit.UNFINISHED
+    return Exit.OK if report.steps else Exit.UNDETERMINED
 
 
 def keep_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
@@ -118,6 +120,9 @@ def write_walk(scope: Scope, report: WalkReport, again: str) -> None:
         say(f"  not fired   {name}")
     if report.stopped_by is not None:
         say(f"  stopped by {report.stopped_by}")
+    if report.trace is None and not report.steps:
+        say("No walk took a step, so no step was judged.")
+        return
     if report.trace is None:
         known = ", ".join(findings_in(scope.name))
         let_pass = known and f", but for any of {known}"

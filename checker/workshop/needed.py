@@ -121,7 +121,9 @@ def show_only(names: Sequence[str], form: str) -> Exit:
             say(line)
     if wrong:
         return Exit.BROKEN
-    return Exit.UNFINISHED if unsearched else Exit.OK
+    if unsearched:
+        return Exit.UNFINISHED
+    return Exit.OK if came else Exit.NOTHING
 
 
 def only_lines(

@@ -9,7 +9,7 @@ from html import escape
 from pathlib import Path
 from typing import Any, Literal, get_args
 
-from malachi_model.checker.exits import Exit
+from malachi_model.checker.exits import CommandError, Exit
 from malachi_model.checker.inputs import read_toml
 from malachi_model.checker.output import progress_line, say, write_json
 from malachi_model.checker.pages.citations import (
@@ -311,7 +311,7 @@ def summary(table: Sequence[Row], holes: Sequence[str]) -> str:
     defects = sum(bool(row.defects) for row in table)
     word = "hole" if len(holes) == 1 else "holes"
     return (
-        f"{len(table)} clauses, {defects} broken by named defects, "
+        f"{counted(len(table), 'clause')}, {defects} broken by named defects, "
         f"{sum(row.mutant is not None for row in table)} by mutants; {len(holes)} {word}"
     )
 
@@ -400,6 +400,10 @@ def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
 def table_of(wanted: Sequence[str]) -> tuple[Row, ...]:
     """The rows of the clauses that the names lead to, or all of them."""
     table = rows()
+    for name in wanted:
+        if not find(name).clauses:
+            said = f"{name} leads to no clause: name a chapter, a clause or a function"
+            raise CommandError(said, Exit.NOTHING)
     ids = {each.id for name in wanted for each in find(name).clauses}
     return tuple(row for row in table if not wanted or row.clause.id in ids)
 

@@ -29,6 +29,7 @@ from malachi_model.checker.conform.selection import (
 )
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.protocol.terms import printable
+from malachi_model.checker.wording import counted
 
 
 def scenarios_of(settings: Settings) -> list[Scenario]:
@@ -165,6 +166,7 @@ class ScenarioItem(pytest.Item):
         super().__init__(**given)
         self.scenario = scenario
         self.judge = judge
+        self.user_properties.append((ID, scenario.id))
         self.extra_keyword_matches |= {*scenario.clauses, *scenario.spoken_for}
 
     def setup(self) -> None:
@@ -181,7 +183,6 @@ class ScenarioItem(pytest.Item):
 
     def runtest(self) -> None:
         """Play it."""
-        self.user_properties.append((ID, self.scenario.id))
         weighed, judged = self.judge.judge(self.scenario)
         self.user_properties += [
             (LEVEL, weighed.result.level or ""),
@@ -199,9 +200,9 @@ class ScenarioItem(pytest.Item):
             return str(excinfo.value)
         return super().repr_failure(excinfo, style)
 
-    def reportinfo(self) -> tuple[Path, None, str]:
-        """What stands above a failure."""
-        return self.path, None, f"{NODE}: {self.scenario.id}"
+    def reportinfo(self) -> tuple[Path, int, str]:
+        """What stands above a failure. Pytest needs a line to skip an item by a marker."""
+        return self.path, 0, f"{NODE}: {self.scenario.id}"
 
 
 class ConformFile(pytest.File):
@@ -232,6 +233,48 @@ def items_of(parent: pytest.Collector, settings: Settings) -> Iterator[ScenarioI
         yield ScenarioItem.from_parent(parent, name=scenario.id, scenario=scenario, judge=judge)
 
 
+class Evidence:
+    """Counts the scenarios that passed, so that a run in which none did does not end with 0."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._selected: set[str] = set()
+        self._passed: set[str] = set()
+        named = (str(each).partition("::")[0] for each in config.invocation_params.args)
+        self._is_asked = any(
+            each.startswith("--conform-") or each.endswith(CONFIG) for each in named
+        )
+        """Whether the command line names the adapter. With the ini file, `-k` may leave it out."""
+        options = (
+            "collectonly",
+            "setuponly",
+            "showfixtures",
+            "show_fixtures_per_test",
+            "cacheshow",
+        )
+        is_idle = any(config.getoption(each, None) for each in options)
+        self._is_judging = not is_idle and not hasattr(config, "workerinput")
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Count a report of this process or of a worker."""
+        if ID in dict(report.user_properties):
+            self._selected.add(report.nodeid)
+            if report.when == "call" and report.passed:
+                self._passed.add(report.nodeid)
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        """Change the exit code to pytest's own for a run that tested nothing."""
+        is_empty = self._is_judging and not self._passed and (self._is_asked or self._selected)
+        if is_empty and session.exitstatus == pytest.ExitCode.OK:
+            session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED
+
+    def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
+        """Say how many scenarios passed."""
+        if self._is_judging:
+            selected = counted(len(self._selected), "selected scenario")
+            said = f"conform: {len(self._passed):,} of {selected} passed"
+            terminalreporter.write_line(said if self._passed else f"{said}, so nothing is shown")
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """See before anything runs that there is something to judge, and have its files collected."""
     try:
@@ -243,6 +286,7 @@ def pytest_configure(config: pytest.Config) -> None:
     except CommandError as error:
         raise pytest.UsageError(f"conform: {error}") from None
     config.stash[PATHS] = paths
+    config.pluginmanager.register(Evidence(config))
     config.args += [str(each) for each in paths if each not in arguments(config)]
 
 

@@ -25,7 +25,7 @@ from malachi_model.checker.protocol.terms import (
     whole,
     wrong,
 )
-from malachi_model.checker.wording import in_brief, unknown
+from malachi_model.checker.wording import unknown
 from malachi_model.reference import hashing, vnodes
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View
@@ -172,7 +172,7 @@ class Place(NamedTuple):
     name: str
 
     def __str__(self) -> str:
-        return f"{self.file}:{self.line} ({self.name} at {in_brief(self.node, 200)})"
+        return f"{self.file}:{self.line} ({self.name} at {self.node})"
 
 
 @dataclass(eq=False, slots=True)

@@ -18,8 +18,8 @@ OWN = frozenset(
 )
 """Fields that tell an event from a foreign record that also has an `event`."""
 FIRST_KEY = re.compile(r'\{\s*"([^"]*)("?)')
-ESCAPE = re.compile(r"(?i)(\\ud[89ab]..\\ud[c-f]..)|(\\ud[89a-f]..)|\\.")
-"""An escape in a string. Its second group is half of a surrogate pair."""
+SURROGATE = re.compile(r"(?i)(\\ud[89ab]..\\ud[c-f]..)|\\ud[89a-f]..")
+"""The escape of a surrogate pair, as a group, or of half of one."""
 UNDECODED = "\N{REPLACEMENT CHARACTER}"
 
 
@@ -31,8 +31,9 @@ class Cut(str):
 
 def repaired(raw: bytes) -> bytes:
     """Return a request with a placeholder for each character that was cut in half."""
-    said = raw.decode(errors="replace")
-    return ESCAPE.sub(lambda found: UNDECODED if found[2] else found[0], said).encode()
+    said = raw.decode(errors="replace").replace("\\\\", "\0")  # no valid line has a zero byte
+    said = SURROGATE.sub(lambda found: found[1] or UNDECODED, said)
+    return said.replace("\0", "\\\\").encode()
 
 
 def records_of(request: Line) -> Iterator[Line]:

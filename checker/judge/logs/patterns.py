@@ -4,6 +4,8 @@ import re
 
 from malachi_model.checker.protocol.terms import MalformedError, Term, text
 
+LONGEST = 100_000
+"""A pattern has at most so many characters. Compiling takes 150 bytes for each."""
 CLASSES = {
     "alnum": "a-zA-Z0-9",
     "alpha": "a-zA-Z",
@@ -43,8 +45,12 @@ def in_python(piece: re.Match[str]) -> str:
 
 def pattern_of(term: Term, name: str) -> re.Pattern[str] | None:
     """Return a compiled pattern, if one is given. Raises MalformedError."""
+    if term is None:
+        return None
+    if len(pattern := text(term, name)) > LONGEST:
+        raise MalformedError(f"{name} is longer than {LONGEST:,} characters: split the rule")
     try:
-        return None if term is None else re.compile(PIECE.sub(in_python, text(term, name)))
+        return re.compile(PIECE.sub(in_python, pattern))
     except (re.error, OverflowError, ValueError) as error:
         raise MalformedError(f"{name} is no regular expression: {error!s:.200}") from None
     except RecursionError:

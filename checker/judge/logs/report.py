@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from malachi_model.checker.exits import Exit, worst
 from malachi_model.checker.judge.logs.events import FRONTEND_KINDS, ROLE_OF, ROLES, Header, Place
-from malachi_model.checker.wording import counted, in_brief
+from malachi_model.checker.wording import counted
 from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
@@ -262,7 +262,7 @@ class Report:
         if self.events and not self.impossible:
             yield from [f"No event puts these laws to the test: {', '.join(idle)}"] if idle else ()
             nodes = ", ".join(listing(*each) for each in sorted(self.nodes.items()))
-            calls = f"; {counted(self.produces, 'produce')}, {self.acknowledged:,} acknowledgements"
+            calls = f"; {counted(self.produces, 'produce')}, {self.acknowledged:,} acknowledged"
             yield f"Logged: {nodes}{calls if self.produces else ''}"
         said = f"{counted(self.events, 'event')}: {self.counts['impossible'] or 'none'} impossible"
         if self.harm:
@@ -288,5 +288,5 @@ class Report:
 
 def listing(role: str, nodes: set[str]) -> str:
     """The nodes of a role, so that a reader sees whose file was forgotten."""
-    names = [in_brief(each, 80) for each in sorted(nodes)[:TOLD]] + ["..."] * (len(nodes) > TOLD)
+    names = sorted(nodes)[:TOLD] + ["..."] * (len(nodes) > TOLD)
     return f"{counted(len(nodes), role)} ({', '.join(names)})"
