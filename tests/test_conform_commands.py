@@ -109,7 +109,8 @@ def test_a_known_failure_is_as_expected_and_strict_both_ways(
 ) -> None:
     def judged(*program: str, **changed: str) -> int:
         known = ["--known", listed(tmp_path, **changed)]
-        return conform("run", "--only", ONE, *known, "--no-shrink", *program)
+        only = ["--only", ONE, "--only", "core-a-topic-is-created-once"]
+        return conform("run", *only, *known, "--no-shrink", *program)
 
     assert judged(*THERE) == Exit.OK
     assert "1 fail/state, 1 known" in capsys.readouterr().out

@@ -189,6 +189,8 @@ def learnt_edges() -> Learnt:
 SOURCES = (*LEARNT, EDGES)
 """Where transitions come from: scopes, and the edges of conditions."""
 BROKER, BASE = "f1", "base"
+LACKS = "the adapter does not have"
+"""The reason of a transition that needs a missing call begins with these words."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,6 +224,11 @@ class Exhaustive:
     def reasons(self) -> Mapping[str, int]:
         """How many are no cases, by the reason."""
         return dict(sorted(Counter(each.reason for each in self.left_out).items()))
+
+    @property
+    def unsupported(self) -> int:
+        """Counts the transitions that need a call that the adapter does not have."""
+        return sum(each.reason.startswith(LACKS) for each in self.left_out)
 
     def line(self) -> str:
         """`race (4173c3ad1cb6): 641 of 641 transitions`, and why the others are left out."""
@@ -283,11 +290,10 @@ def reason(one: Transition, welcome: Welcome, wanted: frozenset[Profile], ways: 
     """Why a transition is no case for an adapter; nothing where it is one."""
     can = welcome.capabilities
     ops = ops_of(one) if can.load else {*ops_of(one), "open", *(each.op for each in way(one, ways))}
-    lacking = sorted(ops - welcome.ops)
-    if lacking:
-        return f"the adapter does not have {lacking[0]}"
     if OPERATIONS[one.op].profile not in wanted:
         return "its profile is not asked for"
+    if lacking := sorted(ops - welcome.ops):
+        return f"{LACKS} {lacking[0]}"
     return unreachable(one, can, ways)
 
 

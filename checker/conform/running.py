@@ -16,6 +16,7 @@ from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.steps import Call, Step
 from malachi_model.checker.protocol.calls import Profile
 from malachi_model.checker.protocol.operations import OPERATIONS
+from malachi_model.checker.protocol.terms import printable
 
 Connect = Callable[[], Channel]
 """Starts an adapter, or connects to one."""
@@ -25,6 +26,8 @@ WALK = "walk-"
 """The names of random runs begin so."""
 BEHIND = 20
 """So often a random run is played on behind a step that failed."""
+REASON_BYTES = 500
+"""The longest line of an adapter's standard error that becomes a part of a message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +55,7 @@ class Result:
     missing: tuple[str, ...] = ()
     """Those calls."""
     note: str = ""
-    """Why it is unsupported, or how it is flaky."""
+    """Why it is unsupported or inconclusive, or how it is flaky."""
     complaints: bytes = b""
     """What the adapter last wrote on standard error, where it went away."""
     lines: tuple[Line, ...] = ()
@@ -147,9 +150,7 @@ class Bench:
                 complaints = self._drop()
                 if error.outcome == "error/protocol":
                     raise
-                hint = "; --start-ms gives it more time" if error.outcome == "error/timeout" else ""
-                said = f"the adapter did not start: it {error}{hint}"
-                raise StartError(said, complaints) from None
+                raise not_started(error, complaints) from None
             except StartError:
                 self._drop()
                 raise
@@ -165,6 +166,20 @@ class Bench:
         self._left_behind = channel.complaints()
         channel.close()
         return self._left_behind
+
+
+def not_started(error: ChannelError, complaints: bytes) -> StartError:
+    """Builds the error for an adapter that sent no welcome.
+
+    If the adapter ended and wrote a single line, that line is its reason and joins the message.
+    """
+    said = f"the adapter did not start: it {error}"
+    if error.outcome == "error/timeout":
+        return StartError(f"{said}; --start-ms gives it more time", complaints)
+    reason = complaints.strip()
+    if not reason or b"\n" in reason or len(reason) > REASON_BYTES:
+        return StartError(said, complaints)
+    return StartError(f"{said} and said: {printable(reason.decode(errors='replace'))}")
 
 
 def run_one(bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True) -> Result:
@@ -199,6 +214,8 @@ class Trial:
             lacks = tuple(sorted({OPERATIONS[op].profile for op in missing}))
             return Result(scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack)
         first = self._play(scenario.steps)
+        if first.finding is None and not first.calls:
+            return self._result(first, "inconclusive", note="it makes no call of an open broker")
         if first.finding is None:
             return self._result(first, "pass", self.level)
         if first.finding.signature in bench.fatal:

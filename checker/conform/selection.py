@@ -64,14 +64,21 @@ class Settings:
         others = (walk_named(name) for name in dict.fromkeys(self.only) if name not in names)
         return known + [one for one in others if one is not None]
 
+    def unmatched(self, scenarios: Sequence[Scenario]) -> tuple[str, ...]:
+        """Returns each `--scenarios` and `--only` that names none of these scenarios."""
+        files = [one.path for one in scenarios if one.path is not None]
+        empty = (each for each in self.files if not any(one.is_relative_to(each) for one in files))
+        unused = (each for each in self.only if not any(is_named(one, [each]) for one in scenarios))
+        return (*(f"--scenarios {each}" for each in empty), *(f"--only {each}" for each in unused))
+
     def chosen(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
-        """What is played of it."""
+        """Returns the scenarios that are played. One without calls is kept, to be reported."""
         wanted = frozenset(profiles_named(self.profiles))
         return [
             one
             for one in scenarios
             if wanted.union(FOUNDATION) >= one.called_profiles
-            and wanted.intersection(one.spoken_for)
+            and (wanted.intersection(one.spoken_for) or not one.spoken_for)
             and is_named(one, self.only)
         ]
 

@@ -20,7 +20,12 @@ from malachi_model.checker.conform.known import KnownError, read_known
 from malachi_model.checker.conform.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.conform.processes import StartError
-from malachi_model.checker.conform.reports.events import EventsError, differing, read
+from malachi_model.checker.conform.reports.events import (
+    EventsError,
+    differing,
+    judged_in_both,
+    read,
+)
 from malachi_model.checker.conform.reports.summary import pasted
 from malachi_model.checker.conform.running import Bench, Played
 from malachi_model.checker.conform.scenarios import shipped, shipped_named
@@ -193,6 +198,9 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
         welcome = bench.welcome()
         said = f"{welcome.implementation}: {len(welcome.ops)} of {len(OPERATIONS)} calls"
         say(printable(said))
+        if missing := sorted(FIRST - welcome.ops):
+            said = f"the adapter does not have {', '.join(missing)}, so no call was made"
+            raise CommandError(f"{said}: list them in `ops` of its welcome", Exit.UNDETERMINED)
         played = smoked(bench)
     except StartError as error:
         raise unstarted(error) from None
@@ -310,7 +318,11 @@ def known_command(path: Path) -> int:
 @click.argument("before", type=click.Path(path_type=Path))
 @click.argument("after", type=click.Path(path_type=Path))
 def diff_command(before: Path, after: Path) -> int:
-    """What changed between two runs, from the files that `run --events` wrote."""
+    """What changed between two runs, from the files that `run --events` wrote.
+
+    Exit codes: 0 nothing changed; 1 a scenario did; 3 a run was interrupted, or no scenario was
+    judged in both; 5 the files hold no results.
+    """
     try:
         old, new = read(before), read(after)
     except EventsError as error:
@@ -321,5 +333,14 @@ def diff_command(before: Path, after: Path) -> int:
     for line in changed:
         say(printable(line))
     claims = f"{old.footer['claim']} -> {new.footer['claim']}"
+    compared = judged_in_both(old, new)
+    say(f"{counted(compared, 'scenario')} judged in both runs")
     say(printable(f"{counted(len(changed), 'scenario')} changed; claim: {claims}"))
-    return Exit.BROKEN if changed else Exit.OK
+    if changed:
+        return Exit.BROKEN
+    for path, stream in ((before, old), (after, new)):
+        if stream.footer.get("whole") is False:
+            raise CommandError(
+                f"the run of {path} was interrupted: run it again", Exit.UNDETERMINED
+            )
+    return Exit.OK if compared else Exit.UNDETERMINED

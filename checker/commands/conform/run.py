@@ -270,9 +270,10 @@ def limit(option: str, default: int, said: str) -> Callable[[Callable[..., int]]
 def run(**given: Any) -> int:  # noqa: ANN401 # click's own
     """Test a broker against the specification: PROGRAM starts its adapter.
 
-    docs/conformance.md shows how to write one. Exit codes: 0 all that was selected passed; 1 the
-    broker is wrong; 2 the adapter did not start, or an option or file is wrong; 3 some scenarios
-    need calls that it does not have; 4 interrupted; 5 nothing selected.
+    docs/conformance.md shows how to write one. Exit codes: 0 all that was selected passed or is a
+    known failure; 1 the broker is wrong; 2 the adapter did not start, or an option or file is
+    wrong; 3 some scenarios need calls that it does not have, or none passed; 4 interrupted; 5 a
+    selection names no scenario.
     """
     asked = asked_for(with_configuration(given))
     if asked.config is not None:
@@ -286,14 +287,13 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
     before = Earlier((*known, *earlier_list(asked.reports.write_known)), today())
     every = asked.available()
     refuse_unmatched(known, every)
-    scenarios = asked.chosen(every)
     make = partial(asked.adapter.bench, asked.limits, keep_lines=asked.reports.tell_messages)
     bench = make()
     try:
         with rarely_collecting():
-            found = judged(asked, bench, make, scenarios, listed(known))
+            found = judged(asked, bench, make, every, listed(known))
     except StartError as error:
-        nothing = nothing_judged(asked, error, len(scenarios))
+        nothing = nothing_judged(asked, error, len(asked.chosen(every)))
         write_files(asked.reports, *nothing, before)
         raise unstarted(error) from None
     finally:
@@ -306,7 +306,7 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
         raise trouble
     if isinstance(trouble, StartError):
         raise unstarted(trouble, summary)
-    if summary.exit is Exit.NOTHING and not summary.left_out:
+    if summary.exit is Exit.NOTHING and not summary.weighed and not summary.left_out:
         raise CommandError(f"no scenario is selected{by(asked)}", Exit.NOTHING)
     return summary.exit
 
@@ -384,9 +384,9 @@ class Judged:
 
 
 def judged(
-    asked: Asked, bench: Bench, make: MakeBench, scenarios: list[Scenario], known: KnownFailures
+    asked: Asked, bench: Bench, make: MakeBench, available: list[Scenario], known: KnownFailures
 ) -> Judged:
-    """Play all scenarios."""
+    """Play the scenarios that were asked for."""
     welcome = welcomed(asked.adapter, bench)
     level = asked.level or welcome.level
     if level == "L3" and welcome.capabilities.opaque:
@@ -394,7 +394,7 @@ def judged(
         complain(f"not compared, as the adapter cannot show it: {hidden}")
     exhausted = [exhaustive(each, welcome, profiles_named(asked.profiles)) for each in asked.scopes]
     every = [one for each in exhausted for one in each.scenarios]
-    scenarios = [*scenarios, *(one for one in every if is_named(one, asked.only))]
+    scenarios = [*asked.chosen(available), *(one for one in every if is_named(one, asked.only))]
     left_out = [one.id for one in scenarios if is_out_of_reach(welcome, one)]
     scenarios = [one for one in scenarios if one.id not in left_out]
     found: dict[int, Weighed] = {}
@@ -421,6 +421,7 @@ def judged(
         len(scenarios) - len(weighed),
         files_of(asked),
         str(trouble) if isinstance(trouble, StartError) else "",
+        asked.unmatched([*available, *every]) if scenarios else (),
     )
     return Judged(summary, stream, trouble)
 

@@ -13,7 +13,7 @@ from typing import Any, TextIO
 
 from malachi_model.checker.conform.exhaustive import LeftOut
 from malachi_model.checker.conform.known import Weighed
-from malachi_model.checker.conform.reports.summary import Summary
+from malachi_model.checker.conform.reports.summary import UNDETERMINED, Summary
 from malachi_model.checker.inputs import UnreadableError, read_values
 
 SCHEMA = "malachi-model/conform-events/1"
@@ -103,7 +103,7 @@ def footer(summary: Summary) -> dict[str, object]:
         "counts": dict(summary.counts),
         "known": summary.known,
         "claim": summary.claim,
-        "exhausted": [each.line() for each in summary.exhausted],
+        "exhausted": list(summary.scopes),
         "exit": int(summary.exit),
     }
 
@@ -171,6 +171,15 @@ def differing(before: Stream, after: Stream) -> Iterator[str]:
         was, now = said(old), said(new)
         if was != now:
             yield f"{name}: {was} -> {now}"
+
+
+def judged_in_both(before: Stream, after: Stream) -> int:
+    """Counts the scenarios that passed or failed in each of two runs."""
+    old, new = (
+        {name for name, each in stream.results.items() if each["outcome"] not in UNDETERMINED}
+        for stream in (before, after)
+    )
+    return len(old & new)
 
 
 def said(event: dict[str, Any] | None) -> str:

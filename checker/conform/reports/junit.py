@@ -5,7 +5,13 @@ from pathlib import Path
 from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
 
 from malachi_model.checker.conform.known import Weighed
-from malachi_model.checker.conform.reports.summary import Rerun, Summary, plain, titled
+from malachi_model.checker.conform.reports.summary import (
+    UNDETERMINED,
+    Rerun,
+    Summary,
+    plain,
+    titled,
+)
 from malachi_model.checker.conform.reports.terminal import told_whole
 
 
@@ -18,6 +24,8 @@ def write(summary: Summary, path: Path) -> None:
     suite.add_property("whole", str(summary.is_whole).lower())
     if summary.interruption:
         suite.add_property("interrupted", summary.interruption)
+    if summary.gaps:
+        suite.add_property("not shown", plain("; ".join(summary.gaps)))
     if summary.unstarted:
         case = TestCase("the adapter starts", classname="adapter")
         case.result = [Error(plain(summary.unstarted), "error/start")]
@@ -40,7 +48,7 @@ def case_of(weighed: Weighed, rerun: Rerun) -> TestCase:
     said = "\n".join(plain(line) for line in told_whole(weighed, rerun))
     if weighed.is_expected and weighed.known is not None:
         case.result = [Skipped(plain(f"known: {weighed.known.reason} ({weighed.known.issue})"))]
-    elif result.outcome == "unsupported":
+    elif result.outcome in UNDETERMINED:
         case.result = [Skipped(plain(result.note))]
     elif result.outcome.startswith("error/"):
         case.result = [with_text(Error(message(weighed), result.outcome), said)]

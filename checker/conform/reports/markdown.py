@@ -11,7 +11,7 @@ from malachi_model.checker.conform.reports.summary import (
     causes_line,
     counted_line,
 )
-from malachi_model.checker.conform.reports.terminal import unsupported_lines
+from malachi_model.checker.conform.reports.terminal import untested_lines
 from malachi_model.checker.protocol.terms import printable
 
 ANNOTATIONS = 10
@@ -29,7 +29,7 @@ WIDTH = 1_000
 def text(summary: Summary) -> str:
     """The page, no larger than GitHub takes the summary of a step: the last rows are left out."""
     above = "".join(f"{line}\n" for line in lines(summary))
-    below = "".join(f"\n{escaped(line)}.\n" for line in unsupported_lines(summary))
+    below = "".join(f"\n{escaped(line)}.\n" for line in untested_lines(summary))
     rows = [f"{row(each, summary.rerun)}\n" for each in summary.causes]
     taken = len((above + below).encode(errors="backslashreplace")) + LEFT_OUT_BYTES
     sizes = accumulate(len(each.encode(errors="backslashreplace")) for each in rows)
@@ -61,7 +61,8 @@ def lines(summary: Summary) -> Iterator[str]:
 def row(group: Group, rerun: Rerun) -> str:
     """One cause."""
     command = f"<code>{escaped(rerun.of(group.first.id))}</code>"
-    return f"| {escaped(group.title)} | {group.clause} | {len(group.shown):,} | {command} |"
+    wrong = "<br>".join(map(escaped, (group.title, *group.crashes)))
+    return f"| {wrong} | {group.clause} | {len(group.shown):,} | {command} |"
 
 
 def annotations(summary: Summary) -> Iterator[str]:
@@ -73,7 +74,7 @@ def annotations(summary: Summary) -> Iterator[str]:
         said = "\n".join([*group.lines(summary.rerun), *follow])
         title = f"{group.title} ({group.counted})"
         yield f"::error title={property_of(title)}::{data_of(said)}"
-    for line in unsupported_lines(summary):
+    for line in untested_lines(summary):
         yield f"::warning title=Not tested::{data_of(line)}"
 
 

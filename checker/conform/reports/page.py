@@ -7,7 +7,7 @@ from importlib.resources import files
 from malachi_model.checker.conform.channel import Line
 from malachi_model.checker.conform.outcomes import brief
 from malachi_model.checker.conform.reports.summary import Summary, causes_line, counted_line, plain
-from malachi_model.checker.conform.reports.terminal import last_lines, story, unsupported_lines
+from malachi_model.checker.conform.reports.terminal import last_lines, story, untested_lines
 from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.spec.clauses import sentence_of
 
@@ -46,7 +46,7 @@ def html(summary: Summary) -> str:
         summary=summary,
         counted=counted_line(summary),
         causes=causes_line(summary),
-        lacking=unsupported_lines(summary),
+        lacking=untested_lines(summary),
         profiles=PROFILES,
         arrows=arrows,
         brief=brief,

@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 from malachi_model.checker.conform.known import PASSES
 from malachi_model.checker.conform.reports.summary import Group, Summary, plain
-from malachi_model.checker.conform.reports.terminal import unsupported_lines
+from malachi_model.checker.conform.reports.terminal import untested_lines
 from malachi_model.spec.clauses import clause_of
 
 FORMAT = "https://json.schemastore.org/sarif-2.1.0.json"
@@ -45,7 +45,7 @@ RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
 def text(summary: Summary) -> str:
     """The file."""
     wrong = summary.causes[:MOST]
-    lacking = [NOT_TESTED] if summary.untested else []
+    lacking = [NOT_TESTED] if untested_lines(summary) else []
     rules = sorted({*map(rule_of, wrong), *lacking})
     driver = {
         "name": "malachi-model",
@@ -120,8 +120,8 @@ def message(group: Group, summary: Summary) -> str:
 
 
 def not_tested(rules: list[str], summary: Summary) -> dict[str, object]:
-    """All that the adapter lacks, as one result."""
-    said = "; ".join(unsupported_lines(summary))
+    """Returns all that the run could not show, as one result."""
+    said = "; ".join(untested_lines(summary))
     places = [each for each in map(physical, summary.files) if each is not None]
     return {
         "ruleId": NOT_TESTED,

@@ -111,6 +111,8 @@ def escaped(word: str) -> str:
 
 PLACES = 2
 """So many places that differ are told of a cause."""
+CRASHES = 3
+"""The most different exceptions that are printed for one cause."""
 MENDED = "Take the entry off the list, or let --write-known write the list again."
 """What to do about a known failure that no longer shows."""
 UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
@@ -170,6 +172,15 @@ class Group:
         """`7 scenarios`."""
         return counted(len(self.shown), "scenario")
 
+    @property
+    def crashes(self) -> tuple[str, ...]:
+        """Returns what the broker raised: each text once, that of the smallest run first."""
+        findings = (each.failure.finding for each in self.shown if each.failure is not None)
+        texts = dict.fromkeys(each.text for each in findings if each.outcome == "fail/crash")
+        more = len(texts) - CRASHES
+        rest = [f"and {counted(more, 'other exception')}"] if more > 0 else []
+        return (*list(texts)[:CRASHES], *rest)
+
     def lines(self, rerun: Rerun) -> Iterator[str]:
         """The clause, what came, and the command that shows it."""
         finding = self.finding
@@ -182,6 +193,7 @@ class Group:
             yield self.first.weighed.result.note
         if finding is not None and not self.title.startswith(said := sentence(finding)):
             yield f"here: {said}"
+        yield from self.crashes
         if finding is not None:
             yield from (
                 f"{each.path}: {brief(each.before)} is allowed, {brief(each.after)} came"
@@ -257,6 +269,8 @@ class Summary:
     """Files of the user's that stand for the run, the best known first."""
     unstarted: str = ""
     """Why the adapter could not be started, at first or again."""
+    unmatched: tuple[str, ...] = ()
+    """The options that name no scenario, as `--only roll-typo`."""
 
     @cached_property
     def mistakes(self) -> Mistakes:
@@ -326,9 +340,36 @@ class Summary:
         return {each.name: found[each.name] for each in FINDINGS if each.name in found}
 
     @property
+    def scopes(self) -> tuple[str, ...]:
+        """Returns a line for each exhausted scope, which also says if only a part was played."""
+        ids = {each.result.scenario.id for each in self.weighed}
+        lines = []
+        for scope in self.exhausted:
+            played, total = sum(each.id in ids for each in scope.scenarios), len(scope.scenarios)
+            part = f"; only {played:,} of their {counted(total, 'scenario')} played"
+            lines.append(scope.line() + (part if played < total else ""))
+        return tuple(lines)
+
+    @property
+    def gaps(self) -> Mapping[str, Exit]:
+        """Returns what the run was asked to show and has no evidence for, with the exit codes."""
+        found = {f"no scenario is selected by {each}": Exit.NOTHING for each in self.unmatched}
+        for scope in self.exhausted:
+            if scope.unsupported:
+                said = f"the adapter lacks calls for {counted(scope.unsupported, 'transition')}"
+                found[f"undecided: {said} of {scope.scope}"] = Exit.UNDETERMINED
+            elif not scope.covered:
+                found[f"undecided: no transition of {scope.scope} can be played"] = (
+                    Exit.UNDETERMINED
+                )
+        if self.weighed and self.is_whole and not self.failed and "pass" not in self.counts:
+            found["undecided: no scenario passed"] = Exit.UNDETERMINED
+        return found
+
+    @property
     def exit(self) -> Exit:
         """The exit code for it."""
-        codes = [exit_of(each) for each in self.weighed]
+        codes = [*map(exit_of, self.weighed), *self.gaps.values()]
         if not self.weighed:
             codes.append(Exit.NOTHING)
         if not self.is_whole:

@@ -39,8 +39,8 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
     yield counted_line(summary)
     yield from (f"  {line}" for line in profile_lines(summary))
     yield from (f"{line} (-v names them)" for line in unsupported_lines(summary))
-    for one in summary.exhausted:
-        yield one.line()
+    for one, line in zip(summary.exhausted, summary.scopes, strict=True):
+        yield line
         if is_verbose:
             yield from (f"  left out: {each.line()}" for each in one.left_out)
     if summary.left_out:
@@ -50,6 +50,7 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
     if summary.interruption:
         yield summary.interruption
     yield from hole_lines(summary)
+    yield from summary.gaps
     yield f"claim: {summary.claim}"
 
 
@@ -76,6 +77,13 @@ def unsupported_lines(summary: Summary) -> Iterator[str]:
     if results:
         number, lacking = len(results), lacking_of(results)
         yield f"unsupported, as the adapter does not have {lacking}: {number:,}"
+    if number := summary.counts.get("inconclusive", 0):
+        yield f"inconclusive, as no call was made: {number:,}"
+
+
+def untested_lines(summary: Summary) -> tuple[str, ...]:
+    """Returns all that the run could not show, for the reports in files."""
+    return (*unsupported_lines(summary), *summary.gaps)
 
 
 def lacking_of(results: list[Result]) -> str:
