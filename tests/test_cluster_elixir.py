@@ -10,7 +10,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.events import RECOMMENDED
 from tests.cluster_logs import judged
-from tests.test_conform_elixir import ADAPTER, BROKER, ELIXIRC, compiled
+from tests.test_conform_elixir import ADAPTER, BROKER, ELIXIRC, TODAY, compiled
 
 pytestmark = pytest.mark.skipif(
     ELIXIRC is None, reason="elixir is not installed: apt-get install elixir"
@@ -29,13 +29,14 @@ def printed(*arguments):
         return run(arguments), out.getvalue()
 
 
-@pytest.fixture(scope="module")
-def played(tmp_path_factory):
-    """The folder with the recorder's logs, and what `cluster` ended with."""
+@pytest.fixture(scope="module", params=[BROKER / TODAY.name, TODAY], ids=["document", "today"])
+def played(request, tmp_path_factory):
+    """The folder with the recorder's logs, and what `cluster` ended with, for each signature."""
     folder = tmp_path_factory.mktemp("recorded")
     (folder / "recorder.ex").write_text(printed("judge", "--recorder")[1], "utf-8")
-    sources = [*BROKER.glob("*.ex"), BROKER.parent / "telemetry.ex", folder / "recorder.ex"]
-    compiled(folder / "ebin", *sources)
+    sources = [each for each in BROKER.glob("*.ex") if each.name != TODAY.name]
+    recording = BROKER.parent / "telemetry.ex", folder / "recorder.ex"
+    compiled(folder / "ebin", *sources, request.param, *recording)
     adapter = ADAPTER.read_text("utf-8")
     for before, after in EDITS.items():
         assert adapter.count(before) == 1

@@ -1,6 +1,7 @@
 """The adapter in Elixir, against a small broker in Elixir that was written from the clauses.
 
-That broker has a second form, which behaves as the one in production does.
+That broker has two more forms: one has the signatures of today's Malachi, and one behaves as the
+broker in production does.
 """
 
 import json
@@ -20,6 +21,7 @@ from malachi_model.checker.protocol.operations import OPERATIONS
 ADAPTER = Path(malachi_model.checker.conform.adapters.__file__).parent / "malachi.exs"
 BROKER = Path(__file__).parent / "elixir" / "malachi"
 PRODUCTION = Path(__file__).parent / "elixir" / "production"
+TODAY = Path(__file__).parent / "elixir" / "today" / "signatures.ex"
 WHOLE = "L3 core+plan+roll+reshape+history+heal+recover+cache+policy"
 ELIXIRC = shutil.which("elixirc")
 MIX = shutil.which("mix") or "mix"
@@ -91,6 +93,21 @@ def production(modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return compiled(folder, *PRODUCTION.glob("*.ex"))
 
 
+@pytest.fixture(scope="module")
+def today(modules: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The same broker with today's signatures."""
+    return variant(modules, tmp_path_factory.mktemp("today"), TODAY.read_text("utf-8"))
+
+
+def variant(modules: Path, folder: Path, *sources: str) -> Path:
+    """A copy of the modules with these sources compiled over them, and then the broker again."""
+    shutil.copytree(modules, folder / "ebin")
+    if not any("defmodule Malachi.Broker do" in each for each in sources):
+        sources += ((BROKER / "broker.ex").read_text("utf-8"),)
+    (folder / "variant.ex").write_text("\n".join(sources), "utf-8")
+    return compiled(folder / "ebin", folder / "variant.ex")
+
+
 def changed(file: str, before: str, after: str) -> str:
     """A file of the broker with one place written otherwise."""
     text = (BROKER / file).read_text("utf-8")
@@ -111,11 +128,12 @@ def judged(modules: Path, *options: str, is_script: bool = False) -> int:
     return run(["conform", "run", *PATIENT, *options, "--", *program])
 
 
+@pytest.mark.parametrize("form", ["modules", "today"])
 def test_a_broker_in_elixir_conforms_in_every_profile(
-    modules: Path, capsys: pytest.CaptureFixture[str]
+    form: str, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """An implementation that shares no code with the reference, behind the adapter that ships."""
-    code = judged(modules, "--walks", "0", is_script=True)
+    code = judged(request.getfixturevalue(form), "--walks", "0", is_script=True)
 
     said = capsys.readouterr().out
     assert code == Exit.OK, said
@@ -124,10 +142,123 @@ def test_a_broker_in_elixir_conforms_in_every_profile(
     assert f"{len(shipped())} scenarios" in said
 
 
+@pytest.mark.parametrize(
+    ("commit", "more"), [("[5]", "[]"), ("[4]", "[:record]"), ("[4, 5]", "[]")]
+)
+def test_each_signature_is_found_on_its_own(commit, more, modules, tmp_path, capsys):
+    signatures = changed("signatures.ex", "do: [4]", f"do: {commit}")
+    signatures = signatures.replace("format, do: []", f"format, do: {more}")
+    both = ("history-a-group-commits", "cache-a-replayed-commit-*", "core-records-go-by-key")
+
+    code = judged(variant(modules, tmp_path, signatures), *(f"--only={each}" for each in both))
+
+    said = capsys.readouterr().out
+    assert code == Exit.OK, said
+    assert "3 pass\n" in said
+
+
+PLAN = "  defdelegate produce_plan(broker, topic, records), to: Producing\n"
+MISFITS = {
+    "an older arity": (
+        (
+            "broker.ex",
+            "defdelegate put_cache(broker, dsrsm, unreachable), to: Refreshing",
+            "def put_cache(broker, dsrsm), do: Refreshing.put_cache(broker, dsrsm, [])",
+        ),
+        "it has Malachi.Broker.put_cache/2, not put_cache/3",
+    ),
+    "a later arity": (
+        ("broker.ex", PLAN, f"{PLAN}  def commit_offset(_, _, _, _, _, _), do: :ok\n"),
+        "it has Malachi.Broker.commit_offset/6, not commit_offset/4 or commit_offset/5",
+    ),
+    "another callback": (
+        ("signatures.ex", "format, do: []", "format, do: [:record, :epoch]"),
+        "produce calls back with 7 arguments a function that takes 5",
+    ),
+    "another reply": (
+        ("broker.ex", PLAN, "  def produce_plan(broker, _, _), do: {broker, {:ok, []}}\n"),
+        "produce_plan fails with: no case clause matching: ",
+    ),
+    "another command": (
+        ("control.ex", "{:delete_segment, segment}", "{:delete_segment, segment, :force}"),
+        "delete_segment fails with: the protocol has no command {:delete_segment, ",
+    ),
+}
+
+
+def refusal(code, capsys):
+    """The one line with which a run ended before its first scenario."""
+    said, complaints = capsys.readouterr()
+    assert (code, said, complaints.count("\n")) == (Exit.USAGE, "", 1), said + complaints
+    assert complaints.endswith("no broker was judged\n")
+    return complaints
+
+
+@pytest.mark.parametrize("misfit", MISFITS)
+def test_a_checkout_that_cannot_be_driven_gets_one_line(misfit, modules, tmp_path, capsys):
+    edit, why = MISFITS[misfit]
+    no_commit = [changed("signatures.ex", "[4]", "[]")] if misfit == "a later arity" else []
+
+    code = judged(variant(modules, tmp_path, *no_commit, changed(*edit)), "--walks", "0")
+
+    assert f"cannot drive this checkout: {why}" in refusal(code, capsys)
+
+
+@pytest.mark.parametrize(
+    ("module", "why"),
+    [
+        ("Cluster.DSRSM", "there is no module Malachi.Cluster.DSRSM on the code path"),
+        ("Broker.Reading", "read needs Malachi.Broker.Reading.read/5, which is not on the code"),
+    ],
+)
+def test_a_checkout_without_a_module_gets_one_line(module, why, modules, tmp_path, capsys):
+    shutil.copytree(modules, tmp_path / "ebin")
+    (tmp_path / "ebin" / f"Elixir.Malachi.{module}.beam").unlink()
+
+    code = judged(tmp_path / "ebin", "--walks", "0")
+
+    assert why in refusal(code, capsys)
+
+
+MOVING = """
+format = "malachi-case/1"
+name = "moving"
+plane = {mode = "authoritative", vnodes = [["vnode_0", 0], ["vnode_1", 2147483648]]}
+steps = [
+  {frontend = "a", call = "authority_command", args = {command = ["create_topic", "t", 2]}},
+  {frontend = "a", call = "authority_command", args = {command = ["begin_migration", "t"]}},
+  {frontend = "a", call = "open", args = {brokers = ["b1"]}},
+]
+"""
+
+
+def test_the_state_has_the_marks_that_a_merge_of_several_vnodes_drops(modules, tmp_path, capsys):
+    marks = "MapSet.union(all.migrating, one.migrating)"
+    alone = "if(map_size(dsrsm.vnodes) == 1, do: one.migrating, else: all.migrating)"
+    (tmp_path / "moving.toml").write_text(MOVING, "utf-8")
+    dropping = variant(modules, tmp_path, changed("dsrsm.ex", marks, alone))
+
+    code = judged(dropping, "--scenarios", str(tmp_path / "moving.toml"))
+
+    said = "".join(capsys.readouterr())
+    assert code == Exit.OK, said
+    assert "not compared" not in said
+
+
+def test_a_broker_that_always_raises_in_a_call_is_judged(modules, tmp_path, capsys):
+    """The library raises for it, in a tail call: the stacktrace has no frame of the broker."""
+    raising = changed("broker.ex", PLAN, "  def produce_plan(_, _, _), do: Enum.fetch!([], 0)\n")
+
+    code = judged(variant(modules, tmp_path, raising), "--only", "plan-a-plan-*", "--no-shrink")
+
+    assert code == Exit.BROKEN
+    assert "crashed (Enum.OutOfBoundsError): out of bounds error" in capsys.readouterr().out
+
+
 def test_a_broker_as_in_production_fails_for_its_faults_alone(
     production: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """By the default run; once the faults are listed as known, it is green."""
+    """By the default run; once the faults are listed as known, it is green beside a pass."""
     events, known = tmp_path / "events.jsonl", tmp_path / "known.toml"
 
     files = ("--events", str(events), "--write-known", str(known))
@@ -142,11 +273,12 @@ def test_a_broker_as_in_production_fails_for_its_faults_alone(
 
     assert "9 failures of 5 causes:" in said
     assert "A segment without replicas makes the call crash (3 scenarios)" in said
+    assert "crashed (argument): ArgumentError: " in said
     assert "A reader in a hole stays there for ever when the next segment is empty (2 scen" in said
     # Two untold losses differ in the same way, and share one entry.
     shared = {"cross-a-skip-of-unknown-size": "RDG-20"}
     assert {each.id: each.clause for each in read_known(known)} | shared == FAULTS
-    only = [each for name in failed for each in ("--only", name)]
+    only = [each for name in (*failed, "core-headers-count") for each in ("--only", name)]
     assert judged(production, "--no-shrink", "--known", str(known), *only) == Exit.OK
 
 
@@ -224,10 +356,13 @@ def test_a_broker_in_elixir_is_reached_over_a_socket(
     assert "claim: L3 plan\n" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize("form", ["modules", "today"])
 def test_a_broker_in_elixir_is_put_into_every_state_of_a_scope(
-    modules: Path, capsys: pytest.CaptureFixture[str]
+    form: str, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    code = judged(modules, "--only", "local-*", "--exhaustive", "race", "--exhaustive", "overlap")
+    scopes = ("--exhaustive", "race", "--exhaustive", "overlap")
+
+    code = judged(request.getfixturevalue(form), "--only", "local-*", *scopes)
 
     said = capsys.readouterr().out
     assert code == Exit.OK, said
@@ -249,8 +384,7 @@ def test_a_checkout_that_hides_a_part_is_brought_into_a_state_from_open(
 def test_no_checkout_at_all_is_told_so(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     code = judged(tmp_path, "--only", "core-*", is_script=True)
 
-    assert code == Exit.USAGE
-    assert "there is no module Malachi.Broker on the code path" in capsys.readouterr().err
+    assert "there is no module Malachi.Broker on the code path" in refusal(code, capsys)
 
 
 def test_the_elixir_files_are_laid_out_as_its_formatter_does() -> None:

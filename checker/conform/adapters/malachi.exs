@@ -1,14 +1,18 @@
 # The adapter of a checkout of Malachi in Elixir, for protocol 1.
 #
-# It drives Malachi.Broker through its public functions and needs no edit for a checkout that has
-# those of the document, and nothing but Elixir 1.14 or later. From the checkout, once it is
-# compiled:
+# It drives Malachi.Broker through its public functions, and needs no edit and nothing but Elixir
+# 1.14 or later. From the checkout, once it is compiled:
 #
 #   elixir --erl -noinput -pa "_build/dev/lib/*/ebin" adapter.exs
 #   elixir --erl -noinput -S mix run --no-start --no-compile adapter.exs
 #
 # Without `--erl -noinput` it works as well, and several times slower. Under `conform run --tcp` it
 # connects to where its environment says, and standard input and output are its own.
+#
+# Two signatures have two forms, and the adapter finds out each on its own. commit_offset takes four
+# arguments, or a generation as the fifth, which is 0 here. produce calls its replicate function with
+# five arguments, or with the segment's format as the sixth. On a checkout that it cannot drive, the
+# adapter writes one line on standard error and ends with exit code 2.
 #
 # What the document leaves open is settled here as follows. Brokers and vnodes are atoms. A command
 # function takes the sharded view, the topic and the command. Commands are tuples of their word and
@@ -24,93 +28,134 @@ defmodule Conform.Checkout do
 
   @broker Malachi.Broker
   @document "the document of Malachi.Broker at machine version 4"
+  # Each call of the protocol, with its function and the arities that the adapter can call.
   @functions [
-    {"open", :open, 1},
-    {"create_topic", :create_topic, 3},
-    {"active_range_ids", :active_range_ids, 2},
-    {"metadata", :metadata, 1},
-    {"produce", :produce, 4},
-    {"read", :read, 5},
-    {"produce_plan", :produce_plan, 3},
-    {"adopt_offsets", :adopt_offsets, 4},
-    {"active_roll", :active_roll, 2},
-    {"due_rolls", :due_rolls, 1},
-    {"request_rolls", :request_rolls, 2},
-    {"fences_to_send", :fences_to_send, 3},
-    {"awaiting_fence", :awaiting_fence?, 5},
-    {"range_awaiting_fence", :range_awaiting_fence, 4},
-    {"forget_fence", :forget_fence, 2},
-    {"record_fence", :record_fence, 5},
-    {"record_seal", :record_seal, 5},
-    {"forget_sealed", :forget_sealed, 4},
-    {"split_range", :split_range, 2},
-    {"merge_ranges", :merge_ranges, 3},
-    {"delete_segment", :delete_segment, 2},
-    {"read_consume", :read_consume, 5},
-    {"stream_history", :stream_history, 5},
-    {"read_history", :read_history, 3},
-    {"commit_offset", :commit_offset, 4},
-    {"committed_offsets", :committed_offsets, 3},
-    {"apply_heal", :apply_heal, 2},
-    {"apply_heal_reply", :apply_heal_reply, 2},
-    {"seed_range_state", :seed_range_state, 4},
-    {"seed_unrecovered_range", :seed_unrecovered_range, 3},
-    {"unrecovered", :unrecovered?, 2},
-    {"put_cache", :put_cache, 3},
-    {"drop_stale_active_segments", :drop_stale_active_segments, 1},
-    {"journal", :journal, 1},
-    {"take_journal", :take_journal, 1},
-    {"replay_journal", :replay_journal, 2},
-    {"bind_topic_policy", :bind_topic_policy, 3},
-    {"topic_policy_name", :topic_policy_name, 2},
-    {"topics_bound_to", :topics_bound_to, 2},
-    {"set_brokers", :set_brokers, 2},
-    {"set_broker_attributes", :set_broker_attributes, 2},
-    {"domain_violations", :domain_violations, 1},
-    {"domain_violations_over", :domain_violations, 2}
+    {"open", :open, [1]},
+    {"create_topic", :create_topic, [3]},
+    {"active_range_ids", :active_range_ids, [2]},
+    {"metadata", :metadata, [1]},
+    {"produce", :produce, [4]},
+    {"read", :read, [5]},
+    {"produce_plan", :produce_plan, [3]},
+    {"adopt_offsets", :adopt_offsets, [4]},
+    {"active_roll", :active_roll, [2]},
+    {"due_rolls", :due_rolls, [1]},
+    {"request_rolls", :request_rolls, [2]},
+    {"fences_to_send", :fences_to_send, [3]},
+    {"awaiting_fence", :awaiting_fence?, [5]},
+    {"range_awaiting_fence", :range_awaiting_fence, [4]},
+    {"forget_fence", :forget_fence, [2]},
+    {"record_fence", :record_fence, [5]},
+    {"record_seal", :record_seal, [5]},
+    {"forget_sealed", :forget_sealed, [4]},
+    {"split_range", :split_range, [2]},
+    {"merge_ranges", :merge_ranges, [3]},
+    {"delete_segment", :delete_segment, [2]},
+    {"read_consume", :read_consume, [5]},
+    {"stream_history", :stream_history, [5]},
+    {"read_history", :read_history, [3]},
+    {"commit_offset", :commit_offset, [4, 5]},
+    {"committed_offsets", :committed_offsets, [3]},
+    {"apply_heal", :apply_heal, [2]},
+    {"apply_heal_reply", :apply_heal_reply, [2]},
+    {"seed_range_state", :seed_range_state, [4]},
+    {"seed_unrecovered_range", :seed_unrecovered_range, [3]},
+    {"unrecovered", :unrecovered?, [2]},
+    {"put_cache", :put_cache, [3]},
+    {"drop_stale_active_segments", :drop_stale_active_segments, [1]},
+    {"journal", :journal, [1]},
+    {"take_journal", :take_journal, [1]},
+    {"replay_journal", :replay_journal, [2]},
+    {"bind_topic_policy", :bind_topic_policy, [3]},
+    {"topic_policy_name", :topic_policy_name, [2]},
+    {"topics_bound_to", :topics_bound_to, [2]},
+    {"set_brokers", :set_brokers, [2]},
+    {"set_broker_attributes", :set_broker_attributes, [2]},
+    {"domain_violations", :domain_violations, [1]},
+    {"domain_violations_over", :domain_violations, [2]}
   ]
   @sharded Malachi.Cluster.DSRSM
   @views [single: 0, new: 0, add_vnode: 3, command: 3, merged_metadata: 1]
-  @neighbours [
-    {@sharded, :single, 0},
-    {@sharded, :command, 3},
-    {Malachi.Log.Record, :__struct__, 0}
-  ]
+  @needed [{@broker, :open, 1}, {Malachi.Log.Record, :__struct__, 0}] ++
+            for({name, arity} <- @views, do: {@sharded, name, arity})
   defstruct ops: [], lacking: [], opaque: [], patterns: nil
 
   @doc "What the adapter calls, by module."
-  def functions(@broker), do: for({_, name, arity} <- @functions, do: {name, arity})
+  def functions(@broker),
+    do: for({_, name, arities} <- @functions, arity <- arities, do: {name, arity})
+
   def functions(@sharded), do: @views
 
   @doc "Call a function of the checkout by its name."
   def called(module, name, args), do: apply(module, name, args)
 
-  @doc "Look at the modules on the code path. Ends the program where there is no broker at all."
+  @doc """
+  Finds out which functions the modules on the code path export.
+
+  A function that the broker lacks makes its scenarios unsupported. One that it has with other
+  arguments shows a version that the adapter does not know, and ends the program.
+  """
   def look do
-    unless Code.ensure_loaded?(@broker) do
+    for {module, _, _} <- @needed, not Code.ensure_loaded?(module) do
       stop(
-        "there is no module Malachi.Broker on the code path: compile the checkout, and name " <>
+        "there is no module #{inspect(module)} on the code path: compile the checkout, and name " <>
           ~s(its modules, as in -pa "_build/dev/lib/*/ebin")
       )
     end
 
-    for {module, name, arity} <- @neighbours, not has?(module, name, arity) do
-      stop("the checkout lacks #{inspect(module)}.#{name}/#{arity}, which the adapter stands on")
+    for {module, name, arity} <- @needed, not function_exported?(module, name, arity) do
+      refuse("it lacks #{inspect(module)}.#{name}/#{arity}")
+    end
+
+    exported = @broker.module_info(:exports)
+    known = functions(@broker)
+
+    for {name, _} <- exported, Keyword.has_key?(known, name) do
+      {own, ours} = {Keyword.get_values(exported, name), Keyword.get_values(known, name)}
+
+      if own -- ours == own,
+        do: refuse("it has Malachi.Broker.#{named(name, own)}, not #{named(name, ours)}")
     end
 
     {there, lacking} =
-      Enum.split_with(@functions, fn {_, name, arity} -> has?(@broker, name, arity) end)
+      Enum.split_with(@functions, fn {_, name, arities} ->
+        Enum.any?(arities, &({name, &1} in exported))
+      end)
 
-    ops = for {op, _, _} <- there, do: op
-    lacking = for {_, name, arity} <- lacking, do: "#{name}/#{arity}"
+    %__MODULE__{
+      ops: for({op, _, _} <- there, do: op),
+      lacking: for({_, name, arities} <- lacking, do: named(name, arities))
+    }
+  end
 
-    if "open" not in ops,
-      do: stop("the checkout lacks Malachi.Broker.open/1: nothing can be called")
+  defp named(name, arities), do: Enum.map_join(Enum.sort(arities), " or ", &"#{name}/#{&1}")
 
-    if lacking != [],
-      do: warn("the checkout lacks of Malachi.Broker: " <> Enum.join(lacking, ", "))
+  @doc "Whether a commit has a generation. Where a checkout has both forms, clients use that one."
+  def generation?, do: function_exported?(@broker, :commit_offset, 5)
 
-    %__MODULE__{ops: ops, lacking: lacking}
+  @doc "Whether the adapter's own code raised an exception, and not the checkout's."
+  def own?(stacktrace) do
+    modules = for {module, _, _, _} <- stacktrace, do: inspect(module)
+    first = Enum.find(modules, &String.starts_with?(&1, ["Conform.", "Malachi."]))
+
+    first not in [nil, "Conform.Broker", "Conform.Sharded", "Conform.Checkout"] and
+      String.starts_with?(first, "Conform.")
+  end
+
+  @doc "Says on standard error what the adapter leaves out of this checkout."
+  def warn(checkout) do
+    if checkout.lacking != [],
+      do: say("the checkout lacks of Malachi.Broker: " <> Enum.join(checkout.lacking, ", "))
+
+    if checkout.opaque != [], do: say("not compared: " <> Enum.join(checkout.opaque, ", "))
+  end
+
+  @doc "Ends the program, and says in one line why the adapter cannot drive this checkout."
+  def refuse(why) do
+    stop(
+      "cannot drive this checkout: #{why}; use a version that docs/conformance.md names, " <>
+        "or edit the adapter"
+    )
   end
 
   @doc "Who answers: how much of which document it has, and what it lacks."
@@ -128,15 +173,11 @@ defmodule Conform.Checkout do
     "Malachi.Broker in Elixir #{System.version()}: #{count}#{lacks}#{hides}"
   end
 
-  defp has?(module, name, arity) do
-    Code.ensure_loaded?(module) and function_exported?(module, name, arity)
-  end
-
-  defp warn(text), do: IO.puts(:stderr, "adapter: " <> text)
+  defp say(text), do: IO.puts(:stderr, "adapter: " <> text)
 
   defp stop(text) do
-    warn(text)
-    System.halt(1)
+    say(text)
+    System.halt(2)
   end
 end
 
@@ -152,8 +193,12 @@ for {module, own} <- [
     for {name, arity} <- Conform.Checkout.functions(module) do
       args = Macro.generate_arguments(arity, __MODULE__)
 
-      def unquote(name)(unquote_splicing(args)),
-        do: Conform.Checkout.called(unquote(module), unquote(name), unquote(args))
+      def unquote(name)(unquote_splicing(args)) do
+        Conform.Checkout.called(unquote(module), unquote(name), unquote(args))
+      after
+        # No tail call: in a stacktrace, this frame marks where the checkout's code begins.
+        :ok
+      end
     end
   end
 end
@@ -492,8 +537,13 @@ defmodule Conform.Write do
   def command({:commit_offset = word, group, topic, positions}),
     do: command(word, group: text(group), topic: text(topic), positions: positions(positions))
 
+  def command({:commit_offset, group, topic, positions, 0}),
+    do: command({:commit_offset, group, topic, positions})
+
   def command({:bind_topic_policy = word, topic, name}),
     do: command(word, topic: text(topic), policy: option(name, &text/1))
+
+  def command(other), do: raise("the protocol has no command #{inspect(other)}")
 
   defp command(word, fields), do: variant(Atom.to_string(word), record(fields))
 
@@ -599,17 +649,22 @@ defmodule Conform.Given do
   defp command(:set_segment_replicas, args),
     do: {:set_segment_replicas, args["segment_id"], brokers(args["replica_set"])}
 
-  defp command(:commit_offset, args),
-    do: {:commit_offset, args["group"], args["topic"], positions(args["positions"])}
+  defp command(:commit_offset, args), do: List.to_tuple([:commit_offset | commit(args)])
 
   defp command(:bind_topic_policy, args), do: {:bind_topic_policy, args["topic"], args["policy"]}
   defp command(word, args), do: {word, args["topic"]}
+
+  @doc "The arguments of a commit. Generation 0 is valid for a group that was never opened."
+  def commit(args) do
+    generation = if Conform.Checkout.generation?(), do: [0], else: []
+    [args["group"], args["topic"], positions(args["positions"]) | generation]
+  end
 
   @doc "The topic that a command is routed by."
   def topic({:register_segment, {topic, _}, _, _, _}), do: topic
   def topic({:split_range, {topic, _}}), do: topic
   def topic({:merge_ranges, {topic, _}, _}), do: topic
-  def topic({:commit_offset, _, topic, _}), do: topic
+  def topic(command) when elem(command, 0) == :commit_offset, do: elem(command, 2)
 
   def topic(command) do
     case elem(command, 1) do
@@ -749,19 +804,28 @@ defmodule Conform.Wire do
 end
 
 defmodule Conform.Effects do
-  @moduledoc "The functions that a broker is given: each asks the harness, and waits."
+  @moduledoc """
+  The functions that a broker is given: each asks the harness, and waits.
+
+  Without a wire, as in the probe, they write the same requests and answer them themselves.
+  """
 
   alias Conform.{Given, Json, Sharded, Views, Wire, Write}
 
-  defstruct [:wire, :counts]
+  defstruct [:wire, :counts, :replicate_arity]
 
-  def new(wire), do: %__MODULE__{wire: wire, counts: :counters.new(2, [])}
+  def new(wire, replicate_arity),
+    do: %__MODULE__{wire: wire, counts: :counters.new(2, []), replicate_arity: replicate_arity}
 
   @doc "Effects belong to this call from now on, and are counted from 1."
   def begin(effects, call) do
     :counters.put(effects.counts, 1, call)
     :counters.put(effects.counts, 2, 0)
   end
+
+  defp ask(%{wire: nil}, "replicate", _args), do: {:variant, "ok", 0}
+  defp ask(%{wire: nil}, "policy", _args), do: nil
+  defp ask(%{wire: nil}, "read", _args), do: {:variant, "eof", {}}
 
   defp ask(effects, kind, args) do
     :counters.add(effects.counts, 2, 1)
@@ -783,6 +847,13 @@ defmodule Conform.Effects do
     end
   end
 
+  def command_fun(%{wire: nil}) do
+    fn view, topic, command ->
+      Write.command(command)
+      Sharded.command(view, topic, command)
+    end
+  end
+
   def command_fun(effects) do
     fn view, topic, command ->
       answer = ask(effects, "command", command: Write.command(command))
@@ -798,7 +869,18 @@ defmodule Conform.Effects do
     view
   end
 
-  def replicate_fun(effects) do
+  def replicate_fun(effects), do: with_arity(replicate(effects), effects.replicate_arity)
+
+  @doc "A replicate function that takes five arguments, or the format of the segment as well."
+  def with_arity(replicate, 5), do: replicate
+
+  def with_arity(replicate, 6) do
+    fn primary, segment, replicas, base, records, _format ->
+      replicate.(primary, segment, replicas, base, records)
+    end
+  end
+
+  defp replicate(effects) do
     fn primary, segment, replicas, base, records ->
       Given.answer(
         ask(effects, "replicate",
@@ -997,10 +1079,8 @@ defmodule Conform.Calls do
   def call("read_history", broker, args, effects),
     do: {broker, found(Broker.read_history(broker, args["range"], Effects.read_fun(effects)))}
 
-  def call("commit_offset", broker, args, _) do
-    %{"group" => group, "topic" => topic, "positions" => positions} = args
-    told(Broker.commit_offset(broker, group, topic, Given.positions(positions)))
-  end
+  def call("commit_offset", broker, args, _),
+    do: told(apply(Broker, :commit_offset, [broker | Given.commit(args)]))
 
   def call("committed_offsets", broker, args, _),
     do: {broker, Write.positions(Broker.committed_offsets(broker, args["group"], args["topic"]))}
@@ -1084,9 +1164,15 @@ defmodule Conform.Calls do
       fencing: fn -> by_range(broker.fencing, &Write.fencing/1) end,
       unrecovered: fn -> Write.set(Write.members(broker.unrecovered), &Write.range_id/1) end,
       journal: fn -> journal(broker) end,
-      view: fn -> view(Broker.metadata(broker)) end
+      view: fn -> view(with_marks(Broker.metadata(broker), broker)) end
     ]
   end
+
+  # Malachi's merge of several vnodes leaves out which topics are being moved. The state has them.
+  defp with_marks(%{migrating: _} = merged, %{dsrsm: %{vnodes: vnodes}}) when is_map(vnodes),
+    do: %{merged | migrating: Enum.flat_map(Map.values(vnodes), &Write.members(&1.migrating))}
+
+  defp with_marks(merged, _broker), do: merged
 
   # How a journal is held is its own business; taking it from a copy shows it in order.
   defp journal(%{journal: nil}), do: Write.option(nil, & &1)
@@ -1155,29 +1241,137 @@ end
 
 defmodule Conform.Probe do
   @moduledoc """
-  Tries every part of the state on a small broker in use.
+  Tries the checkout on a small broker, before the first scenario.
 
-  A checkout may hold a part otherwise than it was recorded. Such a part is said to be opaque, which
-  leaves the rest to be compared.
+  The probe finds the arity of the replicate function, makes every call once, and shows every part
+  of the state. A checkout may hold a part otherwise than it was recorded. Such a part is said to be
+  opaque, which leaves the rest to be compared.
   """
 
-  alias Conform.{Broker, Calls, Sharded, Write}
+  alias Conform.{Broker, Calls, Checkout, Effects, Sharded}
 
   @range {"probe", 0}
+  @segment {@range, 0}
+  @log {:variant, "log", %{"ring" => [{0, "vnode_0"}], "commands" => []}}
+  @record %{"key" => "key", "value" => "value", "headers" => [], "timestamp" => 0}
+  @roll %{"range_id" => @range, "segment_id" => @segment, "primary" => "probe"}
 
-  @doc "The parts of the state that this checkout cannot show."
-  def opaque do
-    broker = used()
-    unwritten = for {part, shown} <- Calls.parts(broker), not tried?(shown), do: "#{part}"
-    opaque = if tried?(fn -> shows_marks() end), do: unwritten, else: unwritten ++ ["migrating"]
-    if opaque != [], do: IO.puts(:stderr, "adapter: not compared: " <> Enum.join(opaque, ", "))
-    opaque
+  # The arguments of all calls, as they come from the wire.
+  @args %{
+    "attributes" => %{},
+    "bits" => 1,
+    "broker_attributes" => %{},
+    "brokers" => ["probe"],
+    "byte_size" => 1,
+    "commands" => [{:variant, "delete_segment", %{"segment_id" => @segment}}],
+    "cursor" => {:variant, "start", {}},
+    "end_offset" => 1,
+    "first" => @range,
+    "group" => "group",
+    "last" => 0,
+    "max" => 1,
+    "min_seq" => 0,
+    "next_offset" => 1,
+    "now" => 0,
+    "offset" => 0,
+    "placement_policy" => "soft",
+    "policy" => "policy",
+    "positions" => %{@range => {:variant, "start", {}}},
+    "range" => @range,
+    "records" => [@record],
+    "retry_after" => 0,
+    "roll" => Map.put(@roll, "start_offset", 0),
+    "sealed_at" => 0,
+    "second" => {"probe", 1},
+    "segment" => @segment,
+    "segment_max_bytes" => 1,
+    "segments" => %{},
+    "topic" => "probe",
+    "unreachable" => [],
+    "view" => @log,
+    "window" => 1
+  }
+
+  # After these calls, every part of the state holds something.
+  @uses [
+    {"open", %{}},
+    {"journal", %{}},
+    {"create_topic", %{}},
+    {"commit_offset", %{}},
+    {"produce", %{}},
+    {"fences_to_send", %{}},
+    {"seed_unrecovered_range", %{"range" => {"probe", 1}}}
+  ]
+
+  @doc """
+  Answers the checkout with what the probe found, and the arity of its replicate function.
+
+  Ends the program where a call cannot be made or its answer cannot be read. What the broker itself
+  raises is left to the scenarios.
+  """
+  def probed(checkout) do
+    effects = Effects.new(nil, replicate_arity())
+
+    broker =
+      for {op, own} <- @uses, op in checkout.ops, reduce: nil do
+        broker -> tried(op, broker, Map.merge(@args, own), effects)
+      end
+
+    for op <- checkout.ops, do: tried(op, broker, @args, effects)
+    opaque = opaque(broker)
+    {%{checkout | opaque: opaque, patterns: patterns(broker, opaque)}, effects.replicate_arity}
   end
 
-  @doc "How the checkout holds what a state is made of; nil where it cannot be put into one."
-  def patterns(opaque) do
-    broker = used()
+  # No export shows with how many arguments a function is called back, so each number is tried.
+  defp replicate_arity, do: Enum.find([6, 5], 5, &called_back?/1)
 
+  defp called_back?(arity) do
+    {:ok, broker} = Broker.open(brokers: [:probe], dsrsm: view([]), policy_fun: fn _ -> nil end)
+    replicate = Effects.with_arity(fn _, _, _, _, _ -> throw(:called_back) end, arity)
+    Broker.produce(broker, "probe", Conform.Given.records([@record]), replicate)
+    false
+  catch
+    kind, reason -> {kind, reason} == {:throw, :called_back}
+  end
+
+  defp tried(op, broker, args, effects) do
+    {after_call, _reply} = Calls.call(op, broker, args, effects)
+    after_call || Checkout.refuse("open refuses the options of the document")
+  catch
+    kind, reason ->
+      error = Exception.normalize(kind, reason, __STACKTRACE__)
+
+      if why = misfit(error, broker == nil or Checkout.own?(__STACKTRACE__)) do
+        Checkout.refuse("#{op} #{why}")
+      end
+
+      broker
+  end
+
+  # Why the adapter and the checkout do not fit together; nil for a mistake of the broker.
+  defp misfit(%UndefinedFunctionError{module: module, function: name, arity: arity}, _),
+    do: "needs #{Exception.format_mfa(module, name, arity)}, which is not on the code path"
+
+  defp misfit(%BadArityError{function: function, args: args}, _) do
+    {:arity, arity} = Function.info(function, :arity)
+    "calls back with #{length(args)} arguments a function that takes #{arity}"
+  end
+
+  defp misfit(error, true) do
+    said = if is_exception(error), do: Exception.message(error), else: inspect(error)
+    "fails with: " <> String.slice(Enum.join(String.split(said), " "), 0, 200)
+  end
+
+  defp misfit(_error, false), do: nil
+
+  # The parts of the state that this checkout cannot show.
+  defp opaque(broker) do
+    unwritten = for {part, shown} <- Calls.parts(broker), not shown?(shown), do: "#{part}"
+    if shown?(fn -> shows_marks() end), do: unwritten, else: unwritten ++ ["migrating"]
+  end
+
+  # How the checkout holds what a state is made of; nil where it cannot be put into one.
+  defp patterns(broker, opaque) do
     with [] <- opaque,
          marks = marks(broker.unrecovered),
          [head] <- Map.values(broker.segments),
@@ -1206,45 +1400,21 @@ defmodule Conform.Probe do
   defp order(held, [_, _ | _] = taken), do: if(Enum.reverse(taken) == held, do: &Enum.reverse/1)
   defp order(_held, _taken), do: nil
 
-  defp used do
-    commands = [
-      {:create_topic, "probe", 1},
-      {:commit_offset, "group", "probe", %{@range => :start}}
-    ]
-
-    {:ok, broker} = Broker.open(brokers: [:probe], segment_max_bytes: 1, dsrsm: view(commands))
-    record = struct!(Malachi.Log.Record, key: "key", value: "value")
-
-    uses = [
-      &Broker.journal/1,
-      &elem(Broker.create_topic(&1, "probed", 1), 0),
-      &elem(Broker.produce(&1, "probe", [record], fn _, _, _, _, _ -> {:ok, 0} end), 0),
-      &elem(Broker.fences_to_send(&1, 0, 0), 0),
-      &Broker.seed_unrecovered_range(&1, {"probe", 1}, 0)
-    ]
-
-    Enum.reduce(uses, broker, fn use, broker ->
-      try do
-        use.(broker)
-      rescue
-        _ -> broker
-      end
-    end)
-  end
-
   # A merged view may leave out which topics are being moved.
   defp shows_marks do
-    view = view([{:create_topic, "probe", 1}, {:begin_migration, "probe"}])
+    view = view([{:begin_migration, "probe"}])
     {:ok, broker} = Broker.open(brokers: [:probe], dsrsm: view)
     [_marked] = Enum.to_list(Broker.metadata(broker).migrating)
     ""
   end
 
   defp view(commands) do
-    Enum.reduce(commands, Sharded.single(), &elem(Sharded.command(&2, "probe", &1), 0))
+    for command <- [{:create_topic, "probe", 1} | commands], reduce: Sharded.single() do
+      view -> elem(Sharded.command(view, "probe", command), 0)
+    end
   end
 
-  defp tried?(shown) do
+  defp shown?(shown) do
     IO.iodata_length(shown.()) >= 0
   rescue
     _ -> false
@@ -1258,9 +1428,10 @@ defmodule Conform.Serve do
 
   def run(checkout) do
     wire = Wire.open()
-    opaque = Conform.Probe.opaque()
-    checkout = %{checkout | opaque: opaque, patterns: Conform.Probe.patterns(opaque)}
-    loop(wire, Effects.new(wire), checkout, %{})
+    {checkout, replicate_arity} = Conform.Probe.probed(checkout)
+    Checkout.warn(checkout)
+    Process.put(:tables, :ets.all())
+    loop(wire, Effects.new(wire, replicate_arity), checkout, %{})
   end
 
   defp loop(wire, effects, checkout, brokers) do
@@ -1288,7 +1459,7 @@ defmodule Conform.Serve do
   rescue
     error ->
       IO.puts(:stderr, Exception.format(:error, error, __STACKTRACE__))
-      {crash(message["id"], kind(error), Exception.message(error)), brokers}
+      {raised(message["id"], error, Checkout.own?(__STACKTRACE__)), brokers}
   catch
     what, reason -> {crash(message["id"], "#{what}", inspect(reason)), brokers}
   end
@@ -1310,7 +1481,15 @@ defmodule Conform.Serve do
     {said("ready", message["id"], []), copied}
   end
 
-  defp answer("reset", message, _, _, _), do: {said("ready", message["id"], []), %{}}
+  # A broker may own an ETS table, which outlives the value.
+  defp answer("reset", message, _, _, _) do
+    for table <- :ets.all() -- Process.get(:tables),
+        is_reference(table) and :ets.info(table, :owner) == self(),
+        do: :ets.delete(table)
+
+    {said("ready", message["id"], []), %{}}
+  end
+
   defp answer("bye", _, _, _, _), do: :bye
 
   defp welcome(checkout) do
@@ -1339,9 +1518,17 @@ defmodule Conform.Serve do
   defp crash(id, kind, text),
     do: said("crash", id, kind: Write.text(kind), message: Write.text(text))
 
-  # What a function's guards turn down is an argument outside its domain.
-  defp kind(%module{}) when module in [ArgumentError, FunctionClauseError], do: "argument"
-  defp kind(%module{}), do: inspect(module)
+  # What a function's guards turn down is an argument outside its domain. An exception of the
+  # adapter's own code is never such a refusal.
+  defp raised(id, %module{} = error, own?) do
+    named = "#{inspect(module)}: #{Exception.message(error)}"
+
+    cond do
+      own? -> crash(id, "adapter", named)
+      module in [ArgumentError, FunctionClauseError] -> crash(id, "argument", named)
+      true -> crash(id, inspect(module), Exception.message(error))
+    end
+  end
 
   defp said(type, id, fields) do
     Write.record([{"type", Write.text(type)}, {"id", Integer.to_string(id)} | fields])

@@ -185,15 +185,18 @@ defmodule Malachi.Recorder.Call do
   defp watched(read) when is_function(read, 4),
     do: &noted(:read, %{primary: &1, segment: &2, offset: &3, max: &4}, read.(&1, &2, &3, &4))
 
-  defp watched(replicate) when is_function(replicate, 5) do
-    fn primary, id, replicas, base, records ->
-      request = %{primary: primary, segment: id, replica_set: replicas, base_offset: base}
-      reply = replicate.(primary, id, replicas, base, records)
-      noted(:replicate, Map.put(request, :records, records), reply)
-    end
-  end
+  defp watched(replicate) when is_function(replicate, 5),
+    do: &replicated(replicate, [&1, &2, &3, &4, &5])
+
+  defp watched(replicate) when is_function(replicate, 6),
+    do: &replicated(replicate, [&1, &2, &3, &4, &5, &6])
 
   defp watched(other), do: other
+
+  defp replicated(replicate, [primary, id, replicas, base, records | _format] = args) do
+    request = %{primary: primary, segment: id, replica_set: replicas, base_offset: base}
+    noted(:replicate, Map.put(request, :records, records), apply(replicate, args))
+  end
 
   defp noted(kind, request, reply) do
     Process.put(__MODULE__, [
@@ -380,6 +383,10 @@ defmodule Malachi.Recorder.Term do
   end
 
   def of({word, one}, options) when word in [:ok, :error], do: %{word => of(one, options)}
+
+  # The format has no generations.
+  def of({:commit_offset, group, topic, positions, _generation}, options),
+    do: of({:commit_offset, group, topic, positions}, options)
 
   def of(tuple, options) when is_tuple(tuple) do
     with [:ok | several] <- of(Tuple.to_list(tuple), options), do: %{ok: several}

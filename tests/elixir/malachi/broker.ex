@@ -7,6 +7,7 @@ defmodule Malachi.Broker do
   """
 
   alias Malachi.Broker.{Choices, Control, Healing, Producing, Reading, Refreshing, Rolling}
+  alias Malachi.Broker.Signatures
   alias Malachi.Cluster.{DSRSM, Placement}
   alias Malachi.Metadata
 
@@ -45,6 +46,7 @@ defmodule Malachi.Broker do
     if broker.placement_policy not in [:hard, :soft],
       do: raise(ArgumentError, "placement_policy is neither hard nor soft")
 
+    Signatures.opened()
     {:ok, broker}
   end
 
@@ -78,11 +80,20 @@ defmodule Malachi.Broker do
   def active_range_ids(broker, topic),
     do: broker.dsrsm |> DSRSM.metadata_of(topic) |> Metadata.active_ranges_of(topic)
 
+  if 4 in Signatures.commit_arities() do
+    def commit_offset(broker, group, topic, positions),
+      do: Control.tell(broker, topic, {:commit_offset, group, topic, positions})
+  end
+
+  if 5 in Signatures.commit_arities() do
+    def commit_offset(broker, group, topic, positions, generation),
+      do: Control.tell(broker, topic, {:commit_offset, group, topic, positions, generation})
+  end
+
   defdelegate create_topic(broker, topic, bits), to: Control
   defdelegate split_range(broker, range), to: Control
   defdelegate merge_ranges(broker, first, second), to: Control
   defdelegate delete_segment(broker, segment), to: Control
-  defdelegate commit_offset(broker, group, topic, positions), to: Control
   defdelegate committed_offsets(broker, group, topic), to: Control
   defdelegate bind_topic_policy(broker, topic, name), to: Control
   defdelegate topic_policy_name(broker, topic), to: Control

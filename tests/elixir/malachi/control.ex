@@ -40,9 +40,6 @@ defmodule Malachi.Broker.Control do
   def delete_segment(broker, {{topic, _}, _} = segment),
     do: tell(broker, topic, {:delete_segment, segment})
 
-  def commit_offset(broker, group, topic, positions),
-    do: tell(broker, topic, {:commit_offset, group, topic, positions})
-
   @doc "[RNG-26] Where a group stands."
   def committed_offsets(broker, group, topic),
     do: Map.get(view(broker, topic).committed_offsets, {group, topic}, %{})

@@ -3,6 +3,8 @@ defmodule Malachi.Metadata do
 
   import Kernel, except: [apply: 2]
 
+  alias Malachi.Broker.Signatures
+
   defstruct topics: %{},
             ranges: %{},
             segments: %{},
@@ -16,7 +18,17 @@ defmodule Malachi.Metadata do
   def new, do: %__MODULE__{}
 
   @doc "[RNG-3] Apply a command. One that is refused changes nothing."
-  def apply(metadata, command) do
+  def apply(metadata, command) when elem(command, 0) == :commit_offset do
+    case {tuple_size(command) in Signatures.commit_arities(), command} do
+      {true, {_, _, _, _}} -> applied(metadata, command)
+      {true, {word, group, topic, at, 0}} -> applied(metadata, {word, group, topic, at})
+      _ -> {metadata, {:error, :unknown_command}}
+    end
+  end
+
+  def apply(metadata, command), do: applied(metadata, command)
+
+  defp applied(metadata, command) do
     if moving?(metadata, command) do
       {metadata, {:error, :migrating}}
     else

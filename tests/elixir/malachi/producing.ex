@@ -1,7 +1,7 @@
 defmodule Malachi.Broker.Producing do
   @moduledoc "Records are routed by key, and sent to the head of each range that they touch."
 
-  alias Malachi.Broker.{Choices, Control, Rolling}
+  alias Malachi.Broker.{Choices, Control, Rolling, Signatures}
   alias Malachi.Cluster.Placement
   alias Malachi.Log.Record
   alias Malachi.Metadata
@@ -88,7 +88,9 @@ defmodule Malachi.Broker.Producing do
 
   # PRD-22: the refusal speaks of the head that was written to.
   defp replicated(%{replica_set: [primary | _]} = head, records, replicate) do
-    case replicate.(primary, head.id, head.replica_set, head.start_offset, records) do
+    batch = [primary, head.id, head.replica_set, head.start_offset, records]
+
+    case apply(replicate, batch ++ Signatures.format()) do
       {:error, {:sealed, at}} -> {:refused, head.id, at}
       other -> other
     end

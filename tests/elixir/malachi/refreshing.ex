@@ -49,7 +49,8 @@ defmodule Malachi.Broker.Refreshing do
   @doc "[RFR-8..RFR-11] Apply commands to the view alone, whatever they answer."
   def replay_journal(broker, commands), do: Enum.reduce(commands, broker, &replayed(&2, &1))
 
-  defp replayed(broker, {:commit_offset, group, topic, positions}) do
+  defp replayed(broker, command) when elem(command, 0) == :commit_offset do
+    [_, group, topic, positions | _generation] = Tuple.to_list(command)
     held = Control.committed_offsets(broker, group, topic)
 
     higher =
@@ -57,7 +58,7 @@ defmodule Malachi.Broker.Refreshing do
         later(one, other)
       end)
 
-    applied(broker, {:commit_offset, group, topic, higher})
+    applied(broker, put_elem(command, 3, higher))
   end
 
   defp replayed(broker, command), do: applied(broker, command)
@@ -78,7 +79,7 @@ defmodule Malachi.Broker.Refreshing do
   end
 
   @doc "[RNG-48] The topic that a command is routed by; none for those that move one."
-  def topic_of({:commit_offset, _, topic, _}), do: topic
+  def topic_of(command) when elem(command, 0) == :commit_offset, do: elem(command, 2)
   def topic_of({:register_segment, {topic, _}, _, _, _}), do: topic
   def topic_of({:merge_ranges, {topic, _}, _}), do: topic
   def topic_of({:split_range, {topic, _}}), do: topic
