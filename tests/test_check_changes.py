@@ -185,7 +185,7 @@ def test_without_shows_the_invariant_that_another_one_hides(monkeypatch, capsys)
     assert said.startswith("broken: hidden ")
     assert "malachi-model check counters --without own\n" in said
     assert re.search(r"^counters .* broken: hidden$", said, re.MULTILINE)
-    assert run(["check", "--without", "own", "--without", "hidden"]) == Exit.OK
+    assert run(["check", "--without", "own", "--without", "hidden"]) == Exit.UNDETERMINED
     assert "not judged: hidden\n" in capsys.readouterr().out
     assert run(["check", "--without", "hidd_en"]) == Exit.USAGE
     assert "did you mean hidden" in capsys.readouterr().err
@@ -239,7 +239,7 @@ def test_an_interrupt_keeps_the_scopes_that_finished_out_of_order(monkeypatch, c
         REQUEST.is_made = True
         return counters(3)
 
-    default_check(monkeypatch, a=interrupted, b=lambda: counters(3))
+    default_check(monkeypatch, a=interrupted, b=lambda: counters(3, laws=(below(9),)))
 
     said = capsys.readouterr()
     assert re.search(r"^b +16 states.*\na: not searched$", said.out, re.MULTILINE)

@@ -52,7 +52,7 @@ def test_check_says_that_a_scope_holds_and_how_large_it_is(
     said = capsys.readouterr()
     assert code == Exit.OK
     assert f"{SMALL}: holds, 2,857 states, 12,612 transitions" in said.out
-    assert said.out.endswith("holds: 1 scope, 2,857 states\n")
+    assert said.out.endswith("holds: 1 scope, 2,857 states, 3 invariants\n")
     assert not said.err
 
 
@@ -102,7 +102,7 @@ def test_a_search_that_a_limit_stops_is_unfinished(capsys: pytest.CaptureFixture
 
     said = capsys.readouterr().out
     assert code == Exit.UNFINISHED
-    assert said.endswith("unfinished: 1 scope, 143 states\n")
+    assert said.endswith("unfinished: 1 scope, 143 states, 2 invariants\n")
 
 
 def test_an_interrupt_keeps_what_was_found_before_it(

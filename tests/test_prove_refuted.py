@@ -335,10 +335,11 @@ def test_another_solver_gives_the_same_answers_to_what_is_exported(
     """[ROL-44, RFR-20] To every question of some proofs, in files that say what was answered."""
     only("f1 recovers", "overlap", "f1/s0 is recorded")
 
-    code, _ = report_of(["--smtlib", str(tmp_path / "scripts")], capsys)
+    code, report = report_of(["--smtlib", str(tmp_path / "scripts")], capsys)
     found = sorted((tmp_path / "scripts").glob("*/*.smt2"))
 
-    assert code == Exit.OK
+    assert code == Exit.UNDETERMINED  # three steps leave most invariants unjudged
+    assert {law["verdict"] for step in report["steps"] for law in step["laws"]} == {"proved"}
     assert {path.parent.name for path in found} == {"f1-recovers", "overlap", "f1-s0-is-recorded"}
     answers = [path.stem.partition("-")[2] for path in found]
     assert set(answers) == {"sat", "unsat"}

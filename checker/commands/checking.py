@@ -14,6 +14,7 @@ from malachi_model.checker.commands.options import (
 )
 from malachi_model.checker.commands.reports import (
     Seen,
+    applied,
     as_json,
     details,
     headlines,
@@ -22,6 +23,7 @@ from malachi_model.checker.commands.reports import (
     symbolic_lines,
     table,
     weighed,
+    why_undetermined,
     with_findings,
 )
 from malachi_model.checker.exits import CommandError, Exit, explained, unknown_name, worst
@@ -52,6 +54,13 @@ from malachi_model.checker.world.sizes import record_sizes
 
 if TYPE_CHECKING:
     from malachi_model.checker.pages.recorded import Expected
+
+VERDICTS = {
+    Exit.OK: "holds",
+    Exit.UNDETERMINED: "undetermined",
+    Exit.UNFINISHED: "unfinished",
+    Exit.NOTHING: "undetermined",
+}
 
 
 def options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
@@ -132,8 +141,12 @@ class Run:
     @property
     def verdict(self) -> str:
         """The verdict of all searches together."""
-        verdicts = {Exit.OK: "holds", Exit.UNFINISHED: "unfinished"}
-        return verdicts.get(worst(self.exits), "broken")
+        return VERDICTS.get(worst(self.exits), "broken")
+
+    @property
+    def invariants(self) -> int:
+        """How many invariants applied in any scope."""
+        return len({name for _, report in self.reports for name in applied(report)})
 
     @property
     def word(self) -> str:
@@ -159,9 +172,20 @@ class Run:
             if all(self.go(scope) for scope in scopes) and expected is not None:
                 self.expected = expected
                 self.exits.extend(expected.exits)
+            self.ask_for_evidence(scopes)
             moved = [each for each in self.reports if size_problem(*each)]
             if moved and self.word == "changed" and not (self.is_named or REQUEST.is_made):
                 self.locate(*min(moved, key=lambda each: each[1].states))
+
+    def ask_for_evidence(self, scopes: Sequence[Scope]) -> None:
+        """Keep the run from passing if it has no scope, or one in which nothing was judged."""
+        if not scopes:
+            complain("no scope is selected: `malachi-model scopes` lists them")
+            self.exits.append(Exit.NOTHING)
+        for scope, report in self.reports:
+            if (reason := why_undetermined(report)) is not None:
+                complain(f"{scope.name} shows nothing: {reason}")
+                self.exits.append(Exit.UNDETERMINED)
 
     def locate(self, scope: Scope, report: Report) -> None:
         """Find the first new and the first lost state of a scope whose size has changed."""
@@ -191,7 +215,7 @@ class Run:
                 is_last = len(self.ahead) == len(scopes)
                 if is_last and self.is_brief and any(each.trace for each in self.ahead.values()):
                     return None
-        is_reached = self.has_records and len(self.ahead) == len(scopes)
+        is_reached = self.has_records and (len(self.ahead) == len(scopes) or not REQUEST.is_made)
         return expected_of(records, ends) if is_reached else None
 
     def go(self, scope: Scope) -> bool:
@@ -302,6 +326,7 @@ class Run:
                 ],
                 "unsearched": [scope.name for scope in skipped],
                 "verdict": self.verdict,
+                "invariants_applied": self.invariants,
             }
             write_json("check", content | self.added())
         else:
@@ -352,6 +377,7 @@ class Run:
             yield from (f"not judged: {law}" for law in scope.without)
         totals = [counted(len(self.reports), "scope")]
         totals += [counted(sum(report.states for _, report in self.reports), "state")]
+        totals += [counted(self.invariants, "invariant")]
         if self.expected is not None:
             totals += [counted(len(self.expected.defects.caught), "defect")]
             totals += [counted(len(self.expected.findings.caught), "finding")]
@@ -413,7 +439,8 @@ class SymbolicRun(Run):
             names = ", ".join(name for name, each in self.refused.items() if each == why)
             yield f"not offered: {names}: {why}"
         states = counted(sum(report.states for _, report in self.reports), "symbolic state")
-        yield f"{self.verdict}: {counted(len(self.reports), 'scope')}, {states}"
+        totals = counted(len(self.reports), "scope"), states, counted(self.invariants, "invariant")
+        yield f"{self.verdict}: {', '.join(totals)}"
 
 
 def progress_text(scope: Scope, progress: Progress) -> str:

@@ -5,7 +5,13 @@ from pathlib import Path
 
 from junitparser import Failure, JUnitXml, Skipped, TestCase, TestSuite
 
-from malachi_model.checker.commands.reports import Searched, broken_laws, changes_of
+from malachi_model.checker.commands.reports import (
+    Searched,
+    applied,
+    broken_laws,
+    changes_of,
+    why_undetermined,
+)
 from malachi_model.checker.conform.reports.markdown import data_of, escaped, property_of
 from malachi_model.checker.output import write_file
 from malachi_model.checker.pages.citations import keeping, place_of_law
@@ -66,6 +72,8 @@ def _law_case(scope: Scope, report: Report, law: LawReport) -> TestCase:
         case.result = [failure]
     elif law.verdict == "unfinished":
         case.result = [Skipped("the search ended before every state was judged")]
+    elif (reason := why_undetermined(report)) is not None:
+        case.result = [Skipped(f"the scope shows nothing: {reason}")]
     elif law.but_for:
         case.system_out = f"holds but for {', '.join(law.but_for)}"
     return case
@@ -83,6 +91,8 @@ def page(searched: Searched, expected: Expected | None, verdict: str) -> Iterato
     yield f"## Invariants: {verdict}"
     yield ""
     yield f"{counted(len(searched), 'scope')} searched with {counted(states, 'state')}."
+    laws = {name for _, report in searched for name in applied(report)}
+    yield f"{counted(len(laws), 'invariant')} applied."
     known = [(scope, ", ".join(report.but_for)) for scope, report in searched if report.but_for]
     if known:
         yield from ("", "Known findings occurred, which do not fail the check:", "")

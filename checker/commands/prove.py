@@ -1,6 +1,6 @@
 """`malachi-model prove`: whether each step keeps the laws, for every integer."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -12,6 +12,7 @@ from malachi_model.checker.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.output import complain, own, progress_line, say, write_json
 from malachi_model.checker.pages.explanations import laws as known_laws
 from malachi_model.checker.pages.traces import story
+from malachi_model.checker.processes import cores
 from malachi_model.checker.protocol.rules import REFERENCE
 from malachi_model.checker.prove.obligations import CUT, clause_of_law, law_names, obligations
 from malachi_model.checker.prove.pages import LAW_NAMES
@@ -48,7 +49,7 @@ class Row:
 class Outcome:
     """What came of all obligations together."""
 
-    def __init__(self, results: Sequence[Plain]) -> None:
+    def __init__(self, results: Sequence[Plain], wanted: Iterable[str] = ()) -> None:
         self.results = results
         self.reach = Reach({}, ())
         """What a search found of the laws that are refuted."""
@@ -57,6 +58,10 @@ class Outcome:
         self.unknown: list[tuple[str, str]] = []
         for result in results:
             self._take(result)
+        if not (self.refuted or self.unknown):
+            self.unknown += [
+                (law, "no step was judged by it") for law in wanted if law not in self.rows
+            ]
 
     def _take(self, result: Mapping[str, Any]) -> None:
         if result["unknown"] is not None:
@@ -235,7 +240,9 @@ MOST_SEGMENTS = 8
     show_default=True,
     help="Processor time for each step; what is not decided by then is reported as unknown.",
 )
-@number("--jobs", default=2, said="How many processes work at the same time.")
+@number(
+    "--jobs", said="How many processes work at the same time; by default two, or one on one core."
+)
 @click.option("--fresh", is_flag=True, help="Prove everything again.")
 @click.option(
     "--list",
@@ -266,7 +273,7 @@ def prove(
     segments: int,
     defect: str | None,
     timeout: float,
-    jobs: int,
+    jobs: int | None,
     fresh: bool,
     is_listed: bool,
     without: tuple[str, ...],
@@ -286,10 +293,13 @@ def prove(
         list_laws(names, form)
         return Exit.OK
     laws = laws_named(names)
+    for name in sorted({*names} & {*without}):
+        raise CommandError(f"{name} is asked for, and left out by --without: drop one of the two")
     asked = Asked(segments, timeout, without=taken_out(without), scripts=folder_of(scripts))
     changed = None if defect is None else rules_named(defect)
-    results = worked(asked, changed, jobs, is_fresh=fresh or scripts is not None)
-    outcome = Outcome([limited(result, laws) for result in results])
+    results = worked(asked, changed, jobs or min(2, cores()), is_fresh=fresh or scripts is not None)
+    wanted = sorted({*(laws or law_names())} - asked.without)
+    outcome = Outcome([limited(result, laws) for result in results], wanted)
     if outcome.refuted:
         broken = {str(law["law"]) for _, law in outcome.refuted} - LAW_NAMES
         outcome.reach = reach(rules_of(changed), broken, segments, max_states)

@@ -51,6 +51,25 @@ def problem_of(scope: Scope, report: Report) -> str | None:
     return "; ".join(each for each in found if each is not None) or None
 
 
+def applied(report: Report) -> set[str]:
+    """Return the invariants that judged something: not those whose precondition never held."""
+    return {law.name for law in report.laws if law.met != 0 and law.cases != 0}
+
+
+def why_undetermined(report: Report) -> str | None:
+    """Return why a search in which nothing is broken shows nothing, if that is so."""
+    if report.verdict != "holds":
+        return None
+    if report.states == 1:
+        return "no step changes anything in it"
+    return None if applied(report) else "no invariant applies in it"
+
+
+def verdict_of(report: Report) -> str:
+    """Return the verdict of a search: `holds` needs a step, and an invariant that applied."""
+    return report.verdict if why_undetermined(report) is None else "undetermined"
+
+
 def weighed(scope: Scope, report: Report) -> Report:
     """The report, where goals and dead rules fail only a scope whose size is pinned.
 
@@ -135,7 +154,7 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
         "name": scope.name,
         "mode": scope.mode,
         "but_for": list(report.but_for),
-        "verdict": report.verdict if problem is None else "broken",
+        "verdict": verdict_of(report) if problem is None else "broken",
         "states": report.states,
         "transitions": report.transitions,
         "depth": report.depth,
@@ -371,7 +390,7 @@ def time_of(report: Report) -> str:
 def word_of(scope: Scope, report: Report) -> str:
     """One word for what a search came to: `changed` where laws hold, but not its record."""
     is_changed = any(changes_of(scope, report))
-    return "changed" if is_changed else with_findings(report.verdict, report.but_for)
+    return "changed" if is_changed else with_findings(verdict_of(report), report.but_for)
 
 
 def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> Iterator[str]:
@@ -422,7 +441,7 @@ def symbolic_lines(scope: Scope, report: Report, seen: Seen, *, is_whole: bool) 
     assert result is not None, f"{scope.name} was searched with unknown integers"
     let_pass = f", but for any of {', '.join(known)}" if (known := findings_in(scope.name)) else ""
     yield (
-        f"{scope.name}: {report.verdict} for all batches and bytes{let_pass},"
+        f"{scope.name}: {verdict_of(report)} for all batches and bytes{let_pass},"
         f" {counted(report.states, 'symbolic state')}, {counted(report.transitions, 'step')},"
         f" depth {report.depth}, {report.seconds:.1f} s"
     )

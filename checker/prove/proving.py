@@ -421,11 +421,13 @@ def work(
     explorer = Explorer(Solver(timeout, hear))
     started = time.perf_counter()
     shapes: set[frozenset[tuple[str, int]]] = set()
+    is_taken = False
     with measuring():
         paths = explorer.paths(lambda: tuple(stage(explorer)))
         try:
             for path in paths:
                 worked.paths += 1
+                is_taken = is_taken or bool(path.outcome)
                 shapes.add(frozenset(path.picks.items()))
                 for claim in (each for taken in path.outcome for each in taken.claims):
                     if is_about(claim.law):
@@ -435,6 +437,8 @@ def work(
             worked.unknown = str(error)
         finally:
             paths.close()
+    if not is_taken and worked.unknown is None:
+        worked.unknown = "no state takes this step, so nothing is proved of it"
     worked.shapes = len(shapes)
     worked.seconds = time.perf_counter() - started
     return worked

@@ -245,7 +245,9 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
         case "batches", (_, _) if world.is_reshaped:
             keys = map(partial(_keys, 1 << world.bits), world.batches, numbers)
             return replace(world, batches=tuple(keys))
-        case "batches", (_, _, *_) if not (world.is_reshaped or world.is_commanded):
+        case "batches", (_, _, *_) if any(numbers) and not (
+            world.is_reshaped or world.is_commanded
+        ):
             refreshes = (*world.refreshes, *(0 for _ in numbers))[: len(numbers)]
             batches = tuple((1,) * number for number in numbers)
             return replace(world, batches=batches, refreshes=refreshes)

@@ -1,0 +1,107 @@
+"""Exit code 0 of `check` and `prove` needs something that was judged."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from malachi_model.checker.commands import checking
+from malachi_model.checker.commands import prove as proving
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.exits import Exit
+from malachi_model.checker.pages import recorded
+from malachi_model.checker.prove.proving import work
+from malachi_model.checker.prove.states import TAKEN_OUT
+from malachi_model.checker.world.defects import defect_named
+from malachi_model.checker.world.kinds import Level, Scope, Size
+from malachi_model.checker.world.searches import Job
+from tests.schemas import validator
+from tests.search_models import below, counters
+
+NEVER = replace(below(9), name="never", speaks=lambda *_: False)
+
+
+def offer(monkeypatch, *models, size=None):
+    scopes = [
+        Scope(f"s{at}", "", lambda model=model: model, size, Level.DEEP)
+        for at, model in enumerate(models)
+    ]
+    monkeypatch.setattr(checking, "SCOPES", scopes)
+    monkeypatch.setattr(recorded, "expected_records", list)
+
+
+@pytest.mark.parametrize(
+    ("model", "said"),
+    [
+        (counters(2), "no invariant applies"),
+        (counters(2, laws=(NEVER,)), "no invariant applies"),
+        (counters(0, laws=(below(9),)), "no step changes anything"),
+    ],
+)
+def test_a_scope_in_which_nothing_is_judged_is_undetermined(
+    model, said, monkeypatch, capsys, tmp_path
+):
+    offer(monkeypatch, counters(2, laws=(below(9),)), model)
+
+    code = run(["check", "--deep", "--format", "json", "--junit", str(tmp_path / "junit.xml")])
+
+    out, err = capsys.readouterr()
+    validator("check").validate(report := json.loads(out))
+    assert (code, report["verdict"]) == (Exit.UNDETERMINED, "undetermined")
+    assert [each["verdict"] for each in report["scopes"]] == ["holds", "undetermined"]
+    assert err == f"malachi-model: s1 shows nothing: {said} in it\n"
+    assert (tmp_path / "junit.xml").read_text().count("<skipped") == len(model.laws)
+
+
+def test_the_summary_counts_only_the_invariants_that_applied(monkeypatch, capsys):
+    offer(monkeypatch, counters(2, laws=(below(9), NEVER)))
+
+    assert run(["check", "--deep"]) == Exit.OK
+    assert "\nholds: 1 scope, 9 states, 1 invariant, 0 defects" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("more", [[], ["--deep", "--data", "symbolic"]])
+def test_a_check_of_no_scope_does_not_pass(more, monkeypatch):
+    offer(monkeypatch, counters(2, laws=(below(9),)))
+
+    assert run(["check", *more]) == Exit.NOTHING
+
+
+def test_a_world_without_any_batch_is_no_scope():
+    assert run(["check", "roll:batches=0+0"]) == Exit.USAGE
+
+
+def test_defects_count_though_a_scope_had_to_be_searched_a_second_time(monkeypatch, capsys):
+    model, search = counters(2, laws=(below(9),)), Job.search
+    offer(monkeypatch, model, model, size=Size(9, 12, 4))
+    wrong = replace(recorded.record_of(defect_named("D02")), steps=1)
+    monkeypatch.setattr(recorded, "expected_records", lambda: [wrong])
+    monkeypatch.setattr(
+        Job,
+        "search",
+        lambda job, of: replace(search(job, of), stopped_by="memory" if of is model else None),
+    )
+
+    assert run(["check", "--deep", "--workers", "1"]) == Exit.BROKEN
+    assert "D02 is pinned to" in capsys.readouterr().out
+
+
+def test_a_step_that_no_state_takes_is_not_proved():
+    assert "no state takes this step" in work("it", lambda _: ()).unknown
+
+
+def test_an_invariant_that_judged_no_step_is_not_proved(monkeypatch, capsys):
+    law = {"law": "a_requested_roll_is_owed", "clause": "ROL-15", "verdict": "proved"}
+    laws = [law | {"paths": 1, "seconds": 0, "unknown": None, "refuted": None}]
+    result = {"step": "it", "shapes": 1, "drawing": 0, "unknown": None, "laws": laws}
+    monkeypatch.setattr(proving, "worked", lambda *_, **__: [result])
+
+    assert run(["prove", law["law"]]) == Exit.OK
+    assert run(["prove"]) == Exit.UNDETERMINED
+    assert "UNKNOWN a_sealed_length_is_what_closing_answered: no step" in capsys.readouterr().out
+
+
+def test_an_invariant_cannot_be_asked_for_and_left_out():
+    name = next(iter(TAKEN_OUT)).__name__
+
+    assert run(["prove", "a_requested_roll_is_owed", name, "--without", name]) == Exit.USAGE
