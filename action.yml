@@ -11,38 +11,55 @@ inputs:
     description: "Exit codes that let the job pass, besides 0: `3` while an adapter lacks calls."
     default: ""
   python-version:
-    description: The Python to install and run with.
+    description: The Python that runs malachi-model. Adapters and later steps keep the job's own.
     default: "3.13"
   artifact:
-    description: The artifact that keeps the reports; empty to keep none.
+    description: The artifact that keeps the reports; empty to keep none. A matrix adds the job to it.
     default: malachi-model
 runs:
   using: composite
   steps:
-    - uses: actions/setup-python@v6
+    - id: python
+      uses: actions/setup-python@v6
       with:
         python-version: ${{ inputs.python-version }}
-    - id: version
+        update-environment: false
+    - id: names
       shell: bash
-      run: echo "hash=$(cat "$GITHUB_ACTION_PATH"/{requirements.lock,pyproject.toml} | sha256sum | cut -c 1-16)" >> "$GITHUB_OUTPUT"
+      env:
+        PYTHON: ${{ steps.python.outputs.python-path }}
+        ARTIFACT: ${{ inputs.artifact }}
+        JOB: ${{ github.job }}-${{ strategy.job-index }}
+        JOBS: ${{ strategy.job-total }}
+      run: |
+        if [[ $RUNNER_OS == Windows ]]; then
+          echo "::error::malachi-model runs on Linux and macOS: choose another runner for this job"
+          exit 2
+        fi
+        hash=$(cat "$GITHUB_ACTION_PATH"/{requirements.lock,pyproject.toml} |
+          "$PYTHON" -c 'import hashlib, sys; print(hashlib.sha256(sys.stdin.buffer.read()).hexdigest()[:16])')
+        if ((${JOBS:-1} > 1)); then ARTIFACT=$ARTIFACT-$JOB; fi
+        printf '%s\n' "hash=$hash" "job=$JOB" "artifact=$ARTIFACT" "spare=$ARTIFACT-$RANDOM$RANDOM" >> "$GITHUB_OUTPUT"
     - uses: actions/cache@v5
       with:
         path: ~/.cache/pip
-        key: malachi-model-${{ runner.os }}-${{ runner.arch }}-${{ inputs.python-version }}-${{ steps.version.outputs.hash }}
+        key: malachi-model-${{ runner.os }}-${{ runner.arch }}-${{ inputs.python-version }}-${{ steps.names.outputs.hash }}
     # A cache is never written twice, so each run saves its own and begins with the latest.
     - id: verdicts
       uses: actions/cache/restore@v5
       with:
         path: ~/.cache/malachi-model
-        key: malachi-verdicts-${{ runner.os }}-${{ runner.arch }}-${{ inputs.python-version }}-${{ github.job }}-${{ github.run_id }}-${{ github.run_attempt }}
-        restore-keys: malachi-verdicts-${{ runner.os }}-${{ runner.arch }}-${{ inputs.python-version }}-${{ github.job }}-
+        key: malachi-verdicts-${{ runner.os }}-${{ runner.arch }}-${{ inputs.python-version }}-${{ steps.names.outputs.job }}-${{ github.run_id }}-${{ github.run_attempt }}
+        restore-keys: malachi-verdicts-${{ runner.os }}-${{ runner.arch }}-${{ inputs.python-version }}-${{ steps.names.outputs.job }}-
     - name: Install
       shell: bash
+      env:
+        PYTHON: ${{ steps.python.outputs.python-path }}
       run: |
-        python3 -m venv "$RUNNER_TEMP/malachi-model"
+        "$PYTHON" -m venv "$RUNNER_TEMP/malachi-model"
         # Python compiles the few modules that are imported; pip would compile thousands.
         "$RUNNER_TEMP/malachi-model/bin/pip" install --quiet --disable-pip-version-check --no-compile \
-          --constraint "$GITHUB_ACTION_PATH/requirements.lock" "$GITHUB_ACTION_PATH"
+          --cache-dir ~/.cache/pip --constraint "$GITHUB_ACTION_PATH/requirements.lock" "$GITHUB_ACTION_PATH"
     - name: Run
       shell: bash
       env:
@@ -64,9 +81,18 @@ runs:
       with:
         path: ~/.cache/malachi-model
         key: ${{ steps.verdicts.outputs.cache-primary-key }}
-    - if: ${{ always() && inputs.artifact != '' }}
+    - id: reports
+      if: ${{ always() && inputs.artifact != '' && steps.names.outcome == 'success' }}
+      continue-on-error: true
       uses: actions/upload-artifact@v6
       with:
-        name: ${{ inputs.artifact }}
+        name: ${{ steps.names.outputs.artifact }}
+        path: ${{ runner.temp }}/malachi-reports
+        if-no-files-found: ignore
+    # A name can be used once in a run, and another job or step may have taken it.
+    - if: ${{ always() && steps.reports.outcome == 'failure' }}
+      uses: actions/upload-artifact@v6
+      with:
+        name: ${{ steps.names.outputs.spare }}
         path: ${{ runner.temp }}/malachi-reports
         if-no-files-found: ignore

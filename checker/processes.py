@@ -1,5 +1,6 @@
 """Processes: the signals that end ours, and searches side by side on several cores."""
 
+import math
 import os
 import pickle
 import signal
@@ -13,6 +14,7 @@ from selectors import EVENT_READ, DefaultSelector
 from types import FrameType
 from typing import Generic, TypeVar
 
+from malachi_model.checker.cgroups import cpu_quotas
 from malachi_model.checker.search.report import REQUEST
 
 STARTED = time.time() - time.process_time()
@@ -57,8 +59,9 @@ BREATH = 0.1
 
 
 def cores() -> int:
-    """How many cores this process may use."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    """Return how many cores this process may use, within the CPU quota of its container."""
+    count = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+    return min([count or 1, *map(math.ceil, cpu_quotas())])
 
 
 def side_by_side(

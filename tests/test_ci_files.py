@@ -35,6 +35,43 @@ def shell_steps() -> list[dict]:
     return [step for step in ACTION["runs"]["steps"] if "run" in step]
 
 
+def variables_of(step, inputs, index=0, total=1):
+    """The variables of a step, with the values that a runner gives its expressions."""
+    known = {f"inputs.{name}": value for name, value in inputs.items()} | {
+        "steps.python.outputs.python-path": sys.executable,
+        "github.job": "broker",
+        "strategy.job-index": str(index),
+        "strategy.job-total": str(total),
+    }
+    return {
+        name: re.sub(r"\$\{\{ (\S+) \}\}", lambda found: known[found[1]], value)
+        for name, value in step.get("env", {}).items()
+    }
+
+
+def test_the_action_leaves_the_python_of_the_job_alone():
+    (setup,) = (each for each in ACTION["runs"]["steps"] if "setup-python" in each.get("uses", ""))
+
+    assert setup["with"]["update-environment"] is False
+    assert not any(re.search("python3|GITHUB_(PATH|ENV)", each["run"]) for each in shell_steps())
+
+
+@pytest.mark.parametrize(
+    ("index", "total", "name"), [(0, 1, "kept"), (0, 2, "kept-broker-0"), (1, 2, "kept-broker-1")]
+)
+def test_each_job_of_a_matrix_has_its_own_artifact(index, total, name, tmp_path):
+    step, output = shell_steps()[0], tmp_path / "output"
+    runner = {"GITHUB_ACTION_PATH": str(ROOT), "GITHUB_OUTPUT": str(output)}
+
+    subprocess.run(
+        ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],  # noqa: S607
+        env=os.environ | runner | variables_of(step, {"artifact": "kept"}, index, total),
+        check=True,
+    )
+
+    assert f"\nartifact={name}\nspare={name}-" in output.read_text()
+
+
 def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path: Path) -> None:
     inputs = {name: each["default"] for name, each in ACTION["inputs"].items()}
     inputs["arguments"] = "roll 'fencecore-1-1-1'"
@@ -55,14 +92,10 @@ def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path
         "GITHUB_STEP_SUMMARY": str(tmp_path / "summary.md"),
     }
     for step in shell_steps():
-        given = {
-            name: re.sub(r"\$\{\{ inputs\.([\w-]+) \}\}", lambda found: inputs[found[1]], value)
-            for name, value in step.get("env", {}).items()
-        }
         done = subprocess.run(
             ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]],  # noqa: S607
             cwd=work,
-            env=environment | given,
+            env=environment | variables_of(step, inputs),
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,

@@ -143,6 +143,9 @@ def test_without_pyodide_the_site_says_what_it_left_out(npm, said, tmp_path, mon
         ("POST", {"Content-Type": "text/plain"}, 403),
         ("POST", {"Content-Type": "application/json", "Host": "other.invalid"}, 403),
         ("GET", {}, 404),
+        ("GET", {"Host": "LocalHost:1"}, 404),
+        ("GET", {"Host": "other.invalid"}, 403),
+        ("GET", {"Host": "localhost.other.invalid"}, 403),
     ],
 )
 def test_the_server_answers_its_own_page_alone(server, method, headers, status):

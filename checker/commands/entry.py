@@ -1,14 +1,19 @@
 """The entry of `malachi-model`: quick to import, so that even an early Ctrl-C ends cleanly."""
 
 import gc
+import os
 import sys
 from contextlib import suppress
 
-UNFINISHED = 4
+USAGE, UNFINISHED = 2, 4
+SYSTEMS = "this program runs on Linux and macOS: on Windows, use WSL or build its Dockerfile"
 
 
 def main() -> None:
     """Run the command line, and leave with its exit code."""
+    if not hasattr(os, "fork"):
+        sys.stderr.write(f"malachi-model: {SYSTEMS}\n")
+        sys.exit(USAGE)
     gc.set_threshold(50_000)  # imports make many objects, and no garbage
     try:
         # What takes long is imported here, where an interrupt is told in one line.

@@ -8,6 +8,7 @@ import click
 from malachi_model.checker.commands.options import FILE, Format, format_option, number, seconds
 from malachi_model.checker.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.output import complain, progress_line, say, write_json
+from malachi_model.checker.processes import cores
 from malachi_model.checker.wording import counted
 from malachi_model.checker.workshop.mutants import Mutant, mutants_of, sampled, survivors
 from malachi_model.checker.workshop.runs import (
@@ -40,7 +41,11 @@ from malachi_model.checker.workshop.runs import (
 @click.option("--journal", "path", type=FILE, help="Write each result to this file at once.")
 @click.option("--resume", is_flag=True, help="Skip what --journal already holds.")
 @click.option("--max-seconds", type=seconds, help="Start no new mutant after so many seconds.")
-@number("--workers", default=2, most=8, said="How many mutants are tried at the same time.")
+@number(
+    "--workers",
+    most=8,
+    said="How many mutants are tried at once; by default two, or one on one core.",
+)
 @click.option("--list", "is_listed", is_flag=True, help="List the mutants, and try none.")
 @format_option
 def mutants(
@@ -51,7 +56,7 @@ def mutants(
     path: Path | None,
     resume: bool,
     max_seconds: float | None,
-    workers: int,
+    workers: int | None,
     is_listed: bool,
     form: Format,
 ) -> int:
@@ -67,7 +72,7 @@ def mutants(
     """
     if resume and path is None:
         raise CommandError("--resume goes on from a journal: name its file by --journal")
-    plan = Plan(names, sample, seed, by, workers, max_seconds)
+    plan = Plan(names, sample, seed, by, workers or min(2, cores()), max_seconds)
     if is_listed:
         for mutant in sampled(named(plan), sample, seed):
             say(f"{mutant.name}  {mutant.change}")

@@ -145,7 +145,7 @@ class Pool:
     def close(self) -> None:
         """End every server, at work or not, with what it has forked."""
         for server in self.servers:
-            with suppress(ProcessLookupError):
+            with suppress(ProcessLookupError, PermissionError):  # macOS, if all have ended
                 os.killpg(server.pid, signal.SIGKILL)
             server.wait()
             for stream in (server.stdin, server.stdout, server.stderr):

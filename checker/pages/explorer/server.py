@@ -53,6 +53,15 @@ class Handler(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
     server: Server
 
+    def parse_request(self) -> bool:
+        """Refuse any request for another host: a site can make its own name lead to this port."""
+        if not super().parse_request():
+            return False
+        is_own = self.headers.get("Host", "").partition(":")[0].lower() in {LOOPBACK, "localhost"}
+        if not is_own:
+            self.send_error(HTTPStatus.FORBIDDEN)
+        return is_own
+
     def do_GET(self) -> None:
         """Send a file of the page."""
         found = FILES.get(self.path.partition("?")[0])
@@ -66,10 +75,9 @@ class Handler(BaseHTTPRequestHandler):
             self.send(page.read_bytes(), found[1])
 
     def do_POST(self) -> None:
-        """Send a screen. Pages of other sites can neither name this host nor send it JSON."""
-        host = self.headers.get("Host", "").partition(":")[0]
+        """Send a screen. Pages of other sites cannot send this host JSON."""
         length = self.headers.get("Content-Length", "")
-        if host not in {LOOPBACK, "localhost"} or self.headers.get_content_type() != JSON:
+        if self.headers.get_content_type() != JSON:
             self.send_error(HTTPStatus.FORBIDDEN)
         elif not length.isdecimal() or int(length) > 2 * FILE_BYTES:
             self.send_error(HTTPStatus.REQUEST_ENTITY_TOO_LARGE)

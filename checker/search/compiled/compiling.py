@@ -1,4 +1,4 @@
-"""From kernels in Python to machine code, by way of LLVM. Imported only where none is stored.
+"""From kernels in Python to machine code, by way of LLVM.
 
 Every value of a kernel is a signed word of 64 bits, so there are no types to infer, and each
 construct of Python becomes a few lines of LLVM's language. A kernel may use assignments, `if`,
@@ -61,14 +61,20 @@ INSTRUCTIONS: Mapping[str, tuple[str, str]] = {
 """The parameters and the body of each function that kernels call and do not define."""
 
 
+def processor() -> tuple[str, str]:
+    """Return the name and the features of this processor; generic ones where LLVM cannot tell."""
+    try:
+        return llvm.get_host_cpu_name(), llvm.get_host_cpu_features().flatten()
+    except RuntimeError:
+        return "", ""
+
+
 def machine_code(source: str, constants: Mapping[str, object], called: Iterable[str]) -> bytes:
     """Answer an object file for this processor, in which those called are named `kernel.NAME`.
 
     SyntaxError for what no kernel may use.
     """
-    target = llvm.Target.from_default_triple().create_target_machine(
-        llvm.get_host_cpu_name(), llvm.get_host_cpu_features().flatten(), opt=2, jit=True
-    )
+    target = llvm.Target.from_default_triple().create_target_machine(*processor(), opt=2, jit=True)
     module = llvm.parse_assembly(translated(source, constants, set(called)))
     module.triple, module.data_layout = target.triple, str(target.target_data)
     module.verify()

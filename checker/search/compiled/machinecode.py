@@ -10,12 +10,12 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType
-from typing import Any
 
 import llvmlite
 import llvmlite.binding as llvm
 
 from malachi_model.checker.search.cache import read_file, why_not_kept, write_file
+from malachi_model.checker.search.compiled.compiling import machine_code, processor
 from malachi_model.checker.search.compiled.memory import address_space_left
 from malachi_model.checker.search.report import TooLittleToCompileError
 
@@ -99,8 +99,6 @@ def compiled(words: int) -> bytes:
             f"ulimit -v leaves {max(0, left) >> 20:,} MB, and to compile the search takes"
             f" {COMPILER_BYTES >> 20:,} MB"
         )
-    from malachi_model.checker.search.compiled.compiling import machine_code  # noqa: PLC0415 - rarely needed
-
     kernels = kernels_for(words)
     called = (each.__name__ for each in kernels.CALLED)
     return machine_code(KERNELS.read_text("utf-8"), vars(kernels), called)
@@ -119,8 +117,7 @@ def code_hash(words: int) -> str:
     here = Path(__file__).parent
     for name in SOURCES:
         digest.update((here / name).read_bytes())
-    features: Any = llvm.get_host_cpu_features()
-    machine = [llvm.get_host_cpu_name(), features.flatten(), llvm.get_process_triple()]
+    machine = [*processor(), llvm.get_process_triple()]
     for text in (str(words), sys.version, llvmlite.__version__, *machine):
         digest.update(text.encode())
     return digest.hexdigest()[:32]

@@ -5,6 +5,7 @@ instruction; in Python they do the same, so that a kernel can be run without a c
 """
 
 import ctypes
+import errno
 import mmap
 import os
 import resource
@@ -12,6 +13,8 @@ import sys
 import weakref
 from array import array
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import TypeVar
 
@@ -28,6 +31,9 @@ PORTION = 4 << 20
 """So many bytes are copied before those copied are let go of."""
 HUGE = 2 << 20
 """The size of a large page; bigger blocks ask for such pages."""
+STATM = Path("/proc/self/statm")
+RUSAGE_WORDS, FOOTPRINT = 12, 9
+"""The size of `rusage_info_v0` of macOS, and the place of `ri_phys_footprint` in it."""
 
 
 def load(address: int, index: int) -> int:
@@ -79,6 +85,8 @@ class Block:
     def __init__(self, words: int, path: Path | None = None) -> None:
         self.words = words
         self._file: int | None = None
+        self._reserved = 0
+        """How many bytes of the file have their room on the disk."""
         if path is not None:
             self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
             weakref.finalize(self, os.close, self._file)
@@ -96,7 +104,8 @@ class Block:
     def _lay_open(self, mapped: mmap.mmap) -> None:
         self._map = mapped
         if self._file is None and len(mapped) > HUGE and hasattr(mmap, "MADV_HUGEPAGE"):
-            mapped.madvise(mmap.MADV_HUGEPAGE)
+            with suppress(OSError):  # a kernel may be built without them
+                mapped.madvise(mmap.MADV_HUGEPAGE)
         self.view = memoryview(mapped).cast("Q")
         self.address = ctypes.addressof(ctypes.c_char.from_buffer(mapped))
 
@@ -106,8 +115,9 @@ class Block:
         OSError where the disk has none: a mapped file without room would end the process without a
         word. MemoryError where the system grants no memory.
         """
-        if self._file is not None:
-            os.posix_fallocate(self._file, 0, max(words, 1) * WORD)
+        if self._file is not None and (size := max(words, 1) * WORD) > self._reserved:
+            reserve(self._file, self._reserved, size)
+            self._reserved = size
         if words <= self.words:
             return
         try:
@@ -162,6 +172,24 @@ class Block:
         self.view[start : start + len(values)] = memoryview(array("Q", values))
 
 
+def reserve(file: int, start: int, end: int) -> None:
+    """Take room on the disk for a part of a file; OSError where there is none.
+
+    Where the system has no call for that, the part is written, with the content that it has.
+    """
+    if hasattr(os, "posix_fallocate"):
+        try:
+            os.posix_fallocate(file, 0, end)
+        except OSError as error:
+            if error.errno not in {errno.EINVAL, errno.EOPNOTSUPP}:
+                raise
+        else:
+            return
+    while start < end:
+        size = min(PORTION, end - start)
+        start += os.pwrite(file, os.pread(file, size, start).ljust(size, b"\0"), start)
+
+
 def size_for(words: int) -> int:
     """Answer the bytes that are mapped for so many words: large blocks are whole large pages."""
     size = max(words, 1) * WORD
@@ -188,16 +216,25 @@ def address_space_left() -> int:
     if most == resource.RLIM_INFINITY:
         return FULL_WORD
     try:
-        with Path("/proc/self/statm").open(encoding="ascii") as file:
+        with STATM.open(encoding="ascii") as file:
             return most - int(file.read().split()[0]) * mmap.PAGESIZE
     except OSError:
         return most
 
 
 def resident() -> int:
-    """Answer how many bytes of memory this process holds."""
-    try:
-        with Path("/proc/self/statm").open(encoding="ascii") as file:
-            return int(file.read().split()[1]) * mmap.PAGESIZE
-    except OSError:
-        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
+    """Return how many bytes of memory this process holds.
+
+    Linux and macOS say so. Otherwise it is the peak so far, in bytes as macOS counts it.
+    """
+    with suppress(OSError), STATM.open(encoding="ascii") as file:
+        return int(file.read().split()[1]) * mmap.PAGESIZE
+    words, ask = (ctypes.c_uint64 * RUSAGE_WORDS)(), getattr(_libc(), "proc_pid_rusage", None)
+    if ask is not None and ask(os.getpid(), 0, words) == 0:
+        return int(words[FOOTPRINT])
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+
+
+@cache
+def _libc() -> ctypes.CDLL:
+    return ctypes.CDLL(None)

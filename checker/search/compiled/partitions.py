@@ -4,12 +4,13 @@ The lowest bit of a row's hash names its partition, so that two threads never wr
 """
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
 from typing import NamedTuple
 
+from malachi_model.checker.cgroups import memory_limits
 from malachi_model.checker.search.compiled import kernels as k
 from malachi_model.checker.search.compiled.layout import BITS, Layout
 from malachi_model.checker.search.compiled.machinecode import Machine
@@ -265,12 +266,6 @@ LEAST_ROOM = 1 << 20
 """Bytes that a portion may have however little memory is left."""
 
 
-CONTROL_GROUPS = (
-    ("", Path("sys/fs/cgroup"), "memory.max"),
-    ("memory", Path("sys/fs/cgroup/memory"), "memory.limit_in_bytes"),
-)
-"""By version of control groups: the controller that `/proc/self/cgroup` names, the folder of its
-groups, and the file with the bytes that a group may hold."""
 SPARED = 1 / 16
 """The share of the memory that is left to other processes and to the system."""
 LASTING = Path("/var/tmp")  # noqa: S108 - files there have random names, and are gone at once
@@ -388,20 +383,7 @@ def budget_for(
 def memory_allowed(root: Path = Path("/")) -> int:
     """Answer how many bytes this process may hold: what the machine has, or its control group."""
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return int(min([machine, *_limits_of_groups(root)]) * (1 - SPARED))
-
-
-def _limits_of_groups(root: Path) -> Iterator[int]:
-    """Answer the limits of the control groups of this process, and of those around them."""
-    with suppress(OSError, ValueError):
-        for line in (root / "proc/self/cgroup").read_text("utf-8").splitlines():
-            _number, controllers, path = line.split(":", 2)
-            for controller, folder, limit in CONTROL_GROUPS:
-                if controller in controllers.split(","):
-                    group = Path(path.lstrip("/"))
-                    for each in (group, *group.parents):
-                        with suppress(OSError, ValueError):  # `max` is no number
-                            yield int((root / folder / each / limit).read_text("ascii"))
+    return int(min([machine, *memory_limits(root)]) * (1 - SPARED))
 
 
 def folder_for_rows(asked: Path | None, warn: Callable[[str], None] | None = None) -> Path:

@@ -1,0 +1,45 @@
+"""The limits that a container sets, as Linux lists them in control groups of version 1 or 2."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+ROOT = Path("/")
+
+
+def memory_limits(root: Path = ROOT) -> Iterator[int]:
+    """Return the bytes that each group of this process may hold."""
+    for group in _groups("memory", root):
+        for name in ("memory.max", "memory.limit_in_bytes"):
+            yield from _numbers(group / name)
+
+
+def cpu_quotas(root: Path = ROOT) -> Iterator[float]:
+    """Return how many cores each group of this process may keep busy."""
+    for group in _groups("cpu", root):
+        for names in (("cpu.max",), ("cpu.cfs_quota_us", "cpu.cfs_period_us")):
+            match [number for name in names for number in _numbers(group / name)]:
+                case [quota, period] if quota > 0 and period > 0:
+                    yield quota / period
+                case _:
+                    pass
+
+
+def _groups(controller: str, root: Path) -> Iterator[Path]:
+    """Return the folders of this process's groups, and of the groups around them."""
+    with suppress(OSError, ValueError):
+        for line in (root / "proc/self/cgroup").read_text("utf-8").splitlines():
+            _number, controllers, path = line.split(":", 2)
+            if not controllers or controller in controllers.split(","):
+                group = Path(path.lstrip("/"))
+                for mount in {controllers, controllers and controller}:
+                    folder = root / "sys/fs/cgroup" / mount
+                    yield from (folder / each for each in (group, *group.parents))
+
+
+def _numbers(file: Path) -> list[int]:
+    """Return the integers in a file; none where it is missing or says `max`."""
+    try:
+        return [int(word) for word in file.read_text("ascii").split()]
+    except (OSError, ValueError):
+        return []
