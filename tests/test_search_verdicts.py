@@ -142,7 +142,7 @@ def test_a_change_through_a_helper_a_constant_or_a_default_is_noticed(old, new):
     assert checked(RULES) == (before, True)
 
 
-@pytest.mark.parametrize(("old", "new"), [('"never"', "0"), ("def deep", "\n# Why.\ndef deep")])
+@pytest.mark.parametrize(("old", "new"), [('"never"', "0"), ("def quo", "\n# Why.\ndef quo")])
 def test_comments_and_functions_that_did_not_run_change_nothing(old, new):
     before, _ = checked(RULES)
 
@@ -174,6 +174,7 @@ def test_a_watched_function_keeps_its_signature_and_gets_its_code_back():
         ("from importlib import import_module", "import_module('a')", "importlib"),
         ("", "__import__('os')", "__import__"),
         ("", "eval('1')", "eval"),
+        ("class A: pass", "A.__subclasses__()", "__subclasses__"),
         ("", "globals()['A']", "globals"),
         ("", "hash('a') % 2", "hash"),
         ("", "[id(each) for each in 'a']", "id"),

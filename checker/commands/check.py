@@ -112,7 +112,7 @@ def check(
     Without a SCOPE, all that `malachi-model scopes` marks with * are searched, and then every known
     fault and finding has to end as recorded. If an invariant is broken, you see the shortest run
     that breaks it. The check also fails if the number of states, or how often an invariant is
-    judged, differs from the record. A search is not repeated while all code that it ran is
+    judged, differs from the record. A search is not repeated while all that it can depend on is
     unchanged.
     """
     from malachi_model.checker.commands import checking  # noqa: PLC0415 - help does not wait for it

@@ -17,7 +17,7 @@ import inspect
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import Field
 from enum import Enum
 from functools import cached_property
@@ -61,6 +61,8 @@ PURE = frozenset(
 IMPURE_BUILTINS = frozenset(
     {"__import__", "breakpoint", "eval", "exec", "globals", "hash", "id", "input", "open"}
 )
+REFLECTION = frozenset({"__globals__", "__subclasses__", "f_back", "f_globals"})
+"""Attributes that lead to objects which the code does not name."""
 BOOKKEEPING = frozenset(
     {
         *("__builtins__", "__cached__", "__file__", "__loader__", "__path__", "__spec__"),
@@ -69,6 +71,7 @@ BOOKKEEPING = frozenset(
     }
 )
 """What Python itself notes in modules, classes and functions."""
+TYPING = frozenset({"typing", "annotationlib"})
 ATOMS = frozenset({NoneType, bool, int, float, str, bytes, type(...)})
 SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 IMPORT_NAME, LOAD_GLOBAL = dis.opmap["IMPORT_NAME"], dis.opmap["LOAD_GLOBAL"]
@@ -241,7 +244,7 @@ class Fingerprints:
                 return (self._library(value.__self__.__name__, value.__name__),)
             case BuiltinFunctionType():
                 return value.__qualname__, value.__self__
-            case _ if isinstance(value, GenericAlias | UnionType) or kind.__module__ == "typing":
+            case _ if isinstance(value, GenericAlias | UnionType) or kind.__module__ in TYPING:
                 return repr(value), get_origin(value), *get_args(value)
             case MethodType():
                 return value.__func__, value.__self__
@@ -276,6 +279,8 @@ class Fingerprints:
             case Iterator() | bytearray():
                 raise self._unknown(f"a {kind.__name__}")
             case Mapping() if kind.__hash__ is not None:
+                with suppress(TypeError):
+                    hash(value)  # a map may remember its hash, which is no change
                 return kind, *sorted(map(self._of, value.items()))
             case _:
                 self._of(kind)  # refuses an object of an unknown library before pickle asks it
@@ -313,6 +318,8 @@ class Fingerprints:
 
     def _follow_names(self, code: CodeType, namespace: Namespace) -> None:
         """Follow the globals that code may use, and what it imports while it runs."""
+        for name in REFLECTION.intersection(code.co_names):
+            raise self._unknown(name)
         allowed = ("hash",) if code.co_name == "__hash__" else namespace.get("_CACHE_IGNORES", ())
         for name in _globals_of(code):
             if name in namespace:
