@@ -72,9 +72,12 @@ BOOKKEEPING = frozenset(
 )
 """What Python itself notes in modules, classes and functions."""
 TYPING = frozenset({"typing", "annotationlib"})
+DEFINITIONS = (FunctionType, type)
 ATOMS = frozenset({NoneType, bool, int, float, str, bytes, type(...)})
 SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 IMPORT_NAME, LOAD_GLOBAL = dis.opmap["IMPORT_NAME"], dis.opmap["LOAD_GLOBAL"]
+SHORT = 200
+"""A shorter description is its own fingerprint: most are, and a hash takes longer."""
 FEW_NAMES = 128
 """With more names than this, the argument of `LOAD_GLOBAL` takes more than a byte."""
 
@@ -196,7 +199,7 @@ class Fingerprints:
         known = self._known.get(id(value))
         if known is not None:
             return known[0]
-        if (home := _home(value)) is not None:
+        if isinstance(value, DEFINITIONS) and (home := _home(value)) is not None:
             self._follow(home, value.__qualname__)
             text = f"{home['__name__']}.{value.__qualname__}"
         else:
@@ -210,7 +213,11 @@ class Fingerprints:
         return text
 
     def _joined(self, value: object) -> str:
-        return digest(f"{type(value).__name__} {','.join(map(self._of, self._members(value)))}")
+        members = [
+            repr(each) if type(each) in ATOMS else self._of(each) for each in self._members(value)
+        ]
+        text = f"{type(value).__name__}({','.join(members)})"
+        return text if len(text) < SHORT else digest(text)
 
     def _members(self, value: Any) -> Iterable[object]:  # noqa: ANN401, C901, PLR0911, PLR0912 - a case for each kind
         """Return all that distinguishes a value from others of its kind."""
@@ -219,6 +226,9 @@ class Fingerprints:
             return tuple(value)
         if kind is frozenset:
             return sorted(map(self._of, value))
+        if kind is CellType:
+            self._hold(value)
+            return gc.get_referents(value)
         match value:
             case CodeType():
                 return _parameters(value), _instructions(value), *value.co_consts
@@ -270,7 +280,7 @@ class Fingerprints:
         if kind is set:
             return sorted(map(self._of, value))
         match value:
-            case CellType() | MappingProxyType():
+            case MappingProxyType():
                 return gc.get_referents(value)
             case Enum():
                 return kind, *_items(vars(value))
@@ -314,12 +324,13 @@ class Fingerprints:
         # From Python 3.14 on, annotations hold the namespace of their class a second time.
         cells = zip(code.co_freevars, function.__closure__ or (), strict=True)
         yield from (cell for name, cell in cells if name != "__classdict__")
-        yield from _items(vars(function))
+        if vars(function):
+            yield from _items(vars(function))
 
     def _follow_names(self, code: CodeType, namespace: Namespace) -> None:
         """Follow the globals that code may use, and what it imports while it runs."""
-        for name in REFLECTION.intersection(code.co_names):
-            raise self._unknown(name)
+        if not REFLECTION.isdisjoint(code.co_names):
+            raise self._unknown(min(REFLECTION.intersection(code.co_names)))
         allowed = ("hash",) if code.co_name == "__hash__" else namespace.get("_CACHE_IGNORES", ())
         for name in _globals_of(code):
             if name in namespace:
@@ -356,7 +367,7 @@ class Fingerprints:
 
 def _home(value: object) -> Namespace | None:
     """Return the globals of the project's module that defines a function or a class, if any."""
-    if isinstance(value, FunctionType | type) and str(value.__module__).startswith(PROJECT):
+    if isinstance(value, DEFINITIONS) and str(value.__module__).startswith(PROJECT):
         namespace: Namespace = getattr(sys.modules.get(value.__module__), "__dict__", {})
         if namespace.get(value.__qualname__) is value:
             return namespace
@@ -371,7 +382,7 @@ def _items(namespace: Mapping[str, object]) -> list[object]:
 def _globals_of(code: CodeType) -> Iterable[str]:
     """Return the names that code may look up among its globals and builtins."""
     names, words = code.co_names, code.co_code
-    if len(names) > FEW_NAMES or not code.co_flags & inspect.CO_OPTIMIZED:
+    if not names or len(names) > FEW_NAMES or not code.co_flags & inspect.CO_OPTIMIZED:
         return names
     steps = zip(words[::2], words[1::2], strict=True)
     return [names[argument >> 1] for operation, argument in steps if operation == LOAD_GLOBAL]
