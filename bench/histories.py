@@ -2,7 +2,7 @@
 
 Random histories of a small cluster, whose logs are damaged in several ways, are judged and compared
 with an oracle that tries every order in which the records may have been stored. Prints how often
-each verdict came for each damage, and ends with 1 if one of them is wrong.
+each verdict came for each shape of history, and ends with 1 if one of them is wrong.
 
     python -m bench.histories [LOGS]
 
@@ -24,7 +24,7 @@ from typing import Any
 
 from malachi_model.checker.judge.history import events
 from malachi_model.checker.judge.verdict import judge
-from tests.generated_histories import DAMAGES, compared
+from tests.generated_histories import SHAPES, compared
 
 LOGS = 20_000
 EVENTS = 1_000_000
@@ -38,18 +38,18 @@ def compare(logs: int) -> int:
     wrong = 0
     for seed in range(logs):
         found = compared(seed)
-        table[found.damage, found.right, found.said] += 1
-        if found.is_wrong:
+        table[found.shape, found.right, found.said] += 1
+        if found.mistake:
             wrong += 1
             if wrong <= SHOWN:
-                print(f"seed {seed}, {found.damage}: {found.right}, and judged as {found.said}")
+                print(f"seed {seed}, {found.shape}, {found.damage}: {found.mistake}")
                 print("\n".join(map(json.dumps, found.lines)), end="\n\n")
-    print(f"{'damage':<42}{'right':<10}" + "".join(f"{said:>10}" for said in VERDICTS))
-    for damage in DAMAGES:
+    print(f"{'shape':<26}{'oracle':<10}" + "".join(f"{said:>10}" for said in VERDICTS))
+    for shape in SHAPES:
         for right in VERDICTS:
-            counts = [table[damage, right, said] for said in VERDICTS]
+            counts = [table[shape, right, said] for said in VERDICTS]
             if any(counts):
-                print(f"{damage:<42}{right:<10}" + "".join(f"{count:>10,}" for count in counts))
+                print(f"{shape:<26}{right:<10}" + "".join(f"{count:>10,}" for count in counts))
     print(f"{logs:,} logs, {wrong:,} judged wrong")
     return int(wrong > 0)
 

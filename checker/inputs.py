@@ -368,7 +368,14 @@ def read_values(
 
     Raises UnreadableError, which names the line.
     """
-    for number, line in read_lines(path, longest):
+    return values_in(read_lines(path, longest), decoder)
+
+
+def values_in(
+    lines: Iterator[tuple[int, bytes]], decoder: json.JSONDecoder = WHOLE
+) -> Iterator[tuple[int, Any, bytes]]:
+    """Yield the same for numbered lines that were read already. Raises UnreadableError."""
+    for number, line in lines:
         try:
             value = value_of(line, decoder)
         except UnicodeDecodeError as error:

@@ -1,11 +1,13 @@
 """Random histories of a small cluster, whose logs are damaged or not while clients go on."""
 
 from dataclasses import dataclass
+from itertools import count
 from random import Random
 
+from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.history import FORMAT, read
 from malachi_model.checker.judge.verdict import judge
-from tests.history_oracle import verdict
+from tests import history_oracle
 
 DAMAGES = (
     "none",
@@ -17,65 +19,99 @@ DAMAGES = (
     "doubled",
     "unacknowledged but delivered, then lost",
     "last replaced",
+    "offsets used twice",
+    "a blind node",
+    "a stranger",
+)
+SHAPES = (
+    "plain",
+    "values sent again",
+    "several final readers",
+    "a topic used before",
+    "duplicates with expiry",
+    "nothing succeeds",
 )
 BEGINNINGS = ("start", 0, "0", [0], [0, 0])
+NODES = ("n1", "n2")
 
 
 class Cluster:
-    """One or two partitions, clients that write and read them, and what they write down."""
+    """Two nodes with one or two partitions, their clients, and what those write down."""
 
-    def __init__(self, seed, damage, *, is_repeated=False):
-        self.random = Random(seed)
-        self.damage = damage
-        self.is_repeated = is_repeated
-        """Whether clients send some values again."""
-        self.lines = [{"format": FORMAT}]
-        self.logs = {"0": []}
-        if self.random.random() < 0.3:
-            self.logs["1"] = []
-        self.open = {}
-        self.late = []
-        self.places = {stream: [0] for stream in self.logs}
-        self.acknowledged = []
-        self.delivered = []
-        self.is_read = False
-        """Whether all partitions were read to their ends, after all that was done to them."""
-        self.number = 0
+    def __init__(self, seed, damage="none", shape="plain"):
+        self.random = random = Random(seed)
+        self.damage, self.shape = damage, shape
+        self.expires = shape == "duplicates with expiry"
+        self.header = {"format": FORMAT}
+        self.lines = []
+        self.finals = []
+        """The lines of each final reader."""
+        self.streams = ["0", "1"] if random.random() < 0.3 and not self.expires else ["0"]
+        self.keys = ("a",) if self.expires else ("a", "b", None)
+        self.logs = {(node, stream): [] for node in NODES for stream in self.streams}
+        self.expired = 0
+        self.open, self.late, self.acknowledged, self.delivered = {}, [], [], []
+        self.cursors = {stream: [("c0", 0)] for stream in self.streams}
+        """Each cursor that was answered, and to whom."""
+        self.read_whole = []
+        """The nodes through which a final reader read every partition from beginning to end."""
+        self.numbers, self.sent = count(1), 0
+        if shape == "a topic used before":
+            self.header["topics"] = "used"
+            self.store([self.record(f"old{n}") for n in range(random.randint(1, 3))])
 
     def history(self):
-        """Some steps; then the damage; perhaps more steps; then mostly a reading to the end."""
+        """Some steps; then the damage; perhaps more steps; then mostly readings to the end."""
+        random = self.random
         steps = [self.begin, self.begin, self.finish, self.finish, self.land, self.read, self.read]
-        for _ in range(self.random.randrange(6, 20)):
-            self.random.choice(steps)()
-        while self.open and self.random.random() < 0.8:
+        steps += [self.expire] * self.expires
+        for _ in range(random.randrange(6, 20)):
+            random.choice(steps)()
+        while self.open and random.random() < 0.8:
             self.finish()
-        if self.random.random() < 0.5:
+        if random.random() < 0.5:
             self.read()
         self.strike()
-        for _ in range(self.random.choice((0, 0, 0, 4))):
-            self.random.choice(steps)()
-        if self.random.random() < 0.9:
-            self.read_to_the_end()
-        return [*self.lines, {"footer": {"events": len(self.lines) - 1}}]
+        for _ in range(random.choice((0, 0, 0, 4))):
+            random.choice(steps)()
+        readers = random.randint(2, 3) if self.shape == "several final readers" else 1
+        before = self.lines
+        for number in range(readers if random.random() < 0.9 else 0):
+            self.lines = []
+            self.read_to_the_end(f"f{number}", random.choice(NODES))
+            self.finals.append(self.lines)
+            if random.random() < 0.3:
+                self.land()
+        self.lines = before
+        return self.written(self.finals)
 
-    def call(self, op, **more):
+    def written(self, finals):
+        """The history with its final readers in some order."""
+        lines = [*self.lines, *(line for each in finals for line in each)]
+        return [self.header, *lines, {"footer": {"events": len(lines)}}]
+
+    def call(self, op, client, **more):
         """A call begins; its number."""
-        self.number += 1
-        client = f"c{self.random.randrange(3)}"
-        call = {"invoke": self.number, "client": client, "op": op, "topic": "t", **more}
-        self.lines.append(call)
-        return self.number
+        number = next(self.numbers)
+        self.lines.append({"invoke": number, "client": client, "op": op, "topic": "t", **more})
+        return number
+
+    def record(self, value):
+        """A record with any key."""
+        return {"key": self.random.choice(self.keys), "value": value}
 
     def begin(self):
         """A produce begins."""
-        if sum(len(line.get("records", ())) for line in self.lines if "op" in line) > 5:
+        if self.sent > (3 if self.expires else 5):
             return
-        count = self.random.choice((1, 1, 1, 2, 3))
-        values = [f"v{self.number}{letter}" for letter in "abc"[:count]]
-        if self.is_repeated and self.random.random() < 0.5:
-            values = ["again"] * self.random.choice((1, 1, 2))
-        records = [{"key": self.random.choice(("a", "b", None)), "value": each} for each in values]
-        self.open[self.call("produce", records=records)] = records
+        size = self.random.choice((1, 1, 1, 2, 3))
+        records = [self.record(f"v{self.sent + n}") for n in range(size)]
+        if self.shape == "values sent again" and self.random.random() < 0.5:
+            records = [self.record("again") for _ in range(self.random.choice((1, 1, 2)))]
+        if self.expires and self.acknowledged and self.random.random() < 0.5:
+            records = [self.random.choice(self.acknowledged)]
+        self.sent += len(records)
+        self.open[self.call("produce", "p", records=records)] = records
 
     def finish(self):
         """A produce ends, stored where that is said; a lost one may be stored later."""
@@ -83,122 +119,119 @@ class Cluster:
             return
         number = self.random.choice(sorted(self.open))
         records = self.open.pop(number)
-        outcome = self.random.choice(("ok", "ok", "ok", "fail", "lost"))
+        outcomes = ("fail", "lost") + ("ok",) * 3 * (self.shape != "nothing succeeds")
+        outcome = self.random.choice(outcomes)
         if outcome == "ok":
             self.store(records)
-            self.acknowledged += self.named(records)
+            self.acknowledged += records
         elif outcome == "lost":
             self.late.append(records)
         self.lines.append({outcome: number})
 
     def land(self):
-        """A produce that nobody was told of is stored."""
+        """A produce that got no answer is stored."""
         if self.late:
             self.store(self.late.pop())
 
-    def store(self, records):
+    def store(self, records, nodes=NODES):
         """Each key has its partition."""
-        for each in records:
-            self.logs["1" if each["key"] == "b" and "1" in self.logs else "0"].append(each)
+        for node in nodes:
+            for each in records:
+                self.logs[node, self.streams[-1] if each["key"] == "b" else "0"].append(each)
 
-    def named(self, records):
-        """Records as pairs."""
-        return [(each["key"], each["value"]) for each in records]
+    def expire(self):
+        """Retention takes the oldest record."""
+        self.expired += self.expired < min(map(len, self.logs.values()))
 
     def read(self):
-        """Somebody reads a partition from the beginning, or goes on from a cursor."""
-        stream = self.random.choice(sorted(self.logs))
-        self.page(stream, self.random.choice(self.places[stream]), self.random.choice((1, 2, 9)))
+        """Somebody reads from the beginning, from an own cursor, or from that of another."""
+        random = self.random
+        stream = random.choice(self.streams)
+        client, at = random.choice(self.cursors[stream])
+        if not at or random.random() < 0.2:
+            client = f"c{random.randrange(3)}"
+        at = self.page(client, random.choice(NODES), stream, at, random.choice((1, 2, 9)))
+        self.cursors[stream].append((client, at))
 
-    def page(self, stream, at, size, **more):
-        """A page; the place behind it."""
-        origin = at or self.random.choice(BEGINNINGS)
-        number = self.call("consume", stream=stream, **{"from": origin}, **more)
-        if self.random.random() < 0.05:
+    def page(self, client, node, stream, at, size, **more):
+        """A page; the place after it."""
+        asked = {"stream": stream, "from": at or self.random.choice(BEGINNINGS), **more}
+        number = self.call("consume", client, frontend=node, **asked)
+        if self.random.random() < (0.5 if self.shape == "nothing succeeds" else 0.05):
             self.lines.append({self.random.choice(("fail", "lost")): number})
             return at
-        records = self.logs[stream][at : at + size]
-        self.lines.append({"ok": number, "records": records, "cursor": at + len(records)})
-        self.places[stream].append(at + len(records))
-        self.delivered += self.named(records)
-        return at + len(records)
+        start = max(at, self.expired)
+        records = self.logs[node, stream][start : start + size]
+        self.lines.append({"ok": number, "records": records, "cursor": start + len(records)})
+        if start > at:
+            self.lines[-1]["skipped"] = self.random.choice((start - at, start - at, "unknown"))
+        self.delivered += records
+        return start + len(records)
 
-    def read_to_the_end(self):
-        """Each partition until a page is empty; a few recorders give up before that."""
-        self.is_read = True
-        for stream in self.logs:
-            at = 0 if self.random.random() < 0.8 else self.random.choice(self.places[stream])
-            self.is_read &= at == 0
-            if self.random.random() < 0.1:
-                self.lines += self.poll(stream, at)
-            size = self.random.choice((1, 2, 9))
-            while at < len(self.logs[stream]) and self.random.random() < 0.98:
-                at = self.page(stream, at, size, final=True)
-            self.page(stream, at, size, final=True)
-            self.is_read &= self.lines[-1].get("records") == []
+    def read_to_the_end(self, client, node):
+        """Each partition until a page is empty; a few readers give up before that."""
+        random, is_whole = self.random, True
+        for stream in self.streams:
+            at = 0 if random.random() < 0.8 else random.choice(self.cursors[stream])[1]
+            is_whole &= at == 0
+            if random.random() < 0.1:  # the consumer has not begun yet
+                asked = {"stream": stream, "from": at, "final": True, "frontend": node}
+                number = self.call("consume", client, **asked)
+                self.lines.append({"ok": number, "records": [], "cursor": at})
+            size = random.choice((1, 2, 9))
+            while at < len(self.logs[node, stream]) and random.random() < 0.98:
+                at = self.page(client, node, stream, at, size, final=True)
+            self.page(client, node, stream, at, size, final=True)
+            is_whole &= self.lines[-1].get("records") == []
+        if is_whole:
+            self.read_whole.append(node)
 
-    def poll(self, stream, at):
-        """A first page that is empty, as the consumer has not begun yet."""
-        number = self.call("consume", stream=stream, **{"from": at or "start"}, final=True)
-        return [{"ok": number, "records": [], "cursor": at}]
+    def acknowledge(self, nodes):
+        """One more record is acknowledged, and stored on some nodes."""
+        records = [{"key": "a", "value": f"w{len(self.lines)}"}]
+        number = self.call("produce", "p", records=records)
+        self.store(records, nodes)
+        if self.shape != "nothing succeeds":
+            self.lines.append({"ok": number})
+            self.acknowledged += records
 
     def strike(self):
-        """Damage one log."""
-        log = self.logs[self.random.choice(sorted(self.logs))]
-        place = self.random.randrange(len(log)) if log else 0
-        match self.damage:
-            case "last lost":
-                del log[-1:]
-            case "all lost":
-                log.clear()
-            case "first lost":
-                del log[:1]
-            case "middle lost":
-                del log[place : place + 1]
-            case "swapped":
-                log[place : place + 2] = reversed(log[place : place + 2])
-            case "doubled":
-                log[place:place] = log[place : place + 1]
-            case "unacknowledged but delivered, then lost":
-                open_ones = set(self.delivered) - set(self.acknowledged)
-                log[:] = [each for each in log if not open_ones.intersection(self.named([each]))]
-            case "last replaced":
-                del log[-1:]
-                self.number += 1
-                records = [{"key": "a", "value": f"v{self.number}"}]
-                number = self.call("produce", records=records)
-                self.store(records)
-                self.lines.append({"ok": number})
-                self.acknowledged += self.named(records)
+        """Damage one partition, on both nodes or on one. Records of an earlier run stay."""
+        stream = self.random.choice(self.streams)
+        old = sum(each["value"].startswith("old") for each in self.logs["n1", stream])
+        place = self.random.randrange(len(self.logs["n1", stream]) - old or 1)
+        stranger = self.record("stranger")
+        for node in NODES:
+            log = self.logs[node, stream][old:]
+            self.logs[node, stream][old:] = {
+                "last lost": log[:-1],
+                "last replaced": log[:-1],
+                "all lost": [],
+                "first lost": log[1:],
+                "middle lost": log[:place] + log[place + 1 :],
+                "swapped": log[:place] + log[place : place + 2][::-1] + log[place + 2 :],
+                "doubled": log[: place + 1] + log[place:],
+                "a stranger": [*log, stranger],
+                "unacknowledged but delivered, then lost": [
+                    each for each in log if each in self.acknowledged or each not in self.delivered
+                ],
+            }.get(self.damage, log)
+        if self.damage == "last replaced":
+            self.acknowledge(NODES)
+        elif self.damage == "offsets used twice":
+            self.acknowledge(NODES[:1])
+            self.acknowledge(NODES[1:])
+        elif self.damage == "a blind node":
+            self.logs["n2", stream].clear()
 
     @property
     def is_lost(self):
-        """Whether an acknowledged record stands nowhere, and a reading to the end shows that."""
-        stored = [each for log in self.logs.values() for each in self.named(log)]
-        return self.is_read and any(each not in stored for each in self.acknowledged)
-
-
-class Retained(Cluster):
-    """A sound cluster whose retention takes the oldest records, which readers are told."""
-
-    def __init__(self, seed):
-        super().__init__(seed, "none")
-        self.taken = dict.fromkeys(self.logs, 0)
-
-    def page(self, stream, at, size, **more):
-        """A page; the place behind it."""
-        log = self.logs[stream]
-        if self.random.random() < 0.3:
-            self.taken[stream] = self.random.randint(self.taken[stream], len(log))
-        number = self.call("consume", stream=stream, **{"from": at}, **more)
-        start = max(at, self.taken[stream])
-        records = log[start : start + size]
-        line = {"ok": number, "records": records, "cursor": start + len(records)}
-        if start > at:
-            line["skipped"] = self.random.choice((start - at, start - at, "unknown"))
-        self.lines.append(line)
-        self.places[stream].append(start + len(records))
-        return start + len(records)
+        """Whether a final reader read all of a node that lacks an acknowledged record."""
+        return not self.expired and any(
+            all(each not in self.logs[node, stream] for stream in self.streams)
+            for each in self.acknowledged
+            for node in self.read_whole
+        )
 
 
 class SplitTopic:
@@ -246,14 +279,14 @@ class SplitTopic:
                 log += [each for each in self.first if each["key"] == key]
 
     def page(self, cursor=None, **more):
-        """A page of all ranges, in any order, the children once the first range is read."""
+        """A page of all ranges, in any order: of the first range, or of its children."""
         cursor = cursor or self.random.choice(self.cursors)
         origin = "-".join(map(str, cursor)) if any(cursor) else "start"
         number = self.call("consume", stream="t", **{"from": origin}, **more)
         at, size, records = list(cursor), self.random.choice((1, 2, 5)), []
         logs = [self.first, *self.children.values()]
         for index in self.random.sample(range(3), 3):
-            if not index or (self.is_split and at[0] >= len(self.first)):
+            if not index or (self.is_split and cursor[0] >= len(self.first)):
                 found = logs[index][at[index] : at[index] + size]
                 at[index] += len(found)
                 records += found
@@ -272,36 +305,52 @@ class SplitTopic:
         return bool(stored)
 
 
+VERDICTS = {
+    Exit.OK: "sound",
+    Exit.UNDETERMINED: "open",
+    Exit.NOTHING: "open",
+    Exit.BROKEN: "broken",
+}
+
+
 @dataclass(frozen=True)
 class Compared:
-    """What is right about a history, and what the judge says."""
+    """What the oracle and the judge say about a history."""
 
+    shape: str
     damage: str
     right: str
     said: str
-    is_wrong: bool
-    """Whether the judge passes a loss, blames a sound log, or leaves open what is clear."""
+    mistake: str
+    """What the judge got wrong, if anything."""
     lines: list
 
 
-def compared(seed):
-    """The history of a seed; every fourth has clients that send a value again.
+def judged(lines):
+    """The verdict on the lines of a history."""
+    return judge(read(enumerate(lines, 1)))
 
-    Which attempt put such a value where stays open, and the judge holds it to no order that is not
-    certain. A loss shows all the same.
-    """
-    is_repeated = seed % 4 == 0
-    damage = Random(seed).choice(DAMAGES)
-    cluster = Cluster(seed, damage, is_repeated=is_repeated)
+
+def compared(seed):
+    """Judge the history of a seed, and look for a mistake."""
+    shape = SHAPES[seed % len(SHAPES)]
+    random = Random(f"damage {seed}")
+    damage = "none" if random.random() < 0.2 else random.choice(DAMAGES)
+    cluster = Cluster(seed, damage, shape)
     lines = cluster.history()
-    right = verdict(lines)
-    found = judge(read(iter(enumerate(lines, 1))))
-    said = "broken" if found.anomalies else "open" if found.unread else "sound"
-    is_wrong = said != right
-    if is_repeated and right == "broken" and said != "broken":
-        is_wrong = verdict(lines, in_order=False) == "broken"
-    if damage == "none" and said == "broken":
-        is_wrong = True
-    if cluster.is_lost and said != "broken":
-        is_wrong = True
-    return Compared(damage, right, said, is_wrong, lines)
+    right, found = history_oracle.verdict(lines), judged(lines)
+    said = VERDICTS[found.exit()]
+    mistakes = {
+        "it differs from the oracle": said != right,
+        "it blames a sound cluster": damage == "none" and said == "broken",
+        "it passes a loss": cluster.is_lost and said != "broken",
+        "the order of final readers matters": found.exit()
+        != judged(cluster.written(cluster.finals[::-1])).exit(),
+        "a reader did not see its anomaly": not all(
+            history_oracle.saw(lines, each.kind, each.record, seen.reader, seen.spot.line)
+            for each in found.anomalies
+            for seen in each.sightings.values()
+        ),
+    }
+    mistake = next((text for text, is_made in mistakes.items() if is_made), "")
+    return Compared(shape, damage, right, said, mistake, lines)

@@ -1,11 +1,12 @@
 """What a client history shows, found by trying every order in which its records may be stored.
 
-Written from the documented meaning of a history alone (docs/histories.md), for small histories
-without `skipped`, in which every cursor is a place that somebody was answered, or the beginning.
+Written from the documented meaning of a history (docs/histories.md), and with no code of the judge.
+It is for small histories of one topic, with delivery exactly once, in which every cursor is the
+beginning or one that somebody was answered. A history with `skipped` has one key.
 """
 
-from collections import Counter, defaultdict
-from dataclasses import dataclass, field
+from collections import Counter
+from dataclasses import dataclass
 
 FOR_EVER = 10**9
 
@@ -14,192 +15,238 @@ FOR_EVER = 10**9
 class Attempt:
     """One record of one produce."""
 
+    key: str | None
     value: str
-    call: int
     index: int
     begun: int
-    ended: int = FOR_EVER
-    outcome: str = "lost"
+    acknowledged: int = FOR_EVER
+    is_refused: bool = False
 
-    def is_behind(self, queue):
-        """Whether a later record of the same produce stands before it."""
-        return any(self.call == each.call and self.index < each.index for each in queue)
+    def may_follow(self, other):
+        """Whether it can be stored after another attempt."""
+        if self.begun == other.begun:
+            return other.index < self.index
+        return other.begun < self.acknowledged
 
 
 @dataclass(eq=False)
-class Stream:
-    """What stands where: a cursor is a place, and a place has one record."""
+class Page:
+    """A consume call. `answered` stays 0 without an answer."""
 
-    cells: list = field(default_factory=list)
-    """Key and value by place."""
-    pages: defaultdict = field(default_factory=lambda: defaultdict(list))
-    """For each place when it was asked for and delivered."""
-    cursors: dict = field(default_factory=dict)
-    ends: list = field(default_factory=list)
-    """Empty pages of final readings: the place, and when each was asked for and answered.
-
-    One is no end where a final reading is given more at its place later.
-    """
-    is_final: bool = False
-    reached: int = 0
-    """How far final readings came."""
-
-    def place(self, cursor):
-        """The place of a cursor."""
-        return 0 if is_beginning(cursor) else self.cursors[str(cursor)]
-
-    def take(self, call, asked, got, answered):
-        """A page; whether it agrees with those before."""
-        start = place = self.place(call["from"])
-        for each in got["records"]:
-            cell = each["key"], each["value"]
-            if place == len(self.cells):
-                self.cells.append(cell)
-            if self.cells[place] != cell:
-                return False
-            self.pages[place].append((asked, answered))
-            place += 1
-        if call.get("final"):
-            self.reached = max(self.reached, place)
-            if got["records"]:
-                self.ends = [
-                    each for each in self.ends if not start <= each[0] < place or asked < each[2]
-                ]
-            else:
-                self.ends.append((place, asked, answered))
-        if is_beginning(got["cursor"]):
-            return place == 0
-        return self.cursors.setdefault(str(got["cursor"]), place) == place
+    reader: tuple
+    stream: str
+    asked: int
+    is_final: bool
+    before: list
+    """The earlier pages of its reading."""
+    answered: int = 0
+    records: tuple = ()
+    cursor: object = None
+    skipped: int = 0
 
     @property
-    def is_open(self):
-        """Whether no final reading has found the end."""
-        return not self.ends
+    def reading(self):
+        """The pages up to this one."""
+        return [*self.before, self]
 
-    def is_gone(self, place):
-        """Whether a reading to the end has no more what was delivered, and nobody has later."""
-        return any(
-            end <= place
-            and any(delivered < asked for _, delivered in self.pages[place])
-            and not any(later > answered for later, _ in self.pages[place])
-            for end, asked, answered in self.ends
-        )
-
-    def of(self, key):
-        """The places that have records of a key."""
-        return [place for place, cell in enumerate(self.cells) if cell[0] == key]
+    @property
+    def got(self):
+        """The records up to this page."""
+        return [each for page in self.reading for each in page.records]
 
 
-def is_beginning(cursor):
-    """Whether a cursor is the beginning: `start`, or offset 0."""
-    return cursor in ("start", "0", 0, [0], [0, 0])
+def place(cursor):
+    """A cursor, with 0 for each way to write the beginning."""
+    return 0 if cursor in ("start", "0", [0], [0, 0]) else cursor
 
 
-def verdict(lines, *, in_order=True):
-    """`sound`, `open` or `broken`: whether queues explain a history, and show all of it.
-
-    Without `in_order` only what was lost, doubled or invented counts, and not the order.
-    """
-    attempts, streams = defaultdict(list), defaultdict(Stream)
-    if not all(agreeing(lines, attempts, streams)):
-        return "broken"
-    every = list(streams.values())
-    if any(each.is_gone(place) for each in every for place in range(len(each.cells))):
-        return "broken"
-    keys = attempts.keys() | {key for each in every for key, _ in each.cells}
-    if not all(is_explained(key, attempts[key], every, in_order) for key in keys):
-        return "broken"
-    return "sound" if all(is_shown(key, attempts[key], every) for key in keys) else "open"
-
-
-def agreeing(lines, attempts, streams):
-    """Gather what was sent and read; for each page whether it agrees with those before."""
-    calls = {}
-    for at, line in enumerate(lines):
+def parsed(lines):
+    """The attempts and the consume calls of a history."""
+    attempts, pages, calls = [], [], {}
+    for at, line in enumerate(lines, 1):
         if line.get("op") == "produce":
-            calls[line["invoke"]] = made = []
-            for index, each in enumerate(line["records"]):
-                made.append(Attempt(each["value"], line["invoke"], index, at))
-                attempts[each["key"]].append(made[-1])
+            records = enumerate(line["records"])
+            calls[line["invoke"]] = [Attempt(r["key"], r["value"], n, at) for n, r in records]
+            attempts += calls[line["invoke"]]
         elif line.get("op") == "consume":
-            calls[line["invoke"]] = line, at
-            if line.get("final"):
-                stream = streams[line["stream"]]
-                stream.is_final = True
-                stream.reached = max(stream.reached, stream.place(line["from"]))
-        elif "format" not in line and "footer" not in line:
-            outcome = next(each for each in ("ok", "fail", "lost") if each in line)
-            call = calls[line[outcome]]
-            if isinstance(call, list):
-                for each in call:
-                    each.outcome, each.ended = outcome, at
-            elif outcome == "ok":
-                yield streams[call[0]["stream"]].take(*call, line, at)
+            reader = line["client"], line.get("frontend")
+            before = continued(pages, reader, line["stream"], place(line["from"]))
+            pages.append(Page(reader, line["stream"], at, line.get("final", False), before))
+            calls[line["invoke"]] = pages[-1]
+        elif isinstance(page := calls.get(line.get("ok")), Page):
+            page.answered, page.cursor = at, place(line["cursor"])
+            page.records = tuple((each["key"], each["value"]) for each in line["records"])
+            page.skipped = FOR_EVER if line.get("skipped") == "unknown" else line.get("skipped", 0)
+        elif "ok" in line or "fail" in line:
+            call = calls[line.get("ok", line.get("fail"))]
+            for each in call if isinstance(call, list) else ():
+                each.acknowledged, each.is_refused = (
+                    at if "ok" in line else FOR_EVER,
+                    "fail" in line,
+                )
+    if lines[0].get("topics") == "used":
+        drop_earlier(attempts, pages)
+    return [each for each in attempts if not each.is_refused], pages
 
 
-def is_explained(key, attempts, streams, in_order):
-    """Whether some queue of a key is what all streams show of it."""
-    final = [each for each in streams if each.is_final]
-    if not final or any(each.is_open for each in final):
-        return any(queues(key, attempts, streams, None, in_order))
-    return any(any(queues(key, attempts, streams, owner, in_order)) for owner in final)
-
-
-def queues(key, attempts, streams, owner, in_order):
-    """For every queue that explains a key, True; `owner` is the stream that has it at the end.
-
-    Each record was stored between the beginning of its attempt and the answer, and before it was
-    delivered, in the order of the queue. What the owner does not have was stored after its end
-    was asked for.
-    """
-    rows = [(stream, stream.of(key)) for stream in streams]
-    longest, places = max(rows, key=lambda row: len(row[1]), default=(Stream(), []))
-    shown = [longest.cells[place][1] for place in places]
-    for stream, own in rows:
-        if [stream.cells[place][1] for place in own] != shown[: len(own)]:
-            return
-    seen = [
-        min(stream.pages[own[at]][0][1] for stream, own in rows if at < len(own))
-        for at in range(len(shown))
+def continued(pages, reader, stream, origin):
+    """The pages that lead to a cursor: the client's own, or else the first that anybody got."""
+    found = [
+        page for page in pages if page.answered and (page.stream, page.cursor) == (stream, origin)
     ]
-    owned = FOR_EVER if owner is None else len(owner.of(key))
-    until = 0 if owner is None else max(asked for _, asked, _ in owner.ends)
-
-    def longer(queue, time):
-        at = len(queue)
-        if at >= len(shown) and all(each in queue for each in attempts if each.outcome == "ok"):
-            yield True
-        for each in attempts:
-            if each.outcome == "fail" or each in queue:
-                continue
-            if at < len(shown) and each.value != shown[at]:
-                continue
-            stored = max(each.begun, until if at >= owned else 0)
-            latest = min(
-                each.ended if each.outcome == "ok" else FOR_EVER,
-                seen[at] if at < len(shown) else FOR_EVER,
-            )
-            if in_order:
-                stored = FOR_EVER if each.is_behind(queue) else max(stored, time)
-            if stored < latest:
-                yield from longer([*queue, each], stored)
-
-    yield from longer([], 0)
+    same = [page for page in found if page.reader == reader]
+    own = [page for page in found if page.reader[0] == reader[0]]
+    if origin == 0:
+        return same[-1].reading if same else []
+    if same and same[-1].reading[0] is not own[-1].reading[0]:
+        return same[-1].reading
+    return (own[-1] if own else found[0]).reading
 
 
-def is_shown(key, attempts, streams):
-    """Whether each acknowledged record was delivered, and the final reading got as far."""
-    due = Counter(each.value for each in attempts if each.outcome == "ok")
-    most = Counter()
-    for stream in streams:
-        most |= Counter(stream.cells[place][1] for place in stream.of(key))
-    if due - most:
+def drop_earlier(attempts, pages):
+    """Leave out what nobody sent, and what comes before all records of its key that were sent."""
+    sent = {(each.key, each.value) for each in attempts}
+    tried = {each.value for each in attempts}
+    for page in pages:
+        kept = [each for earlier in page.before for each in earlier.records]
+        start = len(kept)
+        for key, value in page.records:
+            if value in tried or any(each in sent and each[0] == key for each in kept):
+                kept.append((key, value))
+        page.is_empty, page.records = not page.records, tuple(kept[start:])
+
+
+def ends_of(pages):
+    """The empty final pages whose reader got no other page after them."""
+    answered = [page for page in pages if page.answered]
+    return [
+        page
+        for page in answered
+        if page.is_final
+        and getattr(page, "is_empty", not page.records)
+        and not any(each.before[-1:] == [page] and each.reader == page.reader for each in answered)
+    ]
+
+
+def verdict(lines):
+    """`sound`, `open` or `broken`: whether queues explain a history, and it shows all of them."""
+    attempts, calls = parsed(lines)
+    pages, ends = [each for each in calls if each.answered], ends_of(calls)
+    finals = {each.stream for each in calls if each.is_final}
+    is_ended = finals == {each.stream for each in ends}
+    for key in {each.key for each in attempts} | {key for page in pages for key, _ in page.records}:
+        # The key is in the streams that delivered it, or else in one of the others.
+        homes = {page.stream for page in pages if key in dict(page.records)}
+        choices = [homes] if homes or not ends else [{each} for each in finals]
+        own = [each for each in attempts if each.key == key]
+        if not any(
+            explains(queue, key, pages, [end for end in ends if end.stream in home], is_ended)
+            for queue in queues(own)
+            for home in choices
+        ):
+            return "broken"
+    if any(is_passed(one, other, pages) for one in pages for other in pages):
+        return "broken"
+    return "sound" if is_shown(attempts, calls, ends, is_ended) else "open"
+
+
+def queues(attempts, queue=()):
+    """Every order in which the acknowledged attempts and some others can have been stored."""
+    rest = [each for each in attempts if each not in queue]
+    if all(each.acknowledged == FOR_EVER for each in rest):
+        yield queue
+    for each in rest:
+        if all(each.may_follow(other) for other in queue):
+            yield from queues(attempts, (*queue, each))
+
+
+def explains(queue, key, pages, ends, is_ended):
+    """Whether each reading is a beginning of the queue, and each end follows all that is due."""
+    for page in pages:
+        places = {0}
+        for each in page.reading:
+            values = [value for of, value in each.records if of == key]
+            places = {to for at in places for to in after(queue, at, values, each, each.skipped)}
+        if page in ends:
+            places = {at for at in places if is_end(queue, at, key, page, pages, is_ended)}
+        if not places:
+            return False
+    return True
+
+
+def after(queue, at, values, page, skips):
+    """The places at which a page can end that begins at `at`."""
+    if not values:
+        yield at
+    if at < len(queue) and queue[at].begun < page.answered:
+        if values and queue[at].value == values[0]:
+            yield from after(queue, at + 1, values[1:], page, skips)
+        if skips:
+            yield from after(queue, at + 1, values, page, skips - 1)
+
+
+def is_end(queue, at, key, end, pages, is_ended):
+    """Whether nothing after a place was acknowledged or delivered before an end was asked for."""
+    seen = {each for page in pages if page.stream == end.stream for each in page.records}
+    for each in queue[at:]:
+        if each.acknowledged < end.asked and (is_ended or (key, each.value) in seen):
+            return False
+    held = Counter((key, each.value) for each in queue[:at])
+    return not any(
+        Counter(each for each in page.got if each[0] == key and each in page.records) - held
+        for page in pages
+        if not page.is_final and page.answered < end.asked
+    )
+
+
+def is_passed(one, other, pages):
+    """Whether a reading never gets a record that another one got before the same cursor."""
+    if (one.stream, one.cursor) != (other.stream, other.cursor):
         return False
-    final = [each for each in streams if each.is_final]
-    if not any(each.is_open for each in final):
+    if one.before and one.before[-1].cursor == one.cursor:
+        return False
+    if any(page.skipped for page in (*one.reading, *other.reading)):
+        return False
+    later = [Counter(page.got) for page in pages if one in page.reading]
+    return any(all(got[each] < n for got in later) for each, n in Counter(other.got).items())
+
+
+def most(readings):
+    """How often each record is in one of the readings at most."""
+    found = Counter()
+    for each in readings:
+        found |= Counter(each)
+    return found
+
+
+def is_shown(attempts, calls, ends, is_ended):
+    """Whether something was acknowledged and delivered, and nothing stays undecided."""
+    acknowledged = [each for each in attempts if each.acknowledged < FOR_EVER]
+    due = Counter((each.key, each.value) for each in acknowledged)
+    delivered = most(page.got for page in calls)
+    final = most(page.got for page in calls if page.is_final)
+    if not due & delivered:
+        return False
+    if any(page.skipped for end in ends for page in end.reading):
         return True
-    covered = Counter()
-    for stream in final:
-        until = stream.reached if stream.is_open else len(stream.cells)
-        covered |= Counter(stream.cells[place][1] for place in stream.of(key) if place < until)
-    return not (due | most) - covered
+    if due - delivered or (not is_ended and delivered - final):
+        return False
+    return not any(
+        most(page.got for page in calls if page.stream == end.stream) - Counter(end.got)
+        for end in ends
+    )
+
+
+def saw(lines, kind, record, reader, line):
+    """Whether the reader of an anomaly was answered on its line, and its reading shows it."""
+    attempts, pages = parsed(lines)
+    (page,) = (each for each in pages if (each.answered, each.reader) == (line, reader))
+    name = record.key, record.value
+    sent = sum((each.key, each.value) == name and each.begun < line for each in attempts)
+    of_key = [each for each in page.got if each[0] == record.key]
+    return {
+        "lost": page.got.count(name) < sum((each.key, each.value) == name for each in attempts),
+        "duplicated": name in page.records and page.got.count(name) > sent > 0,
+        "phantom": name in page.records and not sent,
+        "reordered": len(set(of_key)) > 1 and bool(set(of_key) & set(page.records)),
+    }[kind]

@@ -9,10 +9,11 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.judge.anomalies import Verdict
 from malachi_model.checker.judge.history import FORMAT, read
-from malachi_model.checker.judge.verdict import Verdict, judge
+from malachi_model.checker.judge.verdict import judge
 from tests.client_histories import Line, consume, page, produce, rec, whole
-from tests.generated_histories import DAMAGES, Retained, SplitTopic, compared
+from tests.generated_histories import DAMAGES, SHAPES, Cluster, SplitTopic, compared
 from tests.schemas import validator
 
 DATA = Path(__file__).parent / "data" / "histories"
@@ -100,17 +101,17 @@ def test_a_reordering_names_both_records_and_the_stream(lines, why):
     (found,) = judged(*lines, consume(9), page(9, 2, "2", "1")).anomalies
 
     assert found.text.startswith("'1' of key")
-    assert "is delivered behind '2' of key" in found.text
+    assert "is delivered to c after '2' of key" in found.text
     assert found.text.endswith(f"{why}, in stream 0")
 
 
-def test_a_cursor_that_points_before_the_end_of_its_page_is_a_duplicate() -> None:
-    read_on = [consume(8), page(8, 2, "1", "2"), consume(9), page(9, 2, "1")]
+def test_a_cursor_that_is_not_the_end_of_its_page_shows_as_a_loss_or_a_duplicate() -> None:
+    too_far = [consume(8), page(8, 2, "1", "2"), consume(9), page(9, 2, "1")]
+    too_near = [consume(7), page(7, 1, "1"), consume(8), page(8, 1, "1", "2")]
 
-    assert kinds(*sent("1", "2"), *read_on) == ["lost"]
-    assert kinds(
-        *sent("1", "2"), consume(7), page(7, 1, "1"), *read_on[:1], page(8, 1, "1", "2")
-    ) == ["duplicated"]
+    assert kinds(*sent("1", "2"), *too_far) == ["lost"]
+    assert kinds(*sent("1", "2"), *too_near) == ["lost"]
+    assert kinds(*sent("1", "2"), *too_near, consume(9, 1), page(9, 2, "2")) == ["duplicated"]
 
 
 def test_a_lost_produce_may_be_stored_or_not_or_later_and_once_an_attempt() -> None:
@@ -152,7 +153,7 @@ def test_a_reader_who_comes_later_may_have_less_where_that_is_told() -> None:
 
     assert kinds(*early, consume(8), page(8, 3, "3", skipped=2)) == []
     assert kinds(*early, consume(8), page(8, 2, skipped=2), consume(9, 2), page(9, 3, "3")) == []
-    assert kinds(*early, consume(8), page(8, 3, "3", skipped=1)) == ["lost", "lost"]
+    assert kinds(*early, consume(8), page(8, 3, "3", skipped=1)) == ["lost"]
 
 
 def test_a_reader_who_went_out_early_and_comes_back_late_may_have_more() -> None:
@@ -178,9 +179,9 @@ def test_a_cursor_from_before_the_history_is_a_place_of_its_own() -> None:
 
 
 @pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
-@pytest.mark.parametrize(("values", "unread"), [("123", 1), ("12", 2)])
+@pytest.mark.parametrize(("values", "lost"), [("123", []), ("12", ["3"])])
 def test_a_last_reading_from_a_strange_cursor_leaves_open_what_was_sent_before(
-    delivery: str, values: str, unread: int
+    delivery: str, values: str, lost: list[str]
 ) -> None:
     header, *lines = whole(
         *sent("0", "1", "2", "3"),
@@ -190,7 +191,8 @@ def test_a_last_reading_from_a_strange_cursor_leaves_open_what_was_sent_before(
     )
     verdict = judge(read(enumerate([{**header, "delivery": delivery}, *lines], 1)))
 
-    assert (verdict.anomalies, verdict.unplaced, verdict.unread) == ([], 1, unread)
+    assert [each.value for each in verdict.anomalies] == lost
+    assert (verdict.unplaced, verdict.unread) == (1, 1)
 
 
 @pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
@@ -213,7 +215,7 @@ def test_a_record_that_is_told_as_lost_is_not_counted_as_open() -> None:
 
 
 def test_whoever_is_given_records_again_is_told_how_to_say_that_this_is_promised() -> None:
-    (note,) = judged(*sent("1"), consume(9), page(9, 2, "1", "1")).notes
+    (note,) = judged(*sent("1"), consume(8), page(8, 1, "1"), consume(9, 1), page(9, 2, "1")).notes
 
     assert 'write "delivery": "at-least-once" into the header' in note
 
@@ -271,12 +273,12 @@ def test_a_reading_from_offset_0_begins_at_the_beginning(origin: Any) -> None:
     [
         (
             "tail-lost-after-it-was-read",
-            "was delivered in stream orders.0, and is gone where it was read to the end",
+            "is missing where d reaches the end of stream orders.0; it was delivered on line 9",
         ),
         ("reading-begins-at-offset-0", "line 7: lost: '1' of key 'k' in orders"),
         (
             "same-value-twice-one-lost",
-            "stands once in what was read to the end, and was acknowledged twice",
+            "is missing for the second time where c reaches the end",
         ),
         ("null-keys-over-two-partitions", 'write "without_key": "spread" into the header'),
     ],
@@ -330,7 +332,7 @@ def test_a_reading_that_did_not_come_to_the_end_leaves_open_what_it_did_not_get_
 
     assert judged(*early, *begun).unread == 1
     assert judged(*early, *begun).notes == [
-        "stream 0 of t was not read to the end: no page of its final reading is empty"
+        "stream 0 of t was not read to the end: no final reading ends with an empty page"
     ]
     assert judged(*early, consume(8, final=True), {"lost": 8}).unread == 2
     assert judged(*early, consume(8, 2, final=True), {"lost": 8}).unread == 0
@@ -357,9 +359,12 @@ def test_a_cursor_from_outside_has_before_it_only_what_was_sent_before() -> None
 def test_random_logs_are_judged_as_by_trying_every_order_of_their_records() -> None:
     found = [compared(seed) for seed in range(1_500)]
 
-    assert [each.lines for each in found if each.is_wrong] == []
+    assert [(each.mistake, each.lines) for each in found if each.mistake] == []
+    assert {(each.shape, each.said) for each in found} == {
+        (shape, said) for shape in SHAPES for said in ("sound", "open", "broken")
+    } - {("nothing succeeds", "sound")}
     assert {(each.damage, each.said) for each in found} >= {
-        *((damage, "sound") for damage in DAMAGES),
+        *((damage, "open") for damage in DAMAGES),
         *((damage, "broken") for damage in DAMAGES if damage != "none"),
     }
 
@@ -374,7 +379,7 @@ def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing
 
 def test_what_retention_took_is_not_lost_where_readers_are_told() -> None:
     for seed in range(1_000):
-        lines = Retained(seed).history()
+        lines = Cluster(seed, shape="duplicates with expiry").history()
 
         assert judge(read(iter(enumerate(lines, 1)))).anomalies == [], (seed, lines)
 
@@ -391,7 +396,7 @@ def written(path: Path, *lines: object) -> str:
         ([*sent("1"), consume(9), page(9, 1, "1")], Exit.OK),
         ([*sent("1"), consume(9), page(9, 1, "x")], Exit.BROKEN),
         ([*sent("1"), consume(9), page(9, 0)], Exit.UNDETERMINED),
-        ([produce(0, "1"), {"lost": 0}, consume(9), page(9, 0)], Exit.OK),
+        ([produce(0, "1"), {"lost": 0}, consume(9), page(9, 0)], Exit.UNDETERMINED),
         ([], Exit.NOTHING),
     ],
 )
@@ -399,7 +404,7 @@ def test_a_history_ends_with_its_code(tmp_path: Path, lines: list[Line], code: E
     assert run(["conform", "history", written(tmp_path / "h", *whole(*lines))]) == code
 
 
-def test_an_anomaly_is_told_with_its_line_and_clause_and_at_most_ten_times(
+def test_an_anomaly_is_told_with_its_line_and_reader_and_at_most_ten_times(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     strangers = page(9, 12, *(f"x{number}" for number in range(12)))
@@ -407,10 +412,12 @@ def test_an_anomaly_is_told_with_its_line_and_clause_and_at_most_ten_times(
     run(["conform", "history", written(tmp_path / "h", *whole(consume(9), strangers))])
 
     said = capsys.readouterr().out.splitlines()
-    assert said[0] == "line 3: phantom: 'x0' of key 'k' is delivered in t: nobody had sent it"
+    assert (
+        said[0] == "line 3: phantom: 'x0' of key 'k' in t is delivered to c, and nobody had sent it"
+    )
     assert len([each for each in said if each.startswith("line")]) == 10
     assert said[10] == "and 2 more phantom"
-    assert said[11].startswith("phantom breaks RDG-35: A log answers its records from the given")
+    assert said[11] == "seen by c: 12 phantom"
     assert said[-1] == "2 events: 0 records sent, 12 delivered; 12 phantom"
 
 
@@ -452,21 +459,22 @@ HEAD: Callable[..., list[Any]] = lambda *lines: [{"format": "malachi-history/1"}
         (HEAD({"okay": 0}), 'footer: it has "okay"'),
         (HEAD({**produce(0, "1"), "ok": 0}), "line 2: it has both invoke and ok"),
         (HEAD({**produce(0, "1"), "records": 1}), "line 2: records is 1, and no list"),
-        (HEAD({**produce(0), "records": [{"key": 1, "value": "1"}]}), "a value is text, a key"),
-        (HEAD({**produce(0), "records": [{"value": "1"}]}), "has not both key and value"),
+        (HEAD({**produce(0), "records": [{"key": "k"}]}), "and has no value"),
+        (HEAD({"Lost": 0}), 'footer: it has "Lost"'),
+        (HEAD({"id": 0, "records": []}), "it has none of invoke"),
         (HEAD(produce(0, "1"), produce(0, "2")), 'line 3: invoke 0 of "p" is there, and has not'),
         (
             HEAD(produce(0, "1"), produce(0, "2", client="q"), {"ok": 0}),
             'line 4: ok 0 may end a call of "p" or "q": say `client`',
         ),
         (HEAD({"ok": 4}), "h, line 2: ok 4 ends what is not open"),
-        (HEAD({"ok": -1}), "line 2: ok is -1, and no whole number from 0"),
-        (HEAD(consume(0, 1.5)), "a cursor is text, a number or a list of numbers"),
+        (HEAD({"ok": -1}), "line 2: ok is -1, and no integer from 0"),
+        (HEAD(consume(0, 1.5)), "a cursor is a string, an integer or a list of integers"),
         (HEAD(consume(0, "start", final=1)), "final is 1, and neither true nor false"),
         (HEAD(consume(0), {"ok": 0, "skipped": "many"}), "and neither a count nor 'unknown'"),
-        (HEAD({**produce(0, "1"), "topic": 1}), "line 2: topic is 1, and no text"),
+        (HEAD({**produce(0, "1"), "topic": []}), "line 2: topic is [], and neither a string nor"),
         (HEAD({"footer": 1}), "line 2: a footer is"),
-        (HEAD({"footer": {"events": 0}}, {}), "line 2: something stands behind the footer"),
+        (HEAD({"footer": {"events": 0}}, {}), "line 2: something follows the footer"),
     ],
 )
 def test_a_file_that_is_no_history_is_refused_in_one_line(
@@ -519,10 +527,7 @@ def test_one_record_that_was_not_read_is_told_as_one(
 ) -> None:
     run(["conform", "history", written(tmp_path / "h", *whole(*sent("1"), consume(9), page(9, 0)))])
 
-    assert (
-        "1 acknowledged record may be lost: no reading to the end shows it"
-        in capsys.readouterr().out
-    )
+    assert "1 record may be lost: no reading to the end shows it" in capsys.readouterr().out
 
 
 def test_a_file_that_is_not_there_is_refused(tmp_path: Path) -> None:
@@ -533,6 +538,9 @@ def test_every_line_of_a_history_fits_the_published_schema() -> None:
     lines = whole(
         *sent("1"),
         {"lost": 1},
+        {"fault": "kill", "node": "n1"},
+        {**consume(9, None, 0), "client": 4, "frontend": "n1"},
+        {"ok": 9, "records": [{"value": 1}]},
         {"fail": 1},
         consume(9, [0, 1], final=True),
         page(9, "x", "1", skipped="unknown"),

@@ -135,7 +135,10 @@ def test_a_consumer_that_goes_back_without_a_rebalance_delivers_again(
 ) -> None:
     assert saw(tmp_path, SENT, consumer_log([*ALL[:3], *ALL[1:]], [2], 0)) == Exit.BROKEN
     said = capsys.readouterr().out
-    assert "line 8 of 1.log: duplicated: '1' in t-0 (sent by a producer on line 3 of 0.log" in said
+    assert (
+        "line 9 of 1.log: duplicated: '1' at offset 1 in t-0 (sent by a producer on line 3 of 0.log"
+        in said
+    )
 
 
 def test_what_nobody_read_stays_open_unless_everything_was_read(
@@ -143,7 +146,7 @@ def test_what_nobody_read_stays_open_unless_everything_was_read(
 ) -> None:
     for some in (ALL[:3], ALL[1:], []):
         assert saw(tmp_path, SENT, consumer_log(some, [2], 0)) == Exit.UNDETERMINED
-        assert "--complete tells which" in capsys.readouterr().out
+        assert "--complete reports these" in capsys.readouterr().out
         log = consumer_log(some, [2], 0)
         assert saw(tmp_path, SENT, log, options=("--complete",)) == Exit.BROKEN
 
@@ -166,7 +169,7 @@ def test_an_error_and_a_killed_producer_may_have_stored_their_records(
     assert saw(tmp_path, failed, seen) == Exit.OK
     assert saw(tmp_path, failed, consumer_log(ALL, [2], 0), options=("--complete",)) == Exit.OK
     assert saw(tmp_path, SENT, seen) == Exit.BROKEN
-    assert "phantom: '9' is delivered in t-0: nobody had sent it" in capsys.readouterr().out
+    assert "phantom: '9' at offset 4 in t-0 is delivered to 1.log" in capsys.readouterr().out
     assert saw(tmp_path, SENT, seen, options=("--complete",)) == Exit.BROKEN
     assert "; 1 phantom" in capsys.readouterr().out
     killed = SENT.rsplit("{", 1)[0]
@@ -174,11 +177,11 @@ def test_an_error_and_a_killed_producer_may_have_stored_their_records(
     assert "0.log has a producer without shutdown_complete" in capsys.readouterr().out
 
 
-def test_without_acknowledgements_nothing_has_to_be_there(tmp_path: Path) -> None:
+def test_without_acknowledgements_nothing_is_lost_and_nothing_is_shown(tmp_path: Path) -> None:
     unacknowledged = producer(*(stored(str(at), -1) for at in range(4)))
 
     some = consumer_log(ALL[::2], [2], 0)
-    assert saw(tmp_path, unacknowledged, some, options=("--complete",)) == Exit.OK
+    assert saw(tmp_path, unacknowledged, some, options=("--complete",)) == Exit.UNDETERMINED
 
 
 def test_producers_that_count_alike_are_told_apart_by_offsets(
@@ -189,7 +192,7 @@ def test_producers_that_count_alike_are_told_apart_by_offsets(
 
     assert saw(tmp_path, both, consumer_log(log, [2], 0)) == Exit.OK
     assert saw(tmp_path, both, consumer_log([log[0], *log[2:]], [2], 0)) == Exit.BROKEN
-    assert "lost: '0 (offset 1)' in t-0" in capsys.readouterr().out
+    assert "lost: '0' at offset 1 in t-0" in capsys.readouterr().out
 
 
 def test_an_offset_with_another_record_than_the_acknowledged_one_is_a_loss(tmp_path: Path) -> None:
@@ -213,7 +216,7 @@ def test_what_a_tool_logs_between_its_events_is_passed_over(
     noisy = "SLF4J: no provider\r\n\r\n" + consumer_log(ALL, [2], 0).replace("\n", "\r\n")
 
     assert saw(tmp_path, "\ufeff" + SENT, noisy + '{"timestamp": 1') == Exit.OK
-    assert "1.log: 2 lines are no JSON, and passed over" in capsys.readouterr().out
+    assert "1.log: 2 lines without an event" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -222,7 +225,7 @@ def test_what_a_tool_logs_between_its_events_is_passed_over(
         ([SENT], "the logs of producers alone do not say what was delivered"),
         ([consumer_log(ALL, [2], 0)], "the logs of consumers alone do not say what was ack"),
         ([SENT, '{"type": "ok", "process": 1}'], "1.log is a whole history, and is judged alone"),
-        ([SENT.replace('"offset": 2', '"offset": "2"')], 'offset is "2", and no whole number'),
+        ([SENT.replace('"offset": 2', '"offset": "2"')], 'offset is "2", and no integer'),
         ([SENT.replace('"topic": "t", ', "")], "line 2: "),
         ([SENT.replace("3}", "3")], "0.log, line 5: it is no JSON"),
         ([SENT, written([{"name": "offsets_acknowledged"}]) + SENT], "the log of a share group"),
@@ -339,7 +342,9 @@ def test_an_operation_without_a_certain_end_may_have_happened(
         assert saw_operations(tmp_path, THREE + asked + end + whole) == Exit.OK
     refused = ops("4 fail txn [[:send 7 9] [:poll]]")
     assert saw_operations(tmp_path, THREE + asked + refused + whole) == Exit.BROKEN
-    assert "phantom: '9' in key 7 (sent by process 4 on line 7)" in capsys.readouterr().out
+    assert (
+        "phantom: '9' at offset 5 in key 7 (sent by process 4 on line 7)" in capsys.readouterr().out
+    )
     assert saw_operations(tmp_path, THREE + whole) == Exit.BROKEN
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.members import Local, Member
-from malachi_model.checker.cluster.runs import play
+from malachi_model.checker.cluster.runs import CLAUSES, play
 from malachi_model.checker.cluster.schedule import (
     SEED,
     Action,
@@ -28,7 +28,6 @@ from malachi_model.checker.cluster.trace import Harm, Run, Served
 from malachi_model.checker.conform.faulty import FaultyBroker
 from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.ways import remedied
-from malachi_model.checker.judge.records import CLAUSES
 from malachi_model.spec.values import replace
 
 TRIALS = 400

@@ -183,7 +183,7 @@ def page_of(
 ) -> Page | Refusal:
     """Ask for a page, and move the consumer behind it."""
     cursor = cluster.cursors.get((client, one), START)
-    asked = {"stream": key_text(one), "from": cursor_of(cursor), **final}
+    asked = {"stream": key_text(one), "from": cursor_of(cursor), "frontend": node.name, **final}
     number = invoke(cluster, client, "consume", one.topic, **asked)
     page: Page | Refusal = cluster.call(
         node, dice, "read_consume", range=one, cursor=cursor, max=most

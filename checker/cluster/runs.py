@@ -11,7 +11,6 @@ from malachi_model.checker.cluster.members import BROKERS, Member
 from malachi_model.checker.cluster.schedule import OF_NODES, WORK, Dice, Schedule
 from malachi_model.checker.cluster.trace import Run
 from malachi_model.checker.judge import history
-from malachi_model.checker.judge.records import CLAUSES
 from malachi_model.checker.judge.verdict import judge
 from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.recorded import answer
@@ -29,6 +28,14 @@ ACTIONS: Mapping[str, Doing] = {
     if hasattr(module, name)
 }
 """Each action is the function of its name."""
+CLAUSES = {
+    "lost": "ROL-35",
+    "duplicated": "RDG-14",
+    "reordered": "RDG-14",
+    "phantom": "RDG-35",
+    "position": "RFR-33",
+}
+"""The clause under which each kind of anomaly of a history is listed."""
 ROUNDS = 4
 """So many rounds of healing, fences and refreshes a cluster gets to come to rest."""
 PAGE = 16

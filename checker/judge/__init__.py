@@ -1,7 +1,7 @@
-"""What the clients of a running cluster saw, judged: whether a queue for each key explains it.
+"""Judges what the clients of a running cluster saw: lost, duplicated, reordered, phantom records.
 
-`history` reads the events of a log. `records` keeps what was sent and what became of it; `streams`
-holds it against the pages that readers got, `redelivery` where they may get a record again.
-`verdict` sums up. `formats` tells the logs of other tools by their beginnings; `jepsen` and `kafka`
-read them, and `partitions` makes events of them.
+`formats` tells what a file is. `history` reads the events of the native format: `records` keeps
+what was sent, `readings` links the pages of each reader, and `streams` and `ends` compare the two.
+`jepsen` and `kafka` read logs that have offsets, which `partitions` judges. `verdict` runs either
+judge, both collect `anomalies`, and `report` prints the result.
 """

@@ -1,4 +1,4 @@
-"""Client histories in the formats of other tools: what a file is, and what it says to the judge."""
+"""Client histories in the formats of other tools: what a file is, and which judge reads it."""
 
 import csv
 import re
@@ -9,10 +9,11 @@ from typing import Any
 import orjson
 
 from malachi_model.checker.inputs import encoding_of
-from malachi_model.checker.judge import kafka as verifiable
-from malachi_model.checker.judge.history import FORMAT, HistoryError
-from malachi_model.checker.judge.kafka import is_event
-from malachi_model.checker.judge.partitions import Converted, Source
+from malachi_model.checker.judge import kafka
+from malachi_model.checker.judge.anomalies import Verdict, brief
+from malachi_model.checker.judge.history import FORMAT, events
+from malachi_model.checker.judge.sources import HEAD, WHOLE_BYTES, HistoryError, Source
+from malachi_model.checker.judge.verdict import judge
 
 
 class Kind(Enum):
@@ -79,15 +80,17 @@ def kind_of(source: Source) -> Kind:
     first = next((line for line in text.splitlines() if line.strip()), "").strip()
     if not first.strip("\ufffd"):
         return Kind.NATIVE  # whose reader says what is wrong
-    if OPERATIONS.match(text) and ":type" in text:
+    if OPERATIONS.match(text) and (":type" in text or len(head) == HEAD):
         return Kind.JEPSEN_EDN
     if ARRAY.match(text):
         return kind_of_start(source, text)
-    objects = list(objects_in(text))
-    if any(map(is_event, objects)):
+    found = next(objects_in(text), None)
+    is_history = found is not None and ("format" in found or found.keys() >= {"type", "process"})
+    # Any number of other lines may come before the first event of a Kafka tool.
+    if not is_history and any(kafka.EVENT.search(line) for _, line in source.lines(WHOLE_BYTES)):
         return Kind.VERIFIABLE
-    if objects:
-        return kind_of_object(source, objects[0])
+    if found is not None:
+        return kind_of_object(source, found)
     if first.startswith(("{", "[")):
         return kind_of_start(source, text)
     raise unread(source, kind_of_text(text))
@@ -118,11 +121,13 @@ def kind_of_object(source: Source, found: dict[str, Any]) -> Kind:
         raise unread(source, "an ITF trace, as Apalache and Quint write it")
     if found.keys() & {"invoke", "ok", "fail", "lost", "footer"}:
         return Kind.NATIVE  # without its header, which the native reader asks for
-    raise unread(source, f"JSON with {', '.join(list(found)[:3]) or 'nothing in it'}")
+    raise unread(source, f"JSON with {brief(', '.join(list(found)[:3])) or 'nothing in it'}")
 
 
 def kind_of_start(source: Source, text: str) -> Kind:
     """The format of a file whose first value goes on behind what was looked at, or is broken."""
+    if ARRAY.match(text) and FORMAT in text.replace("\\/", "/"):
+        return Kind.NATIVE
     if ARRAY.match(text) and re.search(r'"type"\s*:\s*":?(invoke|info)"', text):
         return Kind.JEPSEN_JSON
     if '"#meta"' in text or re.search(r'"vars"\s*:', text):
@@ -157,27 +162,28 @@ def unread(source: Source, looks: str) -> HistoryError:
     )
 
 
-def convert(sources: Sequence[Source], *, is_complete: bool = False) -> Converted | None:
-    """What other tools wrote, or None for a native history. Raises HistoryError."""
+def judge_files(sources: Sequence[Source], *, is_complete: bool = False) -> Verdict:
+    """Judge a history in any format that is read. Raises HistoryError."""
     kinds = [kind_of(source) for source in sources]
     if set(kinds) == {Kind.VERIFIABLE}:
-        return verifiable.read(sources, is_complete=is_complete)
+        return kafka.judge(sources, is_complete=is_complete)
+    pairs = zip(sources, kinds, strict=True)
+    source, kind = next(each for each in pairs if each[1] is not Kind.VERIFIABLE)
     if len(sources) > 1:
-        other = next(
-            each for each, kind in zip(sources, kinds, strict=True) if kind is not Kind.VERIFIABLE
-        )
+        said = "is a whole history, and is judged alone" if source.head().strip() else "is empty"
         raise HistoryError(
-            f"{other.name} is a whole history, and is judged alone: "
+            f"{source.name} {said}: "
             "several files are read together where all are logs of Kafka's verifiable tools"
         )
-    if kinds[0] is Kind.NATIVE:
-        return None
+    if kind is Kind.NATIVE:
+        if is_complete:
+            raise HistoryError(
+                f"{source.name} says itself what was read to the end, with `final`: "
+                "--complete is for formats that cannot"
+            )
+        return judge(events(source))
     from malachi_model.checker.judge import jepsen  # noqa: PLC0415 - slow to import, and rare
 
-    match kinds[0]:
-        case Kind.JEPSEN_EDN:
-            return jepsen.read_edn(sources[0], is_complete=is_complete)
-        case Kind.JEPSEN_JSON:
-            return jepsen.read_json(sources[0], is_complete=is_complete)
-        case _:
-            return None
+    if kind is Kind.JEPSEN_EDN:
+        return jepsen.judge_edn(source, is_complete=is_complete)
+    return jepsen.judge(source, source.values(), is_complete=is_complete)

@@ -3,10 +3,12 @@
 import json
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from difflib import get_close_matches
 from pathlib import Path
-from typing import Any, Literal, get_args
+from typing import Any, ClassVar, Literal, cast, get_args
 
-from malachi_model.checker.inputs import UnreadableError, read_values
+from malachi_model.checker.judge.anomalies import Client, Outcome
+from malachi_model.checker.judge.sources import Cutoff, HistoryError, Source
 
 FORMAT = "malachi-history/1"
 START = "start"
@@ -16,30 +18,44 @@ KINDS = {"invoke", *OUTCOMES}
 WIDTH = 60
 
 
-class HistoryError(Exception):
-    """The file is no history; the text says where and why."""
-
-
 Delivery = Literal["exactly-once", "at-least-once"]
 WithoutKey = Literal["one-queue", "spread"]
+Retention = Literal["reported", "unreported"]
+Topics = Literal["new", "used"]
+SETTINGS = {
+    "delivery": Delivery,
+    "without_key": WithoutKey,
+    "retention": Retention,
+    "topics": Topics,
+}
 
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """What the system promises to its clients. It may stand before all other events."""
+    """What the system promises to its clients. It comes before all other events."""
 
     delivery: Delivery = "exactly-once"
     """Whether a reader may be given again what it was given before."""
     without_key: WithoutKey = "one-queue"
     """Whether records without a key keep their order, or are spread over streams."""
+    retention: Retention = "reported"
+    """Whether a page says so where it skips records that have expired."""
+    topics: Topics = "new"
+    """Whether the topics may hold records from before the history."""
+
+    @property
+    def is_repeating(self) -> bool:
+        """Return whether a reader may be given a record again."""
+        return self.delivery == "at-least-once"
 
 
 @dataclass(frozen=True, slots=True)
 class Produce:
     """A client sends records, in this order."""
 
+    op: ClassVar[str] = "produce"
     id: int
-    client: str
+    client: Client
     topic: str
     records: tuple[tuple[str | None, str], ...]
     """Key and value of each."""
@@ -49,12 +65,13 @@ class Produce:
 class Consume:
     """A client asks for a page of a stream."""
 
+    op: ClassVar[str] = "consume"
     id: int
-    client: str
+    client: Client
     topic: str
     stream: str
-    origin: str
-    """The cursor from which it reads, as text; `start` for the beginning."""
+    origin: str | None
+    """The cursor from which it reads: `start` for the beginning, None if it is not known."""
     is_final: bool = False
     """Whether it belongs to the reading to the end after the last produce."""
 
@@ -63,25 +80,25 @@ class Consume:
 class Commit:
     """A group commits a position in a stream."""
 
+    op: ClassVar[str] = "commit"
     id: int
-    client: str
+    client: Client
     group: str
     topic: str
     stream: str
     cursor: str
-    frontend: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Committed:
     """A client asks for the position of a group in a stream."""
 
+    op: ClassVar[str] = "committed"
     id: int
-    client: str
+    client: Client
     group: str
     topic: str
     stream: str
-    frontend: str | None = None
 
 
 Invoked = Produce | Consume | Commit | Committed
@@ -91,66 +108,65 @@ Invoked = Produce | Consume | Commit | Committed
 class Ended:
     """A call ended: with an answer, with a refusal that is certain, or with neither."""
 
-    outcome: str
+    outcome: Outcome
     id: int
     records: tuple[tuple[str | None, str], ...] = ()
     cursor: str | None = None
     skipped: float = 0
-    """So many records were told as passed; infinite where nobody knows."""
+    """So many records were reported as skipped; infinite where nobody knows."""
 
 
-Event = Promise | Invoked | Ended
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """A line that is no part of a call, such as the note that a node was killed."""
+
+    fields: Mapping[str, Any]
+
+
+Event = Promise | Invoked | Ended | Fault
 """Each call has an `id` of its own, which its end names; `id` says nothing else."""
 
 
-class Cutoff(HistoryError):  # noqa: N818 # it is one of the errors above
-    """The file ends before its footer."""
+def events(file: Path | Source) -> Iterator[tuple[int, Event]]:
+    """Yield the events of a file with the numbers of their lines. Raises HistoryError."""
+    source = Source(file, str(file)) if isinstance(file, Path) else file
+    return read(source.values(), source.name)
 
 
-def events(path: Path) -> Iterator[tuple[int, Event]]:
-    """The events of a file with the numbers of their lines. Raises HistoryError."""
-    try:
-        yield from read((number, value) for number, value, _ in read_values(path))
-    except UnreadableError as error:
-        if error.is_cut_off:
-            raise Cutoff(f"{path} was cut off: line {error.line} ends in the middle") from None
-        raise HistoryError(error.located(path)) from None
-    except Cutoff as error:
-        raise Cutoff(f"{path} {error}") from None
-    except HistoryError as error:
-        raise HistoryError(f"{path}, {error}") from None
-
-
-def read(lines: Iterator[tuple[int, Any]]) -> Iterator[tuple[int, Event]]:
-    """The events of numbered values. Raises HistoryError."""
-    first = next(lines, None)
-    if first is None:
-        raise Cutoff("was cut off: it is empty")
-    yield first[0], promise(an_object(*first))
-    calls, count = Calls(), 0
-    for number, value in lines:
-        found = an_object(number, value)
-        if "footer" in found:
-            end(number, found, count, lines)
+def read(
+    lines: Iterator[tuple[int, Any]], name: str = "the history"
+) -> Iterator[tuple[int, Event]]:
+    """Yield the events of numbered values. Raises HistoryError."""
+    calls, count, faults = Calls(), -1, 0
+    for number, found in lines:
+        try:
+            event = promise(found) if count < 0 else event_of(found, calls)
+        except HistoryError as error:
+            raise HistoryError(f"{name}, line {number}: {error}") from None
+        if isinstance(event, int):
+            if event not in {count, count - faults}:
+                said = f"its footer counts {shown(event)} events, and there are {count}"
+                raise Cutoff(f"{name} was cut off: {said}")
+            if next(lines, None) is not None:
+                raise HistoryError(f"{name}, line {number}: something follows the footer")
             return
         count += 1
-        try:
-            event = event_of(found, calls)
-        except HistoryError as error:
-            raise HistoryError(f"line {number}: {error}") from None
+        faults += isinstance(event, Fault)
         yield number, event
-    raise Cutoff(f"was cut off: it has no footer after {count} events")
+    said = "it is empty" if count < 0 else f"it has no footer after {count} events"
+    raise Cutoff(f"{name} was cut off: {said}")
 
 
-def promise(header: dict[str, Any]) -> Promise:
-    """What the header says of the whole history."""
-    if header.get("format") != FORMAT:
-        raise HistoryError(f"line 1: it is no header of {FORMAT}")
-    for name, known in (("delivery", get_args(Delivery)), ("without_key", get_args(WithoutKey))):
-        if name in header and header[name] not in known:
-            said = f"{name} is {shown(header[name])}, and not one of {', '.join(known)}"
-            raise HistoryError(f"line 1: {said}")
-    return Promise(header.get("delivery", "exactly-once"), header.get("without_key", "one-queue"))
+def promise(header: object) -> Promise:
+    """Return what the header says of the whole history."""
+    if not isinstance(header, dict) or header.get("format") != FORMAT:
+        raise HistoryError(f"it is no header of {FORMAT}")
+    given = {name: header[name] for name in SETTINGS if header.get(name) is not None}
+    for name, value in given.items():
+        known = get_args(SETTINGS[name])
+        if value not in known:
+            raise HistoryError(f"{name} is {shown(value)}, and not one of {', '.join(known)}")
+    return Promise(**given)
 
 
 class Calls:
@@ -163,6 +179,12 @@ class Calls:
     def __init__(self) -> None:
         self._open: dict[int, list[tuple[int, object, object]]] = {}
         self._count = 0
+        self._clients: dict[Client, Client] = {}
+
+    def client(self, name: str, node: str | None) -> Client:
+        """Return the one object that all calls of a client through a node share."""
+        client = Client(name, node)
+        return self._clients.setdefault(client, client)
 
     def begin(self, found: dict[str, Any]) -> int:
         """A call begins; an id that no other call has."""
@@ -201,49 +223,65 @@ class Calls:
         return own[0][0]
 
 
-def an_object(number: int, value: object) -> dict[str, Any]:
-    """What a line holds, if it is an object."""
-    if not isinstance(value, dict):
-        raise HistoryError(f"line {number}: it is no object")
-    return value
-
-
-def end(number: int, found: dict[str, Any], count: int, lines: Iterator[tuple[int, Any]]) -> None:
-    """The footer: it counts the events, and nothing follows."""
-    footer = found["footer"]
-    if found.keys() != {"footer"} or not isinstance(footer, dict) or footer.keys() != {"events"}:
-        raise HistoryError(f'line {number}: a footer is {{"footer": {{"events": COUNT}}}}')
-    if footer["events"] != count:
-        said = shown(footer["events"])
-        raise Cutoff(f"was cut off: its footer counts {said} events, and there are {count}")
-    if next(lines, None) is not None:
-        raise HistoryError(f"line {number}: something stands behind the footer")
-
-
-def event_of(found: dict[str, Any], calls: Calls) -> Event:
-    """What a line says; fields that no format knows are left alone. Raises HistoryError."""
+def event_of(found: object, calls: Calls) -> Event | int:
+    """Return what a line says, or the count of a footer. Unknown fields are left alone."""
+    if not isinstance(found, dict):
+        raise HistoryError("it is no object")
+    if "footer" in found:
+        return footer(found)
     kinds = KINDS & found.keys()
+    if not kinds and is_fault(found):
+        return Fault(found)
     if len(kinds) != 1:
         both = " and ".join(each for each in found if each in KINDS)
         said = f"has both {both}" if both else f"has none of invoke, {', '.join(OUTCOMES)}, footer"
-        named = f": it has {', '.join(map(shown, found))}" if found and not kinds else ""
+        named = f": it has {', '.join(map(shown, list(found)[:9]))}" if found and not kinds else ""
         raise HistoryError(f"it {said}{named}")
     (kind,) = kinds
-    if kind != "invoke":
-        return ended(kind, found, calls)
+    return invoked(found, calls) if kind == "invoke" else ended(cast("Outcome", kind), found, calls)
+
+
+def footer(found: dict[str, Any]) -> int:
+    """Return how many events a footer counts."""
+    match found:
+        case {"footer": {"events": int(count), **more}, **others} if not more and not others:
+            return count
+        case _:
+            raise HistoryError('a footer is {"footer": {"events": COUNT}}')
+
+
+def is_fault(found: dict[str, Any]) -> bool:
+    """Return whether a line that begins and ends no call is a note, and not a misspelt call."""
+    if "fault" in found:
+        return True
+    if not found or found.keys() & {"records", "cursor", "format"} or found.get("op") in [*INVOKED]:
+        return False
+    numbered = (name[:WIDTH].lower() for name, value in found.items() if type(value) is int)
+    return not any(get_close_matches(name, KINDS, cutoff=0.65) for name in numbered)
+
+
+def invoked(found: dict[str, Any], calls: Calls) -> Invoked:
+    """Return the beginning of a call."""
     if "op" not in found:
         raise HistoryError(missing("op", found))
     op = found["op"]
     if not isinstance(op, str) or op not in INVOKED:
         raise HistoryError(f"op is {shown(op)}, and not one of {', '.join(INVOKED)}")
-    make, needed, besides = INVOKED[op]
+    make, needed, optional = INVOKED[op]
     try:
-        given = [READERS[name](found[name], name) for name in needed]
+        name = text(found["client"], "client")
+        given = [READERS[each](found[each], each) for each in needed]
     except KeyError as error:
         raise HistoryError(missing(error.args[0], found)) from None
-    if besides in found:
-        given.append(READERS[besides](found[besides], besides))
-    return make(calls.begin(found), *given)
+    given += (
+        default if found.get(each) is None else READERS[each](found[each], each)
+        for each, default in optional.items()
+    )
+    node = found.get("frontend")
+    if node is None and isinstance(found.get("node"), str | int):
+        node = found["node"]
+    client = calls.client(name, None if node is None else text(node, "frontend"))
+    return make(calls.begin(found), client, *given)
 
 
 def missing(name: str, found: dict[str, Any]) -> str:
@@ -252,17 +290,17 @@ def missing(name: str, found: dict[str, Any]) -> str:
     return f"{name} is missing" + ("" if strange is None else f", and {shown(strange)} is unknown")
 
 
-def ended(outcome: str, found: dict[str, Any], calls: Calls) -> Ended:
+def ended(outcome: Outcome, found: dict[str, Any], calls: Calls) -> Ended:
     """The end of a call."""
     number = calls.end(outcome, found)
     if outcome != "ok" or len(found) == 1:
         return Ended(outcome, number)
-    got = records(found["records"], "records") if "records" in found else ()
+    got = () if found.get("records") is None else records(found["records"], "records")
     to = found.get("cursor")
-    skipped = found.get("skipped", 0)
+    skipped = 0 if found.get("skipped") is None else found["skipped"]
     if skipped == UNKNOWN:
         skipped = float("inf")
-    elif type(skipped) is not int or skipped < 0:
+    elif type(skipped) is not int or not 0 <= skipped < 1 << 64:
         raise HistoryError(f"skipped is {shown(skipped)}, and neither a count nor {UNKNOWN!r}")
     return Ended(outcome, number, got, None if to is None else cursor(to, "cursor"), skipped)
 
@@ -273,19 +311,22 @@ def records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:
         raise HistoryError(f"{name} is {shown(value)}, and no list")
     made = []
     for each in value:
-        if not isinstance(each, dict) or "key" not in each or "value" not in each:
-            raise HistoryError(f"a record is {shown(each)}, and has not both key and value")
-        key, content = each["key"], each["value"]
-        if not isinstance(content, str) or not (key is None or isinstance(key, str)):
-            raise HistoryError(f"a record is {shown(each)}: a value is text, a key text or null")
-        made.append((key, content))
+        if not isinstance(each, dict) or "value" not in each:
+            raise HistoryError(f"a record is {shown(each)}, and has no value")
+        key = each.get("key")
+        made.append((None if key is None else content(key), content(each["value"])))
     return tuple(made)
 
 
+def content(value: object) -> str:
+    """Return a key or a value as a string: what is none as its JSON."""
+    return value if isinstance(value, str) else json.dumps(value, sort_keys=True)
+
+
 def number_of(value: object, name: str) -> int:
-    """A whole number from 0."""
+    """Return an integer from 0."""
     if type(value) is not int or value < 0:
-        raise HistoryError(f"{name} is {shown(value)}, and no whole number from 0")
+        raise HistoryError(f"{name} is {shown(value)}, and no integer from 0")
     return value
 
 
@@ -297,10 +338,10 @@ def flag(value: object, name: str) -> bool:
 
 
 def text(value: object, name: str) -> str:
-    """A text."""
-    if not isinstance(value, str):
-        raise HistoryError(f"{name} is {shown(value)}, and no text")
-    return value
+    """Return a name, which is a string or an integer."""
+    if not isinstance(value, str) and type(value) is not int:
+        raise HistoryError(f"{name} is {shown(value)}, and neither a string nor an integer")
+    return str(value)
 
 
 def cursor(value: object, name: str) -> str:
@@ -309,7 +350,7 @@ def cursor(value: object, name: str) -> str:
         return START if value == "0" else value
     numbers = value if isinstance(value, list) else [value]
     if any(type(each) is not int for each in numbers):
-        said = "a cursor is text, a number or a list of numbers"
+        said = "a cursor is a string, an integer or a list of integers"
         raise HistoryError(f"{name} is {shown(value)}: {said}")
     return str(value) if any(numbers) or not numbers else START
 
@@ -320,18 +361,18 @@ def shown(value: object) -> str:
     return said if len(said) <= WIDTH else said[: WIDTH - 3] + "..."
 
 
-POSITION = ("client", "group", "topic", "stream")
-INVOKED: Mapping[str, tuple[Callable[..., Invoked], tuple[str, ...], str]] = {
-    "produce": (Produce, ("client", "topic", "records"), ""),
-    "consume": (Consume, ("client", "topic", "stream", "from"), "final"),
-    "commit": (Commit, (*POSITION, "cursor"), "frontend"),
-    "committed": (Committed, POSITION, "frontend"),
+POSITION = ("group", "topic", "stream")
+INVOKED: Mapping[str, tuple[Callable[..., Invoked], tuple[str, ...], Mapping[str, object]]] = {
+    "produce": (Produce, ("topic", "records"), {}),
+    "consume": (Consume, ("topic", "stream"), {"from": None, "final": False}),
+    "commit": (Commit, (*POSITION, "cursor"), {}),
+    "committed": (Committed, POSITION, {}),
 }
-"""What each call is made into, the fields that it needs, in order, and one that it may have."""
+"""For each call its class, the fields that it needs, and the defaults of those that it may have."""
 READERS: Mapping[str, Callable[[object, str], Any]] = {
-    **dict.fromkeys(("client", "topic", "group", "stream", "frontend"), text),
+    **dict.fromkeys(("topic", "group", "stream"), text),
     **dict.fromkeys(("from", "cursor"), cursor),
     "records": records,
     "final": flag,
 }
-FIELDS = {"invoke", "op", *READERS}
+FIELDS = {"invoke", "op", "client", "frontend", "node", *READERS}

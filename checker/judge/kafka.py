@@ -4,6 +4,7 @@ A producer prints a record when its send has ended, never when it begins. So wha
 had under way is in no log, and the order of two producers is known from offsets alone.
 """
 
+import re
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable
@@ -13,16 +14,12 @@ from typing import Any
 
 import orjson
 
-from malachi_model.checker.judge.history import HistoryError, shown
-from malachi_model.checker.judge.partitions import (
-    NEVER,
-    Converted,
-    Log,
-    Run,
-    Sent,
-    Source,
-    Spot,
-)
+from malachi_model.checker.judge import partitions
+from malachi_model.checker.judge.anomalies import NEVER, Client, Sighting, Spot, Verdict, brief
+from malachi_model.checker.judge.history import content, shown
+from malachi_model.checker.judge.partitions import Log, Page, Run, Sent
+from malachi_model.checker.judge.sources import HistoryError, Source
+from malachi_model.checker.wording import counted
 
 Partition = tuple[str, int]
 
@@ -35,14 +32,68 @@ BOTH = frozenset({"startup_complete", "shutdown_complete", "tool_data"})
 NAMES = PRODUCER | CONSUMER | BOTH
 SHARED = "offsets_acknowledged"
 """An event of a consumer in a share group, which is promised no order."""
+PRODUCING = Client("a producer")
+EVENT = re.compile(rb'"name\\?"\s*:\s*\\?"(?:%b)\\?"' % "|".join([*NAMES, SHARED]).encode())
+"""What the line of an event holds, also where it is quoted."""
+COLOUR = re.compile(rb"\x1b\[[0-9;]*m")
+CONTAINER = re.compile(rb"\s*(?:([\w.-]+) +\| |\[(pod/[^\]]+)\] )")
+"""How Docker Compose and kubectl name the container of a line."""
 
 
-def read(sources: Iterable[Source], *, is_complete: bool) -> Converted:
-    """What the logs of producers and consumers say together. Raises HistoryError."""
+def judge(sources: Iterable[Source], *, is_complete: bool) -> Verdict:
+    """Judge what the logs of producers and consumers say together. Raises HistoryError."""
     logs = Logs()
     for source in sources:
-        OneLog(logs, source).read()
-    return logs.converted(is_complete=is_complete)
+        read(logs, source)
+    return logs.judged(is_complete=is_complete)
+
+
+def read(logs: "Logs", source: Source) -> None:
+    """Take every event of a file, which may hold the logs of several containers."""
+    tools: dict[str, OneLog] = {}
+    skipped = 0
+    for number, line in source.lines():
+        found = event_in(source, number, line)
+        if found is None:
+            skipped += 1
+            continue
+        container, event = found
+        if container not in tools:
+            tools[container] = OneLog(logs, source, container)
+        try:
+            tools[container].take(number, event)
+        except (AttributeError, KeyError, TypeError) as error:
+            named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+            said = f"it is no event of Kafka's verifiable tools: {named}"
+            raise source.error(number, said) from None
+    for each in tools.values():
+        each.end()
+    if skipped:
+        logs.verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an event")
+
+
+def event_in(source: Source, number: int, line: bytes) -> tuple[str, dict[str, Any]] | None:
+    """Return the container and the event of a line, if it has one. Raises HistoryError.
+
+    Tools log between their events, and what collects the lines may put a prefix before each.
+    """
+    line = COLOUR.sub(b"", line)
+    prefix, brace, rest = line.partition(b"{")
+    if not brace or (prefix.strip() and not EVENT.search(line)):
+        return None
+    try:
+        found = orjson.loads(brace + rest)
+    except orjson.JSONDecodeError:
+        if line.endswith(b"\n"):
+            raise source.error(number, "it is no JSON") from None
+        return None
+    name, inner = found.get("name"), found.get("log")
+    if name is None and isinstance(inner, str):  # Docker's json-file
+        return event_in(source, number, inner.encode())
+    if not isinstance(name, str) or (name not in NAMES and name != SHARED):
+        return None
+    container = CONTAINER.match(prefix)
+    return (container[1] or container[2]).decode("utf-8", "replace") if container else "", found
 
 
 @dataclass(slots=True)
@@ -64,17 +115,17 @@ class Logs:
     readings: defaultdict[Partition, list[Reading]] = field(
         default_factory=lambda: defaultdict(list)
     )
-    notes: list[str] = field(default_factory=list)
-    files: int = 0
-    lines: int = 0
+    verdict: Verdict = field(default_factory=Verdict)
     sessions: int = 0
-    producers: int = 0
-    consumers: int = 0
+    producers: set[int] = field(default_factory=set)
+    """The sessions that sent something."""
+    consumers: list[Sighting] = field(default_factory=list)
+    """The last line of each consumer."""
     open_producers: set[str] = field(default_factory=set)
-    """Those that were stopped before they could print everything."""
+    """Those that did not print all of their sends."""
 
-    def converted(self, *, is_complete: bool) -> Converted:
-        """The partitions, ready for the judge. Raises HistoryError."""
+    def judged(self, *, is_complete: bool) -> Verdict:
+        """Judge the partitions. Raises HistoryError."""
         if not self.producers:
             raise HistoryError(
                 "the logs of consumers alone do not say what was acknowledged: "
@@ -86,22 +137,29 @@ class Logs:
                 "give the log of a VerifiableConsumer that ran with --verbose as well"
             )
         self._place_uncertain()
-        logs = []
+        logs, verdict = [], self.verdict
+        unlogged = bool(self.open_producers), len(self.producers) > 1
         for partition in sorted(self.sent.keys() | self.readings.keys()):
             readings = self.readings[partition]
-            runs = [each.run for each in readings]
-            end = end_of(readings) if is_complete else None
+            if is_complete:
+                mark_end(readings)
             name = f"{partition[0]}-{partition[1]}"
-            logs.append(Log(name, self.sent[partition], runs, end, not self.open_producers))
-        for topic, left in self.uncertain.items():
-            logs.append(Log(topic, left))
+            logs.append(Log(name, self.sent[partition], [each.run for each in readings], *unlogged))
+        logs += (Log(topic, left) for topic, left in self.uncertain.items())
+        partitions.judge(logs, verdict, self.consumers if is_complete else [])
+        if is_complete:
+            verdict.final_readings = verdict.finished_readings = 1
         if self.open_producers:
-            named = " and ".join(sorted(self.open_producers))
-            self.notes.append(
-                f"{named} has a producer without shutdown_complete: what it had under way when it "
-                "was stopped is in no log, so a record without a sender is no anomaly"
+            verdict.notes.append(
+                f"{' and '.join(sorted(self.open_producers))} has a producer without "
+                "shutdown_complete, or with sends that never ended: it may have stored records "
+                "that no line shows, so a record without a sender is no anomaly"
             )
-        return Converted(logs, self.lines, self.files, self.notes)
+        if verdict.unread and not is_complete:
+            verdict.notes.append(
+                "if the consumers ran until no more records came, --complete reports these as lost"
+            )
+        return verdict
 
     def _place_uncertain(self) -> None:
         """Give sends that ended with an error to the partition where their record was seen."""
@@ -112,12 +170,19 @@ class Logs:
         }
         seen: defaultdict[tuple[str, str], set[tuple[Partition, int]]] = defaultdict(set)
         for partition, readings in self.readings.items():
-            for reading in readings:
-                for _, page in reading.run.pages:
-                    for offset, value in page:
-                        if (partition, offset) not in known:
-                            seen[partition[0], value].add((partition, offset))
-        free = {record: sorted(places, reverse=True) for record, places in seen.items()}
+            for offset, value in (cell for each in readings for cell in each.run.cells()):
+                if (partition, offset) not in known:
+                    seen[partition[0], value].add((partition, offset))
+        firsts = {
+            partition: min(each.offset or 0 for each in found)
+            for partition, found in self.sent.items()
+        }
+
+        def likelihood(place: tuple[Partition, int]) -> tuple[bool, int, Partition]:
+            """What is below the first acknowledged offset may be of an earlier run."""
+            return place[1] >= firsts.get(place[0], NEVER), place[1], place[0]
+
+        free = {record: sorted(places, key=likelihood) for record, places in seen.items()}
         for topic, found in self.uncertain.items():
             left = []
             for each in found:
@@ -129,128 +194,125 @@ class Logs:
             self.uncertain[topic] = left
 
 
-def end_of(readings: list[Reading]) -> float:
-    """How far a partition went at the end, where its consumers read all there was.
+def mark_end(readings: list[Reading]) -> None:
+    """Mark the run that shows a partition to have become shorter, if there is one.
 
-    It had become shorter if consumers began again at or before the beginning of an earlier reading,
-    and none of them got as far.
+    Consumers then began again at or before the beginning of an earlier reading, and none of them
+    got as far.
     """
-    end = NEVER
     later = sorted(readings, key=lambda each: each.began)
     begins = [each.began for each in later]
-    reach = list(accumulate((each.run.last for each in reversed(later)), max))[::-1]
+    runs = [(each.run.last, at) for at, each in enumerate(later)]
+    furthest = list(accumulate(reversed(runs), max))[::-1]
     first = list(accumulate((each.run.first for each in reversed(later)), min))[::-1]
     for each in readings:
         at = bisect_right(begins, each.ended)
-        if at < len(later) and first[at] <= each.run.first and reach[at] < each.run.last:
-            end = min(end, reach[at])
-    return end
+        if at < len(later) and first[at] <= each.run.first and furthest[at][0] < each.run.last:
+            run = later[furthest[at][1]].run
+            run.end = run.pages[-1].spot
 
 
 class OneLog:
     """The log of one producer or consumer, session by session."""
 
-    def __init__(self, logs: Logs, source: Source) -> None:
+    def __init__(self, logs: Logs, source: Source, container: str) -> None:
         self._logs, self._source = logs, source
+        file = source.label or source.name
+        self._client = Client(f"{container} in {file}" if container else file)
         self._runs: dict[Partition, Reading] = {}
         self._unsummed: Counter[Partition] = Counter()
         """Records of each partition since the last summary."""
+        self._sends: Counter[str] = Counter()
+        """How the sends of the session ended."""
         self._is_verbose = False
         self._counted = 0
-        self._names: set[str] = set()
+        self._hole: HistoryError | None = None
+        """The first summary that does not fit the lines before it."""
+        self._is_consumer = False
         self._is_sending = False
         """Whether a producer has sent something, and has not ended yet."""
         self._is_ended = False
-        self._skipped = 0
+        self._session = self._line = 0
+        self._begin()
 
-    def read(self) -> None:
-        """Take every line. Raises HistoryError."""
-        logs, source = self._logs, self._source
-        for number, line in source.lines():
-            logs.lines += 1
-            found = self._event(number, line)
-            if found is None:
-                continue
-            try:
-                self._take(number, found)
-            except (KeyError, TypeError) as error:
-                named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
-                said = f"it is no event of Kafka's verifiable tools: {named}"
-                raise source.error(number, said) from None
-        logs.files += 1
-        logs.producers += bool(self._names & PRODUCER)
-        logs.consumers += bool(self._names & CONSUMER)
-        if self._counted and not self._is_verbose:
-            raise HistoryError(
-                f"{source.name} counts {self._counted:,} records and shows none of them: "
-                "run the VerifiableConsumer with --verbose"
-            )
-        if self._is_sending:
-            logs.open_producers.add(source.name)
-        if self._skipped:
-            lines = "line is" if self._skipped == 1 else "lines are"
-            logs.notes.append(f"{source.name}: {self._skipped:,} {lines} no JSON, and passed over")
+    def _begin(self) -> None:
+        self._session = self._logs.sessions = self._logs.sessions + 1
 
-    def _event(self, number: int, line: bytes) -> dict[str, Any] | None:
-        """The event of a line, if it has one: tools may log between their events."""
-        if line.lstrip().startswith(b"{"):
-            try:
-                found: dict[str, Any] = orjson.loads(line)
-            except orjson.JSONDecodeError:
-                if line.endswith(b"\n"):
-                    raise self._source.error(number, "it is no JSON") from None
-            else:
-                return found
-        self._skipped += 1
-        return None
-
-    def _take(self, line: int, found: dict[str, Any]) -> None:
-        """Take an event, if it is one of these tools. Raises KeyError, TypeError, HistoryError."""
-        name = found.get("name")
+    def take(self, line: int, found: dict[str, Any]) -> None:
+        """Take an event. Raises AttributeError, KeyError, TypeError or HistoryError."""
+        name, self._line = found["name"], line
+        self._logs.verdict.events += 1
+        self._is_consumer |= name in CONSUMER
         if name == SHARED:
             said = "it is the log of a share group, whose consumers are promised no order"
             raise self._source.error(line, said)
-        if name in NAMES:
-            self._names.add(name)
         if name in PRODUCER:
             self._sent(line, found)
         elif name == "record_data":
             self._delivered(line, found)
         elif name == "records_consumed":
             self._summed(line, found)
+        elif name == "tool_data":
+            self._totalled(line, found)
         elif name in {"partitions_assigned", "partitions_revoked"}:
             for each in found["partitions"]:
                 self._runs.pop(partition_of(each), None)
         elif name in {"startup_complete", "shutdown_complete"}:
             self._turn(line, is_end=name == "shutdown_complete")
 
+    def end(self) -> None:
+        """Finish the log. Raises HistoryError."""
+        logs, source = self._logs, self._source
+        if self._counted and not self._is_verbose:
+            raise HistoryError(
+                f"{source.name} counts {self._counted:,} records and shows none of them: "
+                "run the VerifiableConsumer with --verbose"
+            )
+        if self._hole is not None:
+            raise self._hole
+        if self._is_consumer:
+            logs.consumers.append(Sighting(Spot(self._line, source.label), self._client, ""))
+        if self._is_sending:
+            logs.open_producers.add(source.name)
+
     def _turn(self, line: int, *, is_end: bool) -> None:
         """A session begins or ends. One that was killed has no end."""
         if is_end and self._is_ended:
             said = "a second tool ends where one had begun: give the log of each by itself"
             raise self._source.error(line, said)
-        if self._is_sending and not is_end:
-            self._logs.open_producers.add(self._source.name)
+        if not is_end:
+            if self._is_sending:
+                self._logs.open_producers.add(self._source.name)
+            self._sends.clear()
         self._is_ended, self._is_sending = is_end, False
-        self._logs.sessions += 1
+        self._begin()
         self._runs.clear()
         self._unsummed.clear()
 
     def _sent(self, line: int, found: dict[str, Any]) -> None:
         """A send that ended, well or with an error after which the record may be stored."""
-        source = self._source
+        logs, spot = self._logs, Spot(line, self._source.label)
         self._is_sending = True
-        sent = Sent("a producer", text_of(found["value"]), Spot(source.label, line))
-        sent.clock, sent.began = self._logs.sessions, line
-        if found["name"] == "producer_send_error":
-            self._logs.uncertain[topic_of(found)].append(sent)
-            return
-        partition, offset = partition_of(found), whole(found, "offset")
-        if offset < 0:  # acks=0: nobody said that it is stored
-            self._logs.uncertain[partition[0]].append(sent)
-            return
-        sent.outcome, sent.offset, sent.ended = "ok", offset, line
-        self._logs.sent[partition].append(sent)
+        self._sends[found["name"]] += 1
+        logs.producers.add(self._session)
+        sent = Sent(PRODUCING, content(found["value"]), spot, clock=self._session, answered=spot)
+        is_error = found["name"] == "producer_send_error"
+        if is_error or whole(found, "offset") < 0:  # with acks=0 nobody said that it is stored
+            logs.uncertain[topic_of(found)].append(sent)
+        else:
+            sent.outcome, sent.offset, sent.began, sent.ended = "ok", found["offset"], line, line
+            logs.sent[partition_of(found)].append(sent)
+        logs.verdict.calls["produce"][sent.outcome] += 1
+
+    def _totalled(self, line: int, found: dict[str, Any]) -> None:
+        """The totals of a producer: its lines must show them, or some are missing."""
+        acknowledged, successes = found.get("acked"), self._sends["producer_send_success"]
+        self._logs.producers.update(() if self._sends else [self._session])
+        if type(acknowledged) is int and acknowledged > successes:
+            said = f"it counts {acknowledged} acknowledged, and the lines before it show"
+            raise self._source.error(line, f"{said} {successes}: lines are missing")
+        if type(found.get("sent")) is int and found["sent"] > self._sends.total():
+            self._logs.open_producers.add(self._source.name)
 
     def _delivered(self, line: int, found: dict[str, Any]) -> None:
         """A record that the consumer was given."""
@@ -260,26 +322,27 @@ class OneLog:
         when = when if type(when) is int else 0
         reading = self._runs.get(partition)
         if reading is None:
-            reading = Reading(Run(self._source.label), when, when)
-            self._runs[partition] = reading
+            reading = self._runs[partition] = Reading(Run(self._client), when, when)
             self._logs.readings[partition].append(reading)
-        spot = Spot(self._source.label, line)
-        if not reading.run.pages or not self._unsummed[partition]:
-            reading.run.pages.append((spot, []))
-        reading.run.pages[-1][1].append((offset, text_of(found["value"])))
+        cell = offset, content(found["value"])
+        reading.run.pages.append(Page(Spot(line, self._source.label), [cell]))
         reading.ended = when
         self._unsummed[partition] += 1
 
     def _summed(self, line: int, found: dict[str, Any]) -> None:
         """A summary: it must fit the records before it, or lines are missing."""
-        self._counted += whole(found, "count")
+        count = whole(found, "count")
+        self._counted += count
+        self._logs.verdict.calls["consume"]["ok"] += 1
+        counts = []
         for each in found.get("partitions", ()):
-            partition = partition_of(each)
-            due, got = each.get("count"), self._unsummed[partition]
-            if self._is_verbose and due is not None and due != got:
-                of = f"{partition[0]}-{partition[1]}"
-                said = f"it counts {due} records of {of}, and the lines before it show {got}"
-                raise self._source.error(line, f"{said}: lines are missing")
+            topic, number = partition = partition_of(each)
+            of = f" of {brief(topic)}-{number}"
+            counts.append((of, each.get("count"), self._unsummed[partition]))
+        for of, due, got in counts or [("", count, self._unsummed.total())]:
+            if type(due) is int and due != got and self._hole is None:
+                said = f"it counts {due} records{of}, and the lines before it show {got}"
+                self._hole = self._source.error(line, f"{said}: lines are missing")
         self._unsummed.clear()
 
 
@@ -287,7 +350,7 @@ def topic_of(found: dict[str, Any]) -> str:
     """The topic that is named."""
     topic = found["topic"]
     if not isinstance(topic, str):
-        raise TypeError(f"topic is {shown(topic)}, and no text")
+        raise TypeError(f"topic is {shown(topic)}, and no string")
     return topic
 
 
@@ -297,18 +360,8 @@ def partition_of(found: dict[str, Any]) -> Partition:
 
 
 def whole(found: dict[str, Any], name: str) -> int:
-    """A whole number."""
+    """Return an integer."""
     value = found[name]
     if type(value) is not int:
-        raise TypeError(f"{name} is {shown(value)}, and no whole number")
+        raise TypeError(f"{name} is {shown(value)}, and no integer")
     return value
-
-
-def text_of(value: object) -> str:
-    """A value as text."""
-    return value if isinstance(value, str) else shown(value)
-
-
-def is_event(found: object) -> bool:
-    """Whether an object is an event of these tools."""
-    return isinstance(found, dict) and found.get("name") in NAMES

@@ -1,103 +1,85 @@
-"""Logs with offsets, as clients of Kafka and of its like saw them, as events for the judge.
+"""Judges logs with offsets, as the clients of Kafka and of systems like it saw them.
 
-The judge knows a queue for each key and no offsets. One partition becomes a topic of its own with
-one key, because a partition has one order. What the offsets prove is told in the order of events:
-a record that was acknowledged at a lower offset is sent before one at a higher offset.
+A partition has one order, and an offset with a value identifies a record in it. So equal values at
+other offsets are other records.
 """
 
 from bisect import bisect_left, bisect_right
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import count
-from pathlib import Path
-from typing import NamedTuple
 
-from malachi_model.checker.inputs import UnreadableError, read_lines, rereadable
-from malachi_model.checker.judge.history import START, Consume, Ended, Event, HistoryError, Produce
+from malachi_model.checker.judge.anomalies import (
+    NEVER,
+    Anomalies,
+    Client,
+    Effort,
+    Kind,
+    Outcome,
+    Send,
+    Sighting,
+    Spot,
+    Subject,
+    TooMuchWorkError,
+    Verdict,
+)
 
-NEVER = float("inf")
-GAP = 2**-20
-"""Told as passed beside the records that were acknowledged: others may have stood there too."""
-STRANGER = "a producer that did not log it"
-
-
-class Spot(NamedTuple):
-    """A line of a file."""
-
-    file: str
-    line: int
-
-
-class Moment(int):
-    """A place in the order of events, which people read as a line of a file."""
-
-    spot: Spot
-
-    def __str__(self) -> str:
-        return str(self.spot.line)
+Cell = tuple[int, str]
+"""An offset, and the value there."""
 
 
-class FarMoment(Moment):
-    """The same where there are several files."""
-
-    def __str__(self) -> str:
-        return f"{self.spot.line} of {self.spot.file}"
-
-
-class OneKey(str):
-    """The key of every record of a partition: messages leave it out."""
-
-    __slots__ = ()
-
-    def __repr__(self) -> str:
-        return "\0"
-
-
-ONE_KEY = OneKey("one")
-
-
-def without_key(text: str) -> str:
-    """A message of the judge without the key that no tool wrote."""
-    return text.replace(f" of key {ONE_KEY!r}", "")
-
-
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Sent:
     """An attempt to append one record."""
 
-    client: str
+    client: Client
     value: str
     spot: Spot
-    outcome: str = "lost"
-    """As in a native history: `ok`, `fail` or `lost`."""
+    outcome: Outcome = "lost"
     offset: int | None = None
     clock: int = 0
-    """Attempts with one clock have an order in time, by when they began and ended."""
+    """Attempts with the same clock have an order in time, by when they began and ended."""
     began: int = 0
     ended: float = NEVER
+    answered: Spot | None = None
 
 
 @dataclass(slots=True)
-class Run:
-    """What a client was given of a partition without a jump of its position."""
+class Page:
+    """The records of one partition in one poll."""
 
-    client: str
+    spot: Spot
+    cells: list[Cell]
+    time: int = 0
+
+
+@dataclass(slots=True, eq=False)
+class Run:
+    """What a reader got of a partition without a jump of its position."""
+
+    reader: Client
     is_from_start: bool = False
-    """Whether its first page certainly begins where the partition does."""
-    pages: list[tuple[Spot, list[tuple[int, str]]]] = field(default_factory=list)
-    """Offsets and values, with the line on which each page stands."""
+    """Whether it certainly begins where the partition does."""
+    pages: list[Page] = field(default_factory=list)
+    end: Spot | None = None
+    """Where it reached the end of the partition after the last send, if it did."""
+    ended: float = NEVER
+    """The time of that."""
 
     @property
-    def first(self) -> int:
-        """The lowest offset from which it read."""
-        return -1 if self.is_from_start else self.pages[0][1][0][0]
+    def first(self) -> float:
+        """Return the offset from which it read."""
+        return -1 if self.is_from_start else self.pages[0].cells[0][0] if self.pages else NEVER
 
     @property
     def last(self) -> int:
-        """The highest offset that it was given."""
-        return max((at for _, page in self.pages for at, _ in page), default=-1)
+        """Return the highest offset that it got."""
+        return max((at for at, _ in self.cells()), default=-1)
+
+    def cells(self) -> Iterator[Cell]:
+        """Yield all that it got."""
+        for page in self.pages:
+            yield from page.cells
 
 
 @dataclass(slots=True)
@@ -107,289 +89,258 @@ class Log:
     name: str
     sent: list[Sent] = field(default_factory=list)
     runs: list[Run] = field(default_factory=list)
-    end: float | None = None
-    """The highest offset that was there when somebody read to the end; none if nobody did."""
-    is_sent_known: bool = True
-    """Whether every attempt was written down, so that other records can have no sender."""
+    """The runs of one reader are in the order of time."""
+    unlogged: bool = False
+    """Whether a producer may have sent records that no line shows."""
+    counted_alike: bool = False
+    """Whether those may have the same values as the others."""
 
 
-@dataclass(slots=True)
-class Converted:
-    """What a tool wrote, ready for the judge."""
+@dataclass(slots=True, eq=False)
+class Record:
+    """A record that was acknowledged or delivered."""
 
-    logs: list[Log]
-    lines: int
-    """How many lines or operations were read."""
-    files: int = 1
-    notes: list[str] = field(default_factory=list)
-    """What the reader has to know about the verdict."""
-
-    @property
-    def delivered(self) -> int:
-        """How many records were given to clients."""
-        return sum(len(page) for log in self.logs for run in log.runs for _, page in run.pages)
-
-    def events(self) -> Iterator[tuple[int, Event]]:
-        """The events, partition by partition."""
-        return Writer(has_many_files=self.files > 1).events(self.logs)
+    offset: int | None
+    value: str
+    sent: Sent | None
+    seen: Sighting | None = None
+    """Its first delivery."""
+    due: float = NEVER
+    """When it was first delivered outside a final reading; 0 if it was acknowledged."""
 
 
-class Writer:
-    """Writes partitions down as events."""
+def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> Verdict:
+    """Judge partitions, and write the result into the verdict.
 
-    def __init__(self, *, has_many_files: bool) -> None:
-        self._moment = FarMoment if has_many_files else Moment
-        self._orders = count(1)
-        self._calls = count(1)
+    `everybody` is the last line of each reader if together they read all there was, or else empty.
+    """
+    logs, found = list(logs), Anomalies()
+    verdict.produced = sum(len(log.sent) for log in logs)
+    verdict.delivered = sum(
+        len(page.cells) for log in logs for run in log.runs for page in run.pages
+    )
+    effort = Effort(verdict.events + verdict.produced + verdict.delivered)
+    for log in logs:
+        partition = Partition(log, found, effort)
+        try:
+            partition.judge(everybody)
+        except TooMuchWorkError as error:
+            verdict.unfinished = str(error)
+        partition.count(verdict)
+    verdict.anomalies = found.in_order()
+    return verdict
 
-    def events(self, logs: Iterable[Log]) -> Iterator[tuple[int, Event]]:
-        """All events: of each partition first what was sent, then what was read."""
-        for log in logs:
-            names = Names(log)
-            yield from self._sent(log, names)
-            yield from self._read(log, names)
-            if log.end is not None:
-                yield from self._read_to_the_end(log, names, log.end)
 
-    def _at(self, spot: Spot) -> Moment:
-        """The next moment."""
-        moment = self._moment(next(self._orders))
-        moment.spot = spot
-        return moment
+class Partition:
+    """Judges one partition."""
 
-    def _sent(self, log: Log, names: "Names") -> Iterator[tuple[int, Event]]:
-        late = []
-        for each in in_order(log.sent):
-            call = next(self._calls)
-            records = ((ONE_KEY, names.of(each)),)
-            yield self._at(each.spot), Produce(call, each.client, log.name, records)
-            if each.outcome == "ok" and each.offset is None:
-                late.append((each.spot, call))
+    def __init__(self, log: Log, found: Anomalies, effort: Effort) -> None:
+        self._log, self._found, self._effort = log, found, effort
+        self._cells: dict[Cell, Record] = {}
+        self._records: list[Record] = []
+        """Those with a sender. Two that were acknowledged alike share a cell, and one is lost."""
+        self._unplaced: defaultdict[str, list[Sent]] = defaultdict(list)
+        """The attempts without an offset, by value; the likeliest to be stored is last."""
+        for each in sorted(log.sent, key=lambda each: ("fail", "lost", "ok").index(each.outcome)):
+            if each.outcome == "ok" and each.offset is not None:
+                self._records.append(Record(each.offset, each.value, each, due=0))
+                self._cells.setdefault((each.offset, each.value), self._records[-1])
             else:
-                yield self._at(each.spot), Ended(each.outcome, call)
-        for spot, call in late:
-            yield self._at(spot), Ended("ok", call)
+                self._unplaced[each.value].append(each)
+        self._earlier: set[Cell] = set()
+        self._strangers: list[Record] = []
+        self._disputed: set[Record] = set()
+        self._identify()
+        self._ordered = sorted(
+            (each for each in self._records if each.offset is not None), key=offset_of
+        )
 
-    def _read(self, log: Log, names: "Names") -> Iterator[tuple[int, Event]]:
-        stored = stored_in(log)
-        for run, stream, before in packed(log.runs):
-            passed: float = 0
-            if not run.is_from_start and run.first > before + 1:
-                skipped = bisect_left(stored, run.first) - bisect_right(stored, before)
-                passed = max(skipped, 0) + GAP
-            for spot, page in run.pages:
-                records = tuple(names.at(offset, value) for offset, value in page)
-                yield from self._page(log, stream, spot, records, passed)
-                passed = 0
+    def _deliveries(self) -> Iterator[tuple[Run, Page, Cell]]:
+        for run in self._log.runs:
+            for page in run.pages:
+                for cell in page.cells:
+                    if cell not in self._earlier:
+                        yield run, page, cell
 
-    def _read_to_the_end(self, log: Log, names: "Names", end: float) -> Iterator[tuple[int, Event]]:
-        """One reading of all that anybody was given and that was there at the end."""
-        stream = Stream("everything that was read")
-        cells = {
-            (offset, names.at(offset, value)): spot
-            for run in log.runs
-            for spot, page in run.pages
-            for offset, value in page
-            if offset <= end
-        }
-        found = sorted(cells.items())
-        last = found[-1][1] if found else log.sent[-1].spot if log.sent else Spot("", 0)
-        yield from self._page(log, stream, last, tuple(name for (_, name), _ in found), 0)
-        yield from self._page(log, stream, last, (), 0, is_final=True)
-
-    def _page(
-        self,
-        log: Log,
-        stream: "Stream",
-        spot: Spot,
-        names: tuple[str, ...],
-        passed: float,
-        *,
-        is_final: bool = False,
-    ) -> Iterator[tuple[int, Event]]:
-        call = next(self._calls)
-        asked = Consume(call, stream.name, log.name, stream.name, stream.cursor, is_final)
-        yield self._at(spot), asked
-        if names or not stream.pages:
-            stream.pages += 1
-        records = tuple((ONE_KEY, name) for name in names)
-        yield self._at(spot), Ended("ok", call, records, stream.cursor, passed)
-
-
-@dataclass(slots=True)
-class Stream:
-    """Runs that one reader could have made, one behind the other."""
-
-    name: str
-    pages: int = 0
-
-    @property
-    def cursor(self) -> str:
-        """Where the next page begins."""
-        return f"page {self.pages}" if self.pages else START
-
-
-def packed(runs: Iterable[Run]) -> Iterator[tuple[Run, Stream, int]]:
-    """Runs with the streams in which they are told, and the offset up to which each had come.
-
-    A run goes on where an earlier one of the same client ended, so that few streams are compared.
-    """
-    free: defaultdict[str, list[tuple[int, int, Stream]]] = defaultdict(list)
-    made: Counter[str] = Counter()
-    for run in sorted(runs, key=lambda each: each.first):
-        if not run.pages:
-            continue
-        streams = free[run.client]
-        at = bisect_left(streams, (run.first, -1))
-        if run.is_from_start or not at:
-            made[run.client] += 1
-            again = f" ({made[run.client]})" if made[run.client] > 1 else ""
-            stream, before = Stream(run.client + again), -1
-        else:
-            before, _, stream = streams.pop(at - 1)
-        yield run, stream, before
-        place = (max(run.last, before), id(stream), stream)
-        streams.insert(bisect_left(streams, place[:2]), place)
-
-
-def stored_in(log: Log) -> list[int]:
-    """The offsets that were acknowledged."""
-    return sorted(
-        each.offset for each in log.sent if each.outcome == "ok" and each.offset is not None
-    )
-
-
-def in_order(sent: list[Sent]) -> list[Sent]:
-    """Attempts in the order of their offsets, those without one in front.
-
-    Where one was acknowledged before another one was sent, it comes first whatever the offsets
-    say: the judge finds the contradiction.
-    """
-    placed = sorted(
-        (each for each in sent if each.offset is not None and each.outcome != "fail"),
-        key=lambda each: each.offset or 0,
-    )
-    ranks: dict[int, int] = {id(each): rank for rank, each in enumerate(placed)}
-    by_clock = defaultdict(list)
-    for each in placed:
-        by_clock[each.clock].append(each)
-    for same in by_clock.values():
-        same.sort(key=lambda each: each.began)
-        begins = [each.began for each in same]
-        lowest = [len(placed)] * (len(same) + 1)
-        for at in range(len(same) - 1, -1, -1):
-            lowest[at] = min(lowest[at + 1], ranks[id(same[at])])
-        for each in same:
-            behind = lowest[bisect_right(begins, each.ended)]
-            ranks[id(each)] = min(ranks[id(each)], behind)
-    placed.sort(key=lambda each: (ranks[id(each)], each.ended))
-    others = [each for each in sent if id(each) not in ranks]
-    return others + placed
-
-
-class Names:
-    """What the judge calls each record: its value, with the offset where a value is not unique."""
-
-    def __init__(self, log: Log) -> None:
-        self._at: dict[tuple[int, str], str] = {}
-        attempts: defaultdict[str, list[Sent]] = defaultdict(list)
-        for each in log.sent:
-            attempts[each.value].append(each)
-        cells = {pair for run in log.runs for _, page in run.pages for pair in page}
-        known = {
-            (each.offset, each.value)
-            for each in log.sent
-            if each.offset is not None and each.outcome != "fail"
-        }
-        free = {
-            value: sorted(
-                (each for each in found if each.offset is None or each.outcome == "fail"),
-                key=lambda each: ("fail", "lost", "ok").index(each.outcome),
+    def _identify(self) -> None:
+        """Find the record of each cell that was delivered."""
+        first = min((at for at, _ in self._cells), default=NEVER)
+        others = sorted({cell for _, _, cell in self._deliveries()} - self._cells.keys())
+        below = [cell for cell in others if cell[0] < first]
+        if not self._explains(below):
+            self._earlier, others = set(below), others[len(below) :]
+        for offset, value in others:
+            attempts = self._unplaced.get(value)
+            sent = attempts.pop() if attempts else None
+            record = self._cells[offset, value] = Record(offset, value, sent)
+            is_sent = sent is not None and sent.outcome != "fail"
+            (self._records if is_sent else self._strangers).append(record)
+            if sent is not None and sent.outcome == "ok":
+                record.due = 0
+        for attempts in self._unplaced.values():
+            self._records += (
+                Record(None, each.value, each, due=0) for each in attempts if each.outcome == "ok"
             )
-            for value, found in attempts.items()
-        }
-        unknown: dict[str, list[int]] = {}
-        for offset, value in sorted(cells - known):
-            if free.get(value):
-                free[value].pop().offset = offset
-            elif value in attempts:
-                unknown.setdefault(value, []).append(offset)
-            elif not log.is_sent_known:
-                log.sent.append(Sent(STRANGER, value, Spot("", 0), offset=offset))
-        self._shared = {value for value, found in attempts.items() if len(found) > 1}
-        for value, offsets in unknown.items():
-            places = [each.offset for each in attempts[value] if each.offset is not None]
-            for offset in offsets:
-                far = {abs(at - offset): at for at in places}
-                self._at[offset, value] = self._named(value, far[min(far)] if far else None)
+        for run, page, cell in self._deliveries():
+            record = self._cells[cell]
+            record.seen = record.seen or self._sighting(run, page.spot)
+            if run.end is None or not run.is_from_start:
+                record.due = min(record.due, page.time)
 
-    def _named(self, value: str, offset: int | None) -> str:
-        if value not in self._shared:
-            return value
-        return f"{value} (no offset)" if offset is None else f"{value} (offset {offset})"
+    def _explains(self, cells: list[Cell]) -> bool:
+        """Return whether the attempts without an offset can have stored all of these."""
+        needed: defaultdict[str, int] = defaultdict(int)
+        for _, value in cells:
+            needed[value] += 1
+        return all(count <= len(self._unplaced.get(value, ())) for value, count in needed.items())
 
-    def of(self, sent: Sent) -> str:
-        """The record of an attempt."""
-        return self._named(sent.value, sent.offset)
+    def judge(self, everybody: list[Sighting]) -> None:
+        """Report the anomalies. Raises TooMuchWorkError."""
+        for run in self._log.runs:
+            self._judge_run(run)
+        self._judge_times()
+        for record in self._records if everybody else ():
+            if record.seen is None and not self._found.has("lost", record):
+                self._effort.spend(len(everybody))
+                for each in everybody:
+                    how = f"is missing where {each.reader} stops, and no other reader got it"
+                    self._add("lost", record, each._replace(stream=self._log.name), how)
+        self._judge_strangers()
 
-    def at(self, offset: int, value: str) -> str:
-        """The record that was delivered at an offset."""
-        return self._at.get((offset, value)) or self._named(value, offset)
+    def _judge_run(self, run: Run) -> None:
+        """A run gets each record between its first and last offset once, and in order."""
+        got: dict[Record, Spot] = {}
+        at_offset: dict[int, Record] = {}
+        steps: list[tuple[int, Spot]] = []
+        """Each offset that was the highest so far, and where it came."""
+        for page in run.pages:
+            for cell in page.cells:
+                offset, record = cell[0], self._cells.get(cell)
+                is_ahead = not steps or offset > steps[-1][0]
+                if is_ahead:
+                    steps.append((offset, page.spot))
+                if record is None:
+                    continue
+                if not is_ahead:
+                    self._went_back(run, page, record, got, at_offset.get(offset), steps[-1])
+                got.setdefault(record, page.spot)
+                at_offset[offset] = record
+        last = steps[-1][0] if steps else -1
+        start = bisect_left(self._ordered, run.first, key=offset_of)
+        stop = bisect_right(self._ordered, last, key=offset_of)
+        self._effort.spend(max(stop - start, 0))
+        for record in self._ordered[start:stop]:
+            if record not in got:
+                offset, spot = steps[bisect_left(steps, offset_of(record), key=lambda at: at[0])]
+                what = "another record there" if offset == record.offset else f"offset {offset}"
+                self._lost(record, run, spot, f"is given {what}")
+        if run.end is not None:
+            self._judge_end(run, run.end, self._ordered[stop:])
+
+    def _went_back(
+        self,
+        run: Run,
+        page: Page,
+        record: Record,
+        got: dict[Record, Spot],
+        replaced: Record | None,
+        highest: tuple[int, Spot],
+    ) -> None:
+        """Report a record whose offset is not above those that its run got before."""
+        seen = self._sighting(run, page.spot)
+        if record in got:
+            how = f"is delivered to {run.reader} again without a rebalance: first on {got[record]}"
+            self._add("duplicated", record, seen, how, got[record])
+        elif replaced is not None:
+            self._lost(replaced, run, page.spot, "is given another record there")
+        else:
+            how = f"is delivered to {run.reader} after offset {highest[0]}"
+            self._add("reordered", record, seen, how, highest[1])
+
+    def _judge_end(self, run: Run, end: Spot, beyond: list[Record]) -> None:
+        """Report what lies beyond the offset at which a final reading ends."""
+        self._effort.spend(len(self._records) - len(self._ordered) + len(beyond))
+        for record in (*beyond, *self._records[len(self._ordered) :]):
+            if record.due < run.ended:
+                self._lost(record, run, end, "reaches the end")
+            elif record.due == NEVER and record.sent and record.sent.began < run.ended:
+                self._disputed.add(record)
+
+    def _judge_times(self) -> None:
+        """Report a reader that gets a record after one that was sent after its acknowledgement."""
+        got: set[tuple[Client, Record]] = set()
+        latest: dict[tuple[Client, int], tuple[int, Record]] = {}
+        for run, page, cell in self._deliveries():
+            record = self._cells[cell]
+            if record.sent is None or (run.reader, record) in got:
+                continue
+            got.add((run.reader, record))
+            sent = record.sent
+            began, other = latest.setdefault((run.reader, sent.clock), (sent.began, record))
+            if sent.began > began:
+                latest[run.reader, sent.clock] = sent.began, record
+            elif sent.ended < began and offset_of(other) < offset_of(record):
+                how = f"is delivered to {run.reader} after {self._subject(other)}"
+                how += ", which was sent later"
+                self._add("reordered", record, self._sighting(run, page.spot), how)
+
+    def _judge_strangers(self) -> None:
+        """Report the records that no attempt stored at their offsets."""
+        log = self._log
+        namesakes: defaultdict[str, list[Record]] = defaultdict(list)
+        for record in self._records if self._strangers else ():
+            namesakes[record.value].append(record)
+        strangers = set(self._strangers)
+        values: defaultdict[tuple[Client, str], set[int]] = defaultdict(set)
+        for run, _, (offset, value) in self._deliveries() if strangers else ():
+            values[run.reader, value].add(offset)
+        for run, page, cell in self._deliveries() if strangers else ():
+            record, others = self._cells[cell], namesakes.get(cell[1], [])
+            if record not in strangers or (log.unlogged and (log.counted_alike or not others)):
+                continue
+            self._effort.spend(len(others))
+            seen, how = self._sighting(run, page.spot), f"is delivered to {run.reader}, and "
+            own = [each for each in others if each.offset in values[run.reader, record.value]]
+            lost = any(self._found.has("lost", each) for each in others)
+            if record.sent is not None:
+                self._add("phantom", record, seen, how + "its send was refused for certain")
+            elif own or (not lost and any(each.seen for each in others)):
+                other = (own or [each for each in others if each.seen])[0]
+                self._add("duplicated", record, seen, how + f"is a copy of {self._subject(other)}")
+            elif not lost:
+                self._add("phantom", record, seen, how + "nobody had sent it at that offset")
+
+    def count(self, verdict: Verdict) -> None:
+        """Add to the verdict how much of the partition was judged."""
+        for each in self._records:
+            is_acknowledged = each.sent is not None and each.sent.outcome == "ok"
+            verdict.acknowledged += is_acknowledged
+            verdict.confirmed += is_acknowledged and each.seen is not None
+            is_open = each.seen is None or each in self._disputed
+            verdict.unread += is_open and not self._found.has("lost", each)
+        verdict.earlier += len(self._earlier)
+
+    def _lost(self, record: Record, run: Run, spot: Spot, where: str) -> None:
+        self._effort.spend(Effort.KEPT)
+        how, seen = f"is missing where {run.reader} {where}", record.seen
+        if seen is None:
+            self._add("lost", record, self._sighting(run, spot), how)
+        else:
+            how += f"; it was delivered on {seen.spot}"
+            self._add("lost", record, self._sighting(run, spot), how, seen.spot)
+
+    def _sighting(self, run: Run, spot: Spot) -> Sighting:
+        return Sighting(spot, run.reader, self._log.name)
+
+    def _subject(self, record: Record) -> Subject:
+        sent = record.sent
+        sends = () if sent is None else (Send(sent.client, sent.spot, sent.outcome, sent.answered),)
+        return Subject(self._log.name, None, record.value, sends, record.offset)
+
+    def _add(self, kind: Kind, record: Record, seen: Sighting, how: str, *related: Spot) -> None:
+        self._found.add(kind, record, self._subject(record), seen, how, *related)
 
 
-LINE_BYTES = 256 << 20
-"""The longest line that is read: a whole history may stand on one."""
-HEAD = 1 << 16
-"""So many bytes are looked at to find out what a file is."""
-
-
-@dataclass(frozen=True, slots=True)
-class Source:
-    """A file under the name that people know it by."""
-
-    path: Path
-    name: str
-    label: str = ""
-    """A short name, for places of which there are many."""
-
-    def head(self) -> bytes:
-        """The first bytes. Raises HistoryError."""
-        try:
-            with self.path.open("rb") as file:
-                return file.read(HEAD)
-        except OSError as error:
-            raise HistoryError(f"{self.name} cannot be read: {error.strerror}") from None
-
-    def lines(self) -> Iterator[tuple[int, bytes]]:
-        """Its lines that are not blank, in UTF-8, with their numbers. Raises HistoryError."""
-        try:
-            for number, line in read_lines(self.path, LINE_BYTES):
-                yield number, line[:-2] + b"\n" if line.endswith(b"\r\n") else line
-        except UnreadableError as error:
-            raise self.error(error.line, str(error)) from None
-
-    def error(self, line: int | None, said: str) -> HistoryError:
-        """What is wrong with a line, or with the file."""
-        if line is None:
-            return HistoryError(f"{self.name} cannot be read: {said}")
-        return HistoryError(f"{self.name}, line {line}: {said}")
-
-
-@contextmanager
-def opened(paths: Sequence[Path]) -> Iterator[list[Source]]:
-    """Files by their paths; `-` is standard input. Raises HistoryError."""
-    for at, path in enumerate(paths):
-        if any(path.exists() and path.samefile(each) for each in paths[:at] if each.exists()):
-            raise HistoryError(f"{path} is given twice: name each file once")
-    labels = [path.name for path in paths]
-    if len(set(labels)) < len(labels):
-        labels = list(map(str, paths))
-    with ExitStack() as stack:
-        sources = []
-        for path, label in zip(paths, labels, strict=True):
-            names = ("standard input",) * 2 if str(path) == "-" else (str(path), label)
-            try:
-                sources.append(Source(stack.enter_context(rereadable(path)), *names))
-            except UnreadableError as error:
-                raise HistoryError(f"{names[0]} cannot be read: {error}") from None
-        yield sources
+def offset_of(record: Record) -> int:
+    """Return the offset of a record that has one."""
+    return record.offset or 0

@@ -1,291 +1,191 @@
-"""What was produced: each record with its attempts, and when they began and ended.
+"""What was produced: each record with its attempts, and the times by which it was stored.
 
-A record is told by topic, key and value. A client that sends it again makes another attempt, and
-each attempt may store it once: an indefinite one does, or does not, or does later.
+Topic, key and value identify a record. A client that sends it again makes another attempt, and each
+attempt may store one copy. A time is the number of a line.
 """
 
-import re
-from ast import literal_eval
 from bisect import bisect_left
-from collections import defaultdict
-from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import TYPE_CHECKING
 
-from malachi_model.checker.judge.history import Produce
+from malachi_model.checker.judge.anomalies import NEVER, Client, Outcome, Send, Spot, Subject
+from malachi_model.checker.judge.history import Produce, Promise
 
-NEVER = float("inf")
-"""The end of an attempt that has none, or that says nothing."""
+if TYPE_CHECKING:
+    from malachi_model.checker.judge.readings import Delivery
 
-MOST = 1 << 60
-"""As often as anybody asks."""
+SENDS = 10
+"""An anomaly lists so many attempts of its record."""
+Name = tuple[str, str | None, str]
 
-Named = tuple[str, str | None, str]
-"""A record by topic, key and value."""
+
+@dataclass(slots=True, eq=False)
+class Attempt:
+    """One produce call."""
+
+    client: Client
+    begun: int
+    records: list["Record"]
+    outcome: Outcome = "lost"
+    ended: int = 0
+
+    def send(self) -> Send:
+        """Return the attempt as an anomaly names it."""
+        ended = Spot(self.ended) if self.ended else None
+        return Send(self.client, Spot(self.begun), self.outcome, ended)
 
 
 @dataclass(slots=True, eq=False)
 class Queue:
-    """What was acknowledged of a key, in the order of that; a record once for each attempt."""
+    """The records of one key."""
 
-    records: list["Record"] = field(default_factory=list)
-    lines: list[int] = field(default_factory=list)
-    counts: list[int] = field(default_factory=list)
-    """In how many places the record has to stand from that line on."""
+    stored: list["Copy"] = field(default_factory=list)
+    """The copies that were certainly stored, in the order of `Copy.stored`."""
 
 
 @dataclass(slots=True, eq=False)
 class Record:
-    """One record, and all attempts at it."""
+    """A record that was sent or delivered."""
 
-    name: Named
+    name: Name
     queue: Queue
+    attempts: tuple[Attempt, ...] | list[Attempt] = ()
+    copies: tuple["Copy", ...] = ()
+    """One for each attempt that was not refused, in the order in which they would be stored."""
+
+    def subject(self) -> Subject:
+        """Return the record as an anomaly names it."""
+        return Subject(*self.name, tuple(each.send() for each in self.attempts[:SENDS]))
+
+
+@dataclass(slots=True, eq=False)
+class Copy:
+    """The first, second, ... place that a record may have in its queue."""
+
+    record: Record
+    number: int
+    """From 0."""
     begun: int
-    """The line on which the first attempt began."""
-    client: str
-    attempts: int = 0
-    """Those that may store it: they were not refused for certain."""
-    acknowledged: int = 0
-    """Attempts that were answered with success."""
-    first_acknowledged: float = NEVER
-    last_acknowledged: float = NEVER
-    most: int = 0
-    """In so many places of one stream it was delivered at most."""
-    delivered: float = NEVER
-    """The line on which it was delivered first."""
-    batch: int = -1
-    """The one attempt that has it, if others of the same key are in there too; else none."""
+    """It was not stored before this time."""
+    is_single: bool
+    """Whether only one attempt can have stored the record."""
+    batch: Attempt | None = None
+    """The attempt of a single copy."""
     index: int = 0
     """Its place in that attempt."""
-    previous: "Record | None" = None
-    """The one before it of the same key in that attempt."""
-    stands: int = 0
-    """In how many places it has to stand since its last acknowledgement."""
-    latest: int = 0
-    """The line on which the latest attempt began that was acknowledged."""
-    more_delivered: list[int] | None = None
-    """The lines on which it was first delivered in a second, third ... place of one stream."""
-    final: int = 0
-    """In how many places it stands in what was read to the end."""
+    previous: "Copy | None" = None
+    """The stored copy of the same key before it in its attempt, if that attempt is known."""
+    is_acknowledged: bool = False
+    delivered: float = NEVER
+    """When it was delivered first."""
+    last_asked: int = 0
+    """When the last page that holds it was asked for."""
+    due: float = NEVER
+    """When it was acknowledged, or delivered outside the final readings, whichever came first."""
+    stored: float = NEVER
+    """When it was acknowledged or delivered, whichever came first."""
+    is_in_final: bool = False
+    """Whether a final reading holds it."""
+    followed: tuple["Delivery", ...] = ()
+    """The deliveries of its key that readers got directly before it."""
 
     @property
     def ended(self) -> float:
-        """The line by which it stood for certain in all its places."""
-        return self.last_acknowledged if self.acknowledged == self.attempts else NEVER
+        """Return the time after which no copy of the record was stored."""
+        return self.stored if self.is_single else NEVER
 
-    def due(self, line: float) -> int:
-        """In how many places it has to stand from a line on."""
-        stands = self.stands if self.last_acknowledged < line else self.first_acknowledged < line
-        return max(stands, self.seen(line))
-
-    def seen(self, line: float) -> int:
-        """In how many places of one stream it was delivered before a line."""
-        return (self.delivered < line) + bisect_left(self.more_delivered or (), line)
-
-    def acknowledge(self, line: int, began: int) -> None:
-        """An attempt that began on one line is answered with success on another."""
-        self.acknowledged += 1
-        self.last_acknowledged = line
-        self.first_acknowledged = min(self.first_acknowledged, line)
-        if began >= self.latest:
-            # It adds one to those that were delivered before it began, whoever had sent them.
-            self.stands = max(self.stands, self.seen(began)) + 1
-            self.latest = began
-        else:
-            self.stands = max(self.stands, self.acknowledged)
+    def precedes(self, other: "Copy") -> bool:
+        """Return whether the produce calls show that it is before every copy of another record."""
+        if self.batch is not None and self.batch is other.batch:
+            return self.index < other.index
+        return self.ended < other.record.copies[0].begun
 
 
-@dataclass(slots=True)
 class Ledger:
-    """All records, by name and by key."""
+    """All records, by name."""
 
-    is_spread: bool = False
-    """Whether each record without a key is a queue of its own."""
-    records: dict[Named, Record] = field(default_factory=dict)
-    queues: dict[tuple[str, str | None], Queue] = field(default_factory=dict)
-    open: dict[int, tuple[int, list[Record]]] = field(default_factory=dict)
-    """The attempts that have not ended: the line on which each began, and its records."""
+    def __init__(self, promise: Promise) -> None:
+        self._promise = promise
+        self.records: dict[Name, Record] = {}
+        self._queues: dict[tuple[str, str | None], Queue] = {}
+        self._attempts: list[Attempt] = []
 
-    def begin(self, line: int, asked: Produce) -> None:
-        """An attempt begins."""
-        made = []
-        last: dict[Queue, Record] = {}
-        is_mixed = len(asked.records) > 1 and len({key for key, _ in asked.records}) < len(
-            asked.records
-        )
-        for index, (key, value) in enumerate(asked.records):
-            name = (asked.topic, key, value)
-            record = self.records.get(name)
-            if record is None:
-                record = Record(name, self._queue(asked.topic, key), line, asked.client)
-                self.records[name] = record
-                if is_mixed:
-                    record.batch, record.index = asked.id, index
-                    record.previous = last.get(record.queue)
-                    last[record.queue] = record
-            else:
-                record.batch = -1
-            record.attempts += 1
-            made.append(record)
-        self.open[asked.id] = line, made
+    def record(self, topic: str, key: str | None, value: str) -> Record:
+        """Return the record of this name. One that nobody sent has no attempts."""
+        name = topic, key, value
+        record = self.records.get(name)
+        if record is None:
+            queue = self._queues.get((topic, key))
+            if queue is None or self._is_spread(name):
+                queue = self._queues[topic, key] = Queue()
+            record = self.records[name] = Record(name, queue)
+        return record
 
-    def _queue(self, topic: str, key: str | None) -> Queue:
-        """The queue in which a new record stands."""
-        if key is None and self.is_spread:
-            return Queue()
-        queue = self.queues.get((topic, key))
-        if queue is None:
-            queue = self.queues[topic, key] = Queue()
-        return queue
+    def _is_spread(self, name: Name) -> bool:
+        return name[1] is None and self._promise.without_key == "spread"
 
-    def end(self, line: int, outcome: str, number: int) -> None:
-        """An attempt ends. One that says nothing stays open for ever."""
-        began, records = self.open.pop(number)
+    def begin(self, line: int, asked: Produce) -> Attempt:
+        """Note that a produce call begins. The caller sets its outcome."""
+        records = [self.record(asked.topic, key, value) for key, value in asked.records]
+        attempt = Attempt(asked.client, line, records)
         for record in records:
-            if outcome == "fail":
-                record.attempts -= 1
-            elif outcome == "ok":
-                record.acknowledge(line, began)
-                record.queue.records.append(record)
-                record.queue.lines.append(line)
-                record.queue.counts.append(record.stands)
+            if isinstance(record.attempts, list):
+                record.attempts.append(attempt)
+            else:  # a tuple is smaller, and most records are sent once
+                record.attempts = [*record.attempts, attempt] if record.attempts else (attempt,)
+        self._attempts.append(attempt)
+        return attempt
 
-
-Kind = Literal["lost", "duplicated", "reordered", "phantom", "position"]
-CLAUSES: dict[Kind, str] = {
-    "lost": "ROL-35",
-    "duplicated": "RDG-14",
-    "reordered": "RDG-14",
-    "phantom": "RDG-35",
-    "position": "RFR-33",
-}
-"""What each kind of anomaly breaks."""
-
-
-@dataclass(frozen=True, slots=True)
-class Anomaly:
-    """Something that no queue for each key explains."""
-
-    kind: Kind
-    line: int
-    """Where it shows."""
-    text: str
-    """Of a record, it begins with the record's value in quotes."""
-
-    @property
-    def value(self) -> str | None:
-        """The value of the record that it is about, if it is about one."""
-        found = re.match(r"""(['"])(?:\\.|[^\\])*?\1""", self.text)
-        return None if found is None else str(literal_eval(found[0]))
-
-
-def said(record: Record) -> str:
-    """A record for people."""
-    topic, key, value = record.name
-    of = "without a key" if key is None else f"of key {key!r}"
-    when = "" if record.first_acknowledged == NEVER else ", acknowledged"
-    return f"{value!r} {of} in {topic} (sent by {record.client} on line {record.begun}{when})"
-
-
-def sent_later(latest: dict[Queue, Record], record: Record) -> Record | None:
-    """Note a delivery. Answers an earlier one of its key that was sent after this one had ended."""
-    other = latest.setdefault(record.queue, record)
-    if record.begun > other.begun:
-        latest[record.queue] = record
-    return other if record.ended < other.begun else None
-
-
-def overtaken(record: Record, other: Record) -> str:
-    """That a record is delivered behind one that it should precede."""
-    is_together = record.batch >= 0 and record.batch == other.batch
-    why = "of the same produce" if is_together else "which was sent later"
-    return f"{said(record)} is delivered behind {said(other)}, {why}"
-
-
-def times(count: int) -> str:
-    """`once`, `twice`."""
-    return {1: "once", 2: "twice"}.get(count, f"{count:,} times")
-
-
-@dataclass(slots=True)
-class Ending:
-    """What the readings of a topic to its end show: what is missing there was lost."""
-
-    topic: str = ""
-    open: list[str] = field(default_factory=list)
-    """The streams that somebody began to read to the end, and never came there."""
-    until: int = 0
-    """The line on which the first of the ends was asked for."""
-    since: int = -1
-    """What was sent up to this line may stand before where a reading to the end began."""
-    excused: float = 0
-    """So many records may be missing, as they were told as passed."""
-    forgiven: set[Record] = field(default_factory=set)
-    """Records that are taken for those."""
-    unread: list[Record] = field(default_factory=list)
-    """Records that are neither shown nor missing for certain."""
-
-    def judge(self, record: Record, *, is_repeated: bool) -> Iterator[tuple[Record, Anomaly]]:
-        """A record of the topic, whose places in what was read to the end were counted."""
-        if record in self.forgiven:
-            return
-        due = record.due(NEVER if self.open else self.until)
-        if due <= record.final:
-            if record.acknowledged > (MOST if is_repeated and record.most else record.most):
-                self.unread.append(record)
-        elif self.excused >= 1:
-            self.excused -= 1
-        elif self.open or record.begun <= self.since:
-            self.unread.append(record)
-        else:
-            text = f"{said(record)} is not in what was read to the end"
-            if record.final:
-                stands = f"{said(record)} stands {times(record.final)} in what was read to the end"
-                how = "acknowledged" if record.acknowledged >= due else "delivered"
-                text = f"{stands}, and was {how} {times(due)}"
-            yield record, Anomaly("lost", self.until, text)
-
-
-class Readings:
-    """All that readers were given, and what it says of the records of a ledger."""
-
-    is_repeated = False
-    """Whether a page may hold again what was delivered before, so that nobody counts places."""
-
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
-        self._final: defaultdict[str, set[str]] = defaultdict(set)
-        """For each topic the streams that somebody began to read to the end."""
-        self.unplaced = 0
-        """Pages from cursors that nobody was answered."""
-        self.unread: list[Record] = []
-        """Records that may be there or lost."""
-        self.notes: list[str] = []
-        """Why they are neither."""
-
-    def _end(self, endings: Iterable[Ending]) -> Iterator[tuple[Record, Anomaly]]:
-        """Judge each record by how its topic was read to the end."""
-        topics = defaultdict(Ending, {each.topic: each for each in endings})
-        for record in self._ledger.records.values():
-            yield from topics[record.name[0]].judge(record, is_repeated=self.is_repeated)
-        for _, ending in sorted(topics.items()):
-            self.unread += ending.unread
-            self.notes += (
-                f"stream {stream} of {ending.topic} was not read to the end: "
-                "no page of its final reading is empty"
-                for stream in (ending.open if ending.unread else ())
+    def make_copies(self) -> None:
+        """Give each record its copies, once all outcomes are known."""
+        for record in self.records.values():
+            begins = [each.begun for each in record.attempts if each.outcome != "fail"]
+            record.copies = tuple(
+                Copy(record, number, begun, len(begins) == 1) for number, begun in enumerate(begins)
             )
 
+    def settle(self) -> None:
+        """Work out when each copy was stored, once all deliveries are known."""
+        for record in self.records.values():
+            self._acknowledge(record)
+            for copy in record.copies:
+                copy.stored = min(copy.due, copy.delivered)
+                if copy.number and self._is_spread(record.name):
+                    copy.due = copy.stored = NEVER  # it may be in another stream than the first
+                if copy.stored < NEVER:
+                    record.queue.stored.append(copy)
+        for queue in self._queues.values():
+            queue.stored.sort(key=lambda each: each.stored)
+        for attempt in self._attempts:
+            if attempt.outcome != "fail" and len(attempt.records) > 1:
+                link_batch(attempt)
 
-Stream = tuple[str, str]
-"""A topic, and the name of one of its streams."""
+    def _acknowledge(self, record: Record) -> None:
+        """An acknowledged attempt adds a copy to those that were delivered before it began."""
+        copies = record.copies[:1] if self._promise.is_repeating else record.copies
+        answers = sorted(
+            (each.ended, each.begun) for each in record.attempts if each.outcome == "ok"
+        )
+        count = latest = 0
+        for number, (ended, begun) in enumerate(answers[: len(copies)]):
+            copies[number].is_acknowledged = True
+            before, count = count, max(count, number + 1)
+            if begun >= latest:
+                seen = bisect_left(copies, float(begun), key=lambda each: each.delivered)
+                count, latest = max(before, seen) + 1, begun
+            for copy in copies[before:count]:
+                copy.due = min(copy.due, ended)
 
 
-def phantom(line: int, name: tuple[str, str | None, str], record: Record | None) -> Anomaly:
-    """A record that nobody can have stored."""
-    if record is not None:
-        text = f"{said(record)} is delivered, and every attempt was refused for certain"
-        return Anomaly("phantom", line, text)
-    topic, key, value = name
-    of = "without a key" if key is None else f"of key {key!r}"
-    return Anomaly("phantom", line, f"{value!r} {of} is delivered in {topic}: nobody had sent it")
+def link_batch(attempt: Attempt) -> None:
+    """Note the order of the records of one produce call."""
+    last: dict[Queue, Copy] = {}
+    for index, record in enumerate(attempt.records):
+        copy = record.copies[0]
+        if copy.is_single:
+            copy.batch, copy.index = attempt, index
+        elif attempt.outcome != "ok" or attempt.ended > record.copies[1].begun:
+            continue  # another attempt may have stored the first copy
+        copy.previous = last.get(record.queue)
+        if copy.stored < NEVER:
+            last[record.queue] = copy

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from malachi_model.checker.judge.anomalies import Anomaly
 from malachi_model.checker.judge.history import cursor
 from malachi_model.checker.judge.logs.events import (
     KIND_OF,
@@ -26,7 +27,6 @@ from malachi_model.checker.judge.logs.judging import Judge
 from malachi_model.checker.judge.logs.report import Report, Sign, Violation
 from malachi_model.checker.judge.logs.stamped import first_stamp
 from malachi_model.checker.judge.logs.stamps import EMPTY, read_stamp
-from malachi_model.checker.judge.records import Anomaly
 from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.forms import form_of
 from malachi_model.checker.protocol.terms import MalformedError

@@ -1,0 +1,238 @@
+"""What a history shows: anomalies with their records and readers, and how much was judged."""
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
+
+from malachi_model.checker.exits import Exit
+from malachi_model.checker.wording import counted
+
+Kind = Literal["lost", "duplicated", "reordered", "phantom", "position"]
+Outcome = Literal["ok", "fail", "lost"]
+NEVER = float("inf")
+"""The time of what does not happen, or is not known to."""
+LONGEST = 100
+"""A report shows so many characters of a value or a name."""
+
+
+def brief(text: str) -> str:
+    """Return a string of the user, shortened if it is long."""
+    return text if len(text) <= LONGEST else f"{text[:LONGEST]}... ({len(text):,} characters)"
+
+
+class Spot(NamedTuple):
+    """A line of the input. `file` is empty where there is only one."""
+
+    line: int
+    file: str = ""
+
+    def __str__(self) -> str:
+        return f"line {self.line} of {self.file}" if self.file else f"line {self.line}"
+
+
+class Client(NamedTuple):
+    """A client, and the node that it asked, if the history names it."""
+
+    name: str
+    node: str | None = None
+
+    def __str__(self) -> str:
+        return brief(self.name) + ("" if self.node is None else f" through {brief(self.node)}")
+
+
+class Sighting(NamedTuple):
+    """The answer in which a reader saw an anomaly."""
+
+    spot: Spot
+    reader: Client
+    stream: str
+
+
+class Send(NamedTuple):
+    """An attempt to produce a record."""
+
+    producer: Client
+    spot: Spot
+    outcome: Outcome
+    ended: Spot | None = None
+
+
+class Subject(NamedTuple):
+    """The record that an anomaly is about."""
+
+    topic: str
+    key: str | None
+    value: str
+    sends: tuple[Send, ...] = ()
+    """The first attempts to produce it."""
+    offset: int | None = None
+
+    def __str__(self) -> str:
+        said = repr(brief(self.value))
+        if self.key is not None:
+            said += f" of key {brief(self.key)!r}"
+        if self.offset is not None:
+            said += f" at offset {self.offset}"
+        said += f" in {brief(self.topic)}"
+        if not self.sends:
+            return said
+        acknowledged = ", acknowledged" * any(each.outcome == "ok" for each in self.sends)
+        producer, spot, *_ = self.sends[0]
+        return f"{said} (sent by {brief(producer.name)} on {spot}{acknowledged})"
+
+
+@dataclass(slots=True)
+class Anomaly:
+    """Something that a reader saw, and that no correct log explains."""
+
+    kind: Kind
+    record: Subject | None
+    how: str
+    """What the first reader saw."""
+    sightings: dict[Client, Sighting]
+    """The first sighting of each reader."""
+    related: tuple[Spot, ...] = ()
+    """The other lines that `how` relies on."""
+
+    @property
+    def first(self) -> Sighting:
+        """Return the earliest sighting."""
+        return min(self.sightings.values(), key=lambda each: each.spot)
+
+    @property
+    def line(self) -> int:
+        """Return the line of the earliest sighting."""
+        return self.first.spot.line
+
+    @property
+    def value(self) -> str | None:
+        """Return the whole value of the record, if the anomaly is about one."""
+        return None if self.record is None else self.record.value
+
+    @property
+    def text(self) -> str:
+        """Return the anomaly as a sentence."""
+        return self.how if self.record is None else f"{self.record} {self.how}"
+
+
+class Anomalies:
+    """Collects one anomaly for each kind and record, however many readers saw it."""
+
+    def __init__(self) -> None:
+        self._found: dict[tuple[Kind, Hashable], tuple[Spot, Anomaly]] = {}
+
+    def add(
+        self,
+        kind: Kind,
+        about: Hashable,
+        record: Subject | None,
+        seen: Sighting,
+        how: str,
+        *related: Spot,
+    ) -> None:
+        """Note a sighting. Those with the same `kind` and `about` are one anomaly."""
+        first, known = self._found.get((kind, about), (seen.spot, None))
+        sightings = {} if known is None else known.sightings
+        if seen.spot <= sightings.get(seen.reader, seen).spot:
+            sightings[seen.reader] = seen
+        if known is None or seen.spot < first:
+            self._found[kind, about] = seen.spot, Anomaly(kind, record, how, sightings, related)
+
+    def has(self, kind: Kind, about: Hashable) -> bool:
+        """Return whether such an anomaly was noted."""
+        return (kind, about) in self._found
+
+    def in_order(self) -> list[Anomaly]:
+        """Return the anomalies in the order of their lines."""
+        return [each for _, each in sorted(self._found.values(), key=lambda each: each[0])]
+
+
+class TooMuchWorkError(Exception):
+    """Comparing the readers takes more steps than the size of the history justifies."""
+
+    def __str__(self) -> str:
+        return "too many readers lack too many records: not all of them were compared"
+
+
+class Effort:
+    """Keeps time and memory in proportion to the input where many readers lack many records."""
+
+    FREE = 5_000_000
+    PER_RECORD = 30
+    KEPT = 10
+    """What a missing record costs that is kept for the report."""
+
+    def __init__(self, records: int) -> None:
+        self._left = self.FREE + self.PER_RECORD * records
+
+    def spend(self, steps: int = 1) -> None:
+        """Count steps. Raises TooMuchWorkError."""
+        self._left -= steps
+        if self._left < 0:
+            raise TooMuchWorkError
+
+
+@dataclass(slots=True)
+class Verdict:
+    """The result of judging a history."""
+
+    events: int = 0
+    faults: int = 0
+    """Lines that note a fault."""
+    calls: defaultdict[str, Counter[Outcome]] = field(default_factory=lambda: defaultdict(Counter))
+    """How the calls of each kind ended."""
+    produced: int = 0
+    """Records in produce calls."""
+    acknowledged: int = 0
+    """Records in produce calls that succeeded."""
+    confirmed: int = 0
+    """Acknowledged records that were delivered."""
+    delivered: int = 0
+    """Records in pages."""
+    skipped: int = 0
+    """Records that a final reading lacks, and that a reported skip excuses."""
+    unread: int = 0
+    """Records that may be stored or lost: no reading to the end shows which."""
+    earlier: int = 0
+    """Records from before the history, which are not judged."""
+    unplaced: int = 0
+    """Readings that begin at a cursor whose place is not known."""
+    final_readings: int = 0
+    finished_readings: int = 0
+    """Final readings that reached the end."""
+    anomalies: list[Anomaly] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    """Sentences that help to understand the verdict."""
+    cut: str = ""
+    """Why the end of the file is missing, if it is."""
+    unfinished: str = ""
+    """Why the judge gave up, if it did."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Return whether no record was sent or read."""
+        return not self.produced and not self.delivered
+
+    def doubts(self) -> Iterable[str]:
+        """Yield the reasons why a history without an anomaly does not pass."""
+        if self.unfinished:
+            yield self.unfinished
+        if self.unread:
+            them = "it" if self.unread == 1 else "them"
+            records = counted(self.unread, "record")
+            yield f"{records} may be lost: no reading to the end shows {them}"
+        elif not self.acknowledged:
+            yield "nothing was acknowledged"
+        elif not self.confirmed:
+            yield "no acknowledged record was delivered"
+
+    def exit(self) -> Exit:
+        """Return the exit code. 0 needs an acknowledged record that was delivered."""
+        if self.anomalies:
+            return Exit.BROKEN
+        if self.cut:
+            return Exit.USAGE
+        if self.is_empty:
+            return Exit.NOTHING
+        return Exit.UNDETERMINED if any(self.doubts()) else Exit.OK

@@ -1,0 +1,134 @@
+"""Reads the forms of an EDN file, each with its line, in bounded memory.
+
+The library parses. It needs some hundred bytes for each character of a string and each element of
+a vector, so it is given a few forms at a time, and no long string.
+"""
+
+import re
+from collections.abc import Iterator
+from hashlib import blake2b
+from typing import Any
+
+import edn_format
+
+from malachi_model.checker.judge.anomalies import LONGEST, brief
+from malachi_model.checker.judge.sources import WHOLE_BYTES, HistoryError, Source, joined
+
+PIECE = 1 << 17
+"""The library is given about so many characters at once, as it begins slowly."""
+FORM = 1 << 20
+"""The longest form that is read, without its long strings."""
+STRING = 1_000
+"""A longer string is replaced by its beginning and a hash."""
+TOKEN = re.compile(r'[\[\](){}]|"(?:[^"\\]++|\\.)*+"?|;.*+|\\.')
+OPENING = re.compile(r"(?:\s|;.*+)*+([\[(])")
+BLANK = re.compile(r"(?:[\s,]++|;.*+)*+")
+TAG = re.compile(r"#([A-Za-z][\w.*+!?$%&=<>/-]*)")
+BUILT_IN = frozenset({"inst", "uuid"})
+CLOSING = {"[": "]", "(": ")"}
+
+
+def forms(source: Source) -> Iterator[tuple[int, Any]]:
+    """Yield the forms of a file, or those in the one vector that it holds. Raises HistoryError."""
+    piece: list[tuple[int, str]] = []
+    size = 0
+    for line, text in texts(source):
+        piece.append((line, text))
+        size += len(text)
+        if size > PIECE:
+            yield from parsed_piece(source, piece)
+            piece, size = [], 0
+    yield from parsed_piece(source, piece)
+
+
+def texts(source: Source) -> Iterator[tuple[int, str]]:
+    """Yield the text of each form with its line. Raises HistoryError."""
+    text = joined(source.lines(WHOLE_BYTES))
+    at, end = 0, len(text.rstrip())
+    if opening := OPENING.match(text):
+        closing = CLOSING[opening[1]]
+        if text[end - 1] != closing:
+            raise HistoryError(f"{source.name} was cut off: it does not end in {closing}")
+        at, end = opening.end(), end - 1
+    line, counted = 1, 0
+    while (blank := BLANK.match(text, at, end)) and (at := blank.end()) < end:
+        line, counted = line + text.count("\n", counted, at), at
+        try:
+            form, at = form_at(text, at, end)
+        except ValueError as error:
+            raise source.error(line, str(error)) from None
+        yield line, form
+
+
+def form_at(text: str, start: int, end: int) -> tuple[str, int]:
+    """Return the form that begins at a place, and where it ends. Raises ValueError."""
+    parts, copied, depth, stop, dropped = [], start, 0, end, 0
+    for token in TOKEN.finditer(text, start, end):
+        at, to = token.span()
+        if text[at] in "[({":
+            depth += 1
+        elif text[at] in "])}":
+            depth -= 1
+            if depth < 1:
+                stop = to
+                break
+        elif text[at] == '"' and to - at > STRING:
+            parts += [text[copied:at], shortened(token[0])]
+            copied, dropped = to, dropped + to - at - LONGEST
+        if to - start - dropped > FORM:
+            break
+    if stop - start - dropped > FORM:
+        raise ValueError(f"a bracket is not closed, or the form is longer than {FORM >> 20} MiB")
+    return "".join([*parts, text[copied:stop]]), stop
+
+
+def shortened(string: str) -> str:
+    """Return a short string literal that is equal only for equal ones."""
+    digest = blake2b(string.encode("utf-8", "surrogateescape"), digest_size=12).hexdigest()
+    begin = re.sub(r'[\\"]', "", string[: LONGEST // 2])
+    return f'"{begin}... (hash {digest})"'
+
+
+def parsed_piece(source: Source, piece: list[tuple[int, str]]) -> Iterator[tuple[int, Any]]:
+    """Yield the forms of some texts. One that cannot be read is found by halving."""
+    if not piece:
+        return
+    try:
+        found = parsed("\n".join(text for _, text in piece))
+    except ValueError as error:
+        if len(piece) == 1:
+            said = " ".join(str(error).split()).replace("EOF Reached", "a bracket is not closed")
+            raise source.error(piece[0][0], f"it is no EDN ({brief(said)})") from None
+        found = []
+    if len(piece) == 1:
+        yield from ((piece[0][0], each) for each in found)
+    elif len(found) == len(piece):
+        yield from zip((line for line, _ in piece), found, strict=True)
+    else:
+        yield from parsed_piece(source, piece[: len(piece) // 2])
+        yield from parsed_piece(source, piece[len(piece) // 2 :])
+
+
+def parsed(text: str) -> list[Any]:
+    """Return all forms of a text. Raises ValueError."""
+    for tag in set(TAG.findall(text)) - BUILT_IN:
+        edn_format.add_tag(tag, untagged)
+    try:
+        found: list[Any] = edn_format.loads_all(text, write_ply_tables=False)
+    except (ArithmeticError, AttributeError, LookupError, NotImplementedError, TypeError) as error:
+        raise ValueError(str(error)) from None
+    except RecursionError:
+        raise ValueError("nested too deeply") from None
+    return found
+
+
+def untagged(element: object) -> object:
+    """Return an element without its tag: histories are read for their maps alone."""
+    return element
+
+
+def name_of(term: object) -> str:
+    """Return a keyword, symbol, string or number as a string: JSON has `"ok"` for `:ok`."""
+    if isinstance(term, edn_format.Keyword):
+        return str(term.name)
+    return term.removeprefix(":") if isinstance(term, str) else str(term)

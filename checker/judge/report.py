@@ -1,0 +1,165 @@
+"""The verdict on a history, as text and as JSON."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+
+from malachi_model.checker.exits import Exit
+from malachi_model.checker.judge.anomalies import (
+    Anomaly,
+    Client,
+    Kind,
+    Outcome,
+    Sighting,
+    Spot,
+    Subject,
+    Verdict,
+    brief,
+)
+from malachi_model.checker.wording import counted
+
+SHOWN = 10
+"""The text lists so many anomalies of each kind, and so many readers."""
+OUTCOMES: dict[Outcome, str] = {"ok": "acknowledged", "fail": "refused", "lost": "unknown"}
+RESULTS = {
+    Exit.OK: "no anomaly",
+    Exit.BROKEN: "anomalies",
+    Exit.USAGE: "cut off",
+    Exit.UNDETERMINED: "undecided",
+    Exit.NOTHING: "nothing to judge",
+}
+
+
+def lines(verdict: Verdict) -> Iterator[str]:
+    """Yield the report for people."""
+    counts: Counter[Kind] = Counter()
+    readers: defaultdict[Client, Counter[Kind]] = defaultdict(Counter)
+    for each in verdict.anomalies:
+        counts[each.kind] += 1
+        for reader in each.sightings:
+            readers[reader][each.kind] += 1
+        if counts[each.kind] <= SHOWN:
+            yield f"{each.first.spot}: {each.kind}: {each.text}"
+    for kind, count in sorted(counts.items()):
+        if count > SHOWN:
+            yield f"and {count - SHOWN:,} more {kind}"
+    for reader, own in list(readers.items())[:SHOWN]:
+        yield f"seen by {reader}: {listed(own)}"
+    if len(readers) > SHOWN:
+        yield f"and by {len(readers) - SHOWN:,} more readers"
+    yield from reasons(verdict)
+    yield from verdict.notes
+    yield from summary(verdict)
+    yield (
+        f"{counted(verdict.events, 'event')}: {counted(verdict.produced, 'record')} sent, "
+        f"{verdict.delivered:,} delivered; {listed(counts) or RESULTS[verdict.exit()]}"
+    )
+
+
+def reasons(verdict: Verdict) -> list[str]:
+    """Return what is undecided. Beside anomalies, the lack of evidence needs no line."""
+    is_told = verdict.unread or verdict.unfinished or not (verdict.anomalies or verdict.is_empty)
+    return list(verdict.doubts()) if is_told else []
+
+
+def summary(verdict: Verdict) -> Iterator[str]:
+    """Yield how the calls ended, and how much was judged."""
+    for op in sorted(verdict.calls, key=lambda each: (each != "produce", each != "consume", each)):
+        words = OUTCOMES if op in {"produce", "commit"} else OUTCOMES | {"ok": "answered"}
+        ended = ", ".join(f"{verdict.calls[op][each]:,} {word}" for each, word in words.items())
+        yield f"{op} calls: {ended}"
+    acknowledged = counted(verdict.acknowledged, "acknowledged record")
+    parts = [f"{verdict.confirmed:,} of {acknowledged} delivered"]
+    if verdict.final_readings:
+        readings = counted(verdict.final_readings, "final reading")
+        parts.append(f"{verdict.finished_readings:,} of {readings} reached the end")
+    else:
+        parts.append("no final reading")
+    for count, noun, what in (
+        (verdict.skipped, "record", "in reported skips"),
+        (verdict.earlier, "record", "from before the history left out"),
+        (verdict.unplaced, "reading", "from a cursor whose place is not known"),
+        (verdict.faults, "fault", "noted"),
+    ):
+        if count:
+            parts.append(f"{counted(count, noun)} {what}")
+    yield "judged: " + "; ".join(parts)
+
+
+def listed(counts: Counter[Kind]) -> str:
+    """Return `2 lost, 1 phantom`."""
+    return ", ".join(f"{count:,} {kind}" for kind, count in sorted(counts.items()))
+
+
+def content(verdict: Verdict) -> dict[str, object]:
+    """Return the report for programs."""
+    return {
+        "result": RESULTS[verdict.exit()],
+        "events": verdict.events,
+        "faults": verdict.faults,
+        "calls": {
+            op: {word: ended[each] for each, word in OUTCOMES.items()}
+            for op, ended in sorted(verdict.calls.items())
+        },
+        "records": {
+            "sent": verdict.produced,
+            "acknowledged": verdict.acknowledged,
+            "confirmed": verdict.confirmed,
+            "delivered": verdict.delivered,
+            "skipped": verdict.skipped,
+            "undecided": verdict.unread,
+            "earlier": verdict.earlier,
+        },
+        "readings": {
+            "final": verdict.final_readings,
+            "finished": verdict.finished_readings,
+            "unplaced": verdict.unplaced,
+        },
+        "anomalies": [anomaly_content(each) for each in verdict.anomalies],
+        "undecided": reasons(verdict),
+        "notes": [*verdict.notes, *filter(None, [verdict.cut])],
+    }
+
+
+def anomaly_content(anomaly: Anomaly) -> dict[str, object]:
+    """Return an anomaly, with the first sighting at the top and all of them in `seen`."""
+    seen: Iterable[Sighting] = sorted(anomaly.sightings.values(), key=lambda each: each.spot)
+    return {
+        "kind": anomaly.kind,
+        **sighting_content(anomaly.first),
+        "text": anomaly.text,
+        "record": anomaly.record and record_content(anomaly.record),
+        "seen": [sighting_content(each) for each in seen],
+        "related": [spot_content(each) for each in anomaly.related],
+    }
+
+
+def record_content(record: Subject) -> dict[str, object]:
+    """Return a record with the attempts to produce it."""
+    return {
+        "topic": brief(record.topic),
+        "key": record.key and brief(record.key),
+        "value": brief(record.value),
+        "offset": record.offset,
+        "sends": [
+            {
+                **spot_content(each.spot),
+                "producer": brief(each.producer.name),
+                "node": each.producer.node and brief(each.producer.node),
+                "outcome": OUTCOMES[each.outcome],
+                "ended": each.ended and each.ended.line,
+            }
+            for each in record.sends
+        ],
+    }
+
+
+def sighting_content(seen: Sighting) -> dict[str, object]:
+    """Return who saw an anomaly, and where."""
+    name, node = seen.reader
+    said = {"reader": brief(name), "node": node and brief(node), "stream": brief(seen.stream)}
+    return spot_content(seen.spot) | said
+
+
+def spot_content(spot: Spot) -> dict[str, object]:
+    """Return a line, with its file if there are several."""
+    return {"line": spot.line, "file": spot.file or None}

@@ -1,0 +1,418 @@
+"""Kinds of histories that are easy to judge wrongly, each in several spellings."""
+
+import json
+import re
+import tarfile
+import tracemalloc
+from itertools import permutations
+from pathlib import Path
+from random import Random
+
+import edn_format
+import pytest
+
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.judge import edn
+from malachi_model.checker.judge.anomalies import Effort
+from malachi_model.checker.judge.sources import Cutoff, HistoryError, Source
+from tests import foreign_histories as foreign
+from tests.client_histories import consume, page, produce, whole
+from tests.foreign_histories import consumer_log, written
+from tests.generated_histories import Cluster, judged
+from tests.schemas import validator
+from tests.test_conform_history import sent
+from tests.test_conform_history_formats import ALL, SENT, THREE, ops, polled, producer, stored
+
+with tarfile.open(Path(__file__).parent / "data" / "histories" / "reported.tar.xz") as archive:
+    TEXTS = {each.name: archive.extractfile(each).read().decode() for each in archive}
+
+
+@pytest.fixture
+def judge(tmp_path, capsys):
+    """Judge files, given by name, as text or as lines; the exit code, and the report or error."""
+
+    def judging(*given, form="json"):
+        arguments = []
+        for number, each in enumerate(given):
+            text = TEXTS.get(each, each) if isinstance(each, str) else written(each)
+            path = tmp_path / f"{number}.log"
+            path.write_text(text)
+            arguments.append(each if each == "--complete" else str(path))
+        code = run(["conform", "history", "--format", form, *arguments])
+        out, error = capsys.readouterr()
+        if form == "text" or not out:
+            return code, out + error
+        validator("conform-history").validate(json.loads(out))
+        return code, json.loads(out)
+
+    return judging
+
+
+def lines_of(name):
+    return [json.loads(line) for line in TEXTS[name].splitlines()]
+
+
+def kinds(report):
+    return {each["kind"] for each in report["anomalies"]}
+
+
+def readers(report):
+    return {(seen["reader"], seen["node"]) for each in report["anomalies"] for seen in each["seen"]}
+
+
+ROWS = {
+    "cluster-all-refused.jsonl": 3,
+    "dead.edn": 3,
+    "cluster-two-nodes-blind.jsonl": 1,
+    "patched-no-fence.jsonl": 1,
+    "duplicate-meets-expiry.jsonl": 0,
+    "cluster-follower-restart.jsonl": 1,
+    "one-final-poll-a.edn": 3,
+    "history-number-values.jsonl": 1,
+    "history-number-client.jsonl": 1,
+    "history-without-keys.jsonl": 1,
+    "history-array.json": 1,
+    "one-node-calm.jsonl": 0,
+    "one-node-split-merge.jsonl": 0,
+    "patched-fence.jsonl": 0,
+    "one-node-restart.jsonl": 1,
+    "one-node-retention.jsonl": 1,
+    "--complete old-p.log old-c.log": 1,
+    "old-p.log old-c.log": 3,
+    "used-p.log used-c.log": 0,
+    "--complete used-c.log used-p.log": 0,
+    "--complete p.log late-p.log c.log": 1,
+    "chatty-p.log c.log": 0,
+    "compose-p.log compose-c.log": 0,
+}
+
+
+@pytest.mark.parametrize(("given", "right"), ROWS.items())
+def test_a_reported_history_has_its_right_answer_and_cites_no_clause(judge, given, right):
+    code, report = judge(*given.split())
+
+    assert (code, kinds(report)) == (right, {"lost"} if right == 1 else set())
+    code, text = judge(*given.split(), form="text")
+    assert (code, re.search(r"[A-Z]{3}-\d", text)) == (right, None)
+
+
+def without_cursors(lines, way):
+    """The same calls by clients that do not know from where they read."""
+    for line in lines:
+        if "from" in line and (way != "first" or line["from"] in ("start", 0)):
+            kept = {name: value for name, value in line.items() if name != "from"}
+            yield kept if way == "missing" else kept | {"from": None}
+        else:
+            yield line
+
+
+@pytest.mark.parametrize("name", [each for each in ROWS if each.endswith(".jsonl")])
+def test_another_spelling_has_the_same_verdict(judge, name):
+    header, *events, footer = lines = lines_of(name)
+    notes = [{"fault": "kill", "node": "m1"}, {"nemesis": "heal", "time": 3}, {"op": "pause"}]
+    spellings = [
+        json.dumps(lines),
+        json.dumps(lines, indent=1),
+        *(list(without_cursors(lines, way)) for way in ("first", "null", "missing")),
+        [header, *notes, *events, footer],
+        [header, *events, *notes, {"footer": {"events": len(events) + 3}}],
+    ]
+
+    for each in spellings:
+        code, report = judge(each)
+        assert (code, kinds(report)) == (ROWS[name], {"lost"} if code == 1 else set())
+    assert report["faults"] == 3
+
+
+def test_a_summary_counts_how_the_calls_ended(judge):
+    _, report = judge("cluster-all-refused.jsonl")
+
+    assert report["calls"]["produce"] == {"acknowledged": 0, "refused": 10, "unknown": 14}
+    assert report["undecided"] == ["nothing was acknowledged"]
+    _, text = judge("dead.edn", form="text")
+    assert "produce calls: 0 acknowledged, 0 refused, 1 unknown" in text
+    assert "no anomaly" not in text
+
+
+def test_a_history_in_which_all_records_expired_unread_shows_nothing(judge):
+    reading = [consume(8, final=True), page(8, 2, skipped=2)]
+
+    code, report = judge(whole(*sent("1", "2"), *reading))
+
+    assert (code, report["undecided"]) == (3, ["no acknowledged record was delivered"])
+
+
+@pytest.mark.parametrize("order", list(permutations(["m1", "m2", "m3"])))
+@pytest.mark.parametrize("is_one_client", [False, True])
+def test_blind_nodes_are_named_in_any_order(judge, order, is_one_client):
+    lines = lines_of("cluster-two-nodes-blind.jsonl")
+    pairs = [(line, lines[at + 1]) for at, line in enumerate(lines) if line.get("final")]
+    before = lines[: lines.index(pairs[0][0])]
+    pairs.sort(key=lambda pair: order.index(pair[0]["frontend"]))
+    for asked, _ in pairs if is_one_client else ():
+        asked["client"] = "audit"
+
+    code, report = judge([*before, *(line for pair in pairs for line in pair), lines[-1]])
+
+    assert (code, len(report["anomalies"])) == (1, 40)
+    assert {node for _, node in readers(report)} == {"m2", "m3"}
+
+
+def final_polls(process, pairs):
+    assign = [f"{process} {kind} assign [7], :seek-to-beginning? true" for kind in ("invoke", "ok")]
+    text = ops(*assign) + polled(process, pairs) + polled(process, "") * 3
+    return text.replace(":f ", f':node "n{process}", :f ')
+
+
+@pytest.mark.parametrize("pairs", ["", "[0 0] [1 1]"])
+def test_a_blind_process_of_jepsen_is_named_in_any_order(judge, pairs):
+    for one, other in permutations([final_polls(1, "[0 0] [1 1] [2 2]"), final_polls(2, pairs)]):
+        code, report = judge(THREE + one + other)
+
+        assert (code, kinds(report), readers(report)) == (1, {"lost"}, {("process 2", "n2")})
+
+
+def test_final_readers_that_differ_in_an_unacknowledged_record_decide_nothing(judge):
+    def reading(number, *values):
+        first, second = (consume(number, at, final=True, client=number) for at in (0, len(values)))
+        return [first, page(number, len(values), *values), second, page(number, len(values))]
+
+    for one, other in permutations([reading(8, "1"), reading(9, "1", "2")]):
+        assert judge(whole(*sent("1"), produce(1, "2"), *one, *other))[0] == 3
+    begun = THREE + ops("5 invoke send [[:send 7 3]]")
+    three = "[0 0] [1 1] [2 2]"
+    for one, other in permutations([final_polls(1, three), final_polls(2, three + " [3 3]")]):
+        assert judge(begun + one + other)[0] == 3
+
+
+def test_an_anomaly_names_its_reader_node_record_and_lines(judge):
+    _, report = judge("cluster-follower-restart.jsonl")
+
+    first = report["anomalies"][0]
+    assert (first["reader"], first["node"], first["line"]) == ("final-m1", "m1", 101)
+    assert (first["record"]["value"], first["related"][0]["line"]) == ("p1-0", 6)
+    (send,) = first["record"]["sends"]
+    assert (send["producer"], send["node"], send["line"]) == ("p1", "m1", 2)
+    assert "final-m1 through m1" in judge("cluster-follower-restart.jsonl", form="text")[1]
+
+
+def test_only_the_reader_that_got_the_wrong_order_is_blamed(judge):
+    right = [consume(8, client="good"), page(8, 2, "1", "2")]
+    wrong = [consume(9, client="bad"), page(9, 2, "2", "1")]
+
+    for one, other in permutations([right, wrong]):
+        _, report = judge(whole(*sent("1", "2"), *one, *other))
+        assert (kinds(report), readers(report)) == ({"reordered"}, {("bad", None)})
+
+
+def test_offsets_that_are_used_twice_are_a_loss_and_nothing_else(judge):
+    sends = SENT + producer(stored("x", 2), stored("y", 3))
+    logs = consumer_log(ALL, [2], 0), consumer_log([*ALL[:2], (2, "x"), (3, "y")], [2], 100)
+
+    for one, other in permutations(logs):
+        code, report = judge(sends, one, other)
+        assert (code, kinds(report), len(report["anomalies"])) == (1, {"lost"}, 4)
+    code, report = judge(SENT + producer(stored("3", 3)), logs[0])
+    assert (code, kinds(report)) == (1, {"lost"})
+
+
+@pytest.mark.parametrize("value", ["p0-0", "p1-30", "p0-62"])
+def test_going_back_to_a_commit_does_not_explain_a_record_twice_in_a_page(judge, value):
+    lines = lines_of("one-node-split-merge.jsonl")
+    for line in (each for each in lines if "ok" in each and "records" in each):
+        line["records"] = [r for r in line["records"] for _ in range(1 + (r["value"] == value))]
+
+    code, report = judge(lines)
+
+    assert (code, [each["kind"] for each in report["anomalies"]]) == (1, ["duplicated"])
+
+
+def test_a_reading_that_may_not_have_ended_gets_no_advice_to_call_it_complete(judge):
+    assert "--complete" not in judge("one-final-poll-a.edn", form="text")[1]
+
+
+def test_unreported_retention_leaves_a_missing_beginning_open_and_nothing_else(judge):
+    lines = lines_of("one-node-retention.jsonl")
+    assert '"retention": "unreported"' in judge(lines)[1]["notes"][0]
+    lines[0]["retention"] = "unreported"
+
+    assert judge(lines)[0] == 3
+    records = lines[-4]["records"]
+    for at in range(4, len(records)):  # the first four were sent at the same time
+        lines[-4]["records"] = records[:at] + records[at + 1 :]
+        code, report = judge(lines)
+        assert (code, [each["record"]["value"] for each in report["anomalies"]]) == (
+            1,
+            [records[at]["value"]],
+        )
+
+
+def test_unreported_retention_may_overtake_a_reader_but_brings_no_record_back(judge):
+    slow = [*sent("1", "2", "3"), consume(6), page(6, 1, "1"), consume(7, 1), page(7, 3, "3")]
+    for values, right in (("3", 3), ("23", 1)):
+        last = [consume(8, final=True), page(8, 3, *values), consume(9, 3, final=True), page(9, 3)]
+        header, *rest = whole(*slow, *last)
+        assert judge([header | {"retention": "unreported"}, *rest])[0] == right
+
+
+def test_a_sound_cluster_with_unreported_retention_is_never_blamed():
+    for seed in range(500):
+        cluster = Cluster(seed, shape="duplicates with expiry")
+        header, *lines = cluster.history()
+        for line in lines:
+            line.pop("skipped", None)
+
+        assert judged([header | {"retention": "unreported"}, *lines]).anomalies == [], seed
+
+
+def test_a_reported_skip_excuses_nothing_after_a_record_of_a_later_page(judge):
+    first = [consume(8), page(8, 2, "2", skipped="unknown"), consume(9, 2)]
+
+    assert judge(whole(*sent(*"12345"), *first, page(9, 5, "3", "5")))[0] == 1
+    assert judge(whole(*sent(*"12345"), *first, page(9, 5, "4", "5")))[0] == 3
+
+
+def test_members_of_a_group_take_turns_without_knowing_their_cursors(judge):
+    def turn(number, client, *values, **more):
+        commit = {"invoke": number, "client": client, "op": "commit", "group": "g", "topic": "t"}
+        fetch = [consume(number, None, client=client, **more), page(number, number, *values)]
+        return [*fetch, commit | {"stream": "0", "cursor": number}, {"ok": number}]
+
+    begun = [*sent("1", "2", "3", "4"), *turn(5, "a", "1"), *turn(6, "b", "2")]
+    end = turn(9, "b", final=True)
+
+    assert judge(whole(*begun, *turn(7, "a", "3"), *turn(8, "b", "4", final=True), *end))[0] == 0
+    code, report = judge(whole(*begun, *turn(7, "a", "4"), *end))
+    assert (code, [each["record"]["value"] for each in report["anomalies"]]) == (1, ["3"])
+
+
+def test_records_of_an_earlier_run_are_left_out_where_the_header_says_so(judge):
+    header, *rest = whole(*sent("1"), consume(9), page(9, 2, "old", "1"))
+
+    code, report = judge([header, *rest])
+    assert (code, '"topics": "used"' in report["notes"][0]) == (1, True)
+    code, report = judge([header | {"topics": "used"}, *rest])
+    assert (code, report["records"]["earlier"]) == (0, 1)
+    rest[-2] = page(9, 2, "1", "old")
+    assert judge([header | {"topics": "used"}, *rest])[0] == 1
+
+
+@pytest.mark.parametrize("fault", [None, "lost", "all lost", "swapped", "doubled", "a stranger"])
+def test_equal_values_of_an_earlier_run_change_no_verdict(judge, fault):
+    random, old = Random(f"used {fault}"), [(at, f"v{at}") for at in range(5)]
+    for _ in range(8):
+        told = foreign.story(random, fault)
+        told.sent = [(value, how, at if at is None else at + 5) for value, how, at in told.sent]
+        told.early, told.late = [], [*old, *((at + 5, value) for at, value in told.late)]
+        kafka = "--complete", foreign.producer_log(told), consumer_log(told.late, told.pages, 0)
+
+        assert judge(*kafka)[0] == judge(foreign.operations(told))[0] == bool(fault), told
+
+
+@pytest.mark.parametrize(("name", "line"), [("p.log", 1), ("p.log", 6), ("c.log", 4)])
+def test_a_log_that_counts_more_than_it_shows_is_refused(judge, name, line):
+    texts = {each: TEXTS[each].splitlines(keepends=True) for each in ("p.log", "c.log")}
+    del texts[name][line]
+
+    for given in (map("".join, texts.values()), ("hole-p.log", "hole-c.log")):
+        code, error = judge("--complete", *given)
+        assert (code, error.endswith("lines are missing\n")) == (2, True)
+
+
+@pytest.mark.parametrize(
+    "prefixed",
+    [
+        lambda name, line: f"{name}-1  | {line}",
+        lambda name, line: f"\x1b[36m{name}_1  |\x1b[0m 2031-04-02T10:00:00.1Z {line}",
+        lambda name, line: f"[pod/{name}-0/main] {line}",
+    ],
+)
+def test_the_logs_of_containers_are_told_apart_in_one_file(judge, prefixed):
+    chatter = '[main] INFO config: {"acks": "all"}\n{"level": "INFO", "name": "kafka"}\n' * 1_000
+    for consumer, right in (("c.log", 0), ("hole-c.log", 1)):
+        lines = [
+            (at, prefixed(name, line))
+            for name, file in (("producer", "p.log"), ("consumer", consumer))
+            for at, line in enumerate(TEXTS[file].splitlines(keepends=True))
+        ]
+        code, report = judge(chatter + "".join(line for _, line in sorted(lines)))
+
+        assert code == right
+        assert all("consumer" in reader for reader, _ in readers(report))
+
+
+def test_the_json_log_of_docker_is_read(judge):
+    logs = ([{"log": line} for line in TEXTS[each].splitlines(True)] for each in ("p.log", "c.log"))
+
+    assert judge(*logs)[0] == 0
+
+
+@pytest.mark.parametrize("form", ["text", "json"])
+def test_long_values_and_names_are_shortened_and_still_told_apart(judge, form):
+    one, other = ("x y " * 2_000 + end for end in "12")
+    named = {"client": one, "topic": one, "frontend": one}
+    calls = [produce(0, one, key=one) | named, {"ok": 0}, consume(1, stream=one) | named]
+    histories = [
+        [whole(*calls, page(1, one, other, key=one))],
+        [producer(stored(one, 0)), consumer_log([(0, other)], [1], 0)],
+        [THREE.replace("[2 2]", f'[2 "{one}"]') + polled(1, f'[2 "{other}"]')],
+    ]
+
+    for given in histories:
+        code, report = judge(*given, form=form)
+        assert (code, len(str(report)) < 5_000) == (1, True)
+
+
+def test_a_long_string_in_edn_takes_memory_near_its_size(judge):
+    text = '{:type :info, :process :nemesis, :f :note, :value "' + "a\\n" * 300_000 + '"}\n' + THREE
+    judge(THREE)
+    tracemalloc.start()
+    try:
+        code, _ = judge(text)
+        peak = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+
+    assert (code, peak < 10 * len(text)) == (3, True)
+
+
+def test_a_huge_form_in_edn_is_refused(judge):
+    code, error = judge(THREE + "{:type :info, :process :nemesis, :value [" + "1 " * 600_000 + "]}")
+
+    assert (code, "line 7" in error, "longer than 1 MiB" in error) == (2, True, True)
+
+
+def test_a_judge_that_gives_up_does_not_pass(judge, monkeypatch):
+    monkeypatch.setattr(Effort, "FREE", 3)
+    monkeypatch.setattr(Effort, "PER_RECORD", 0)
+
+    for given in (["one-node-calm.jsonl"], ["p.log", "c.log"]):
+        code, report = judge(*given)
+        assert (code, "not all of them were compared" in report["undecided"][0]) == (3, True)
+
+
+def drawn(random, depth=0):
+    """A value whose strings hold what could mislead a reader that looks for brackets."""
+    if depth > 2 or random.random() < 0.4:
+        return "".join(random.choices('[]{}()";\\,# a\n', k=random.randrange(6)))
+    values = [drawn(random, depth + 1) for _ in range(random.randrange(3))]
+    return values if random.random() < 0.5 else {f"k{n}": each for n, each in enumerate(values)}
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_forms_and_entries_are_read_as_the_libraries_read_them(tmp_path, seed):
+    random, source = Random(seed), Source(tmp_path / "h", "h")
+    values = [{"n": n, "v": drawn(random)} for n in range(random.randint(1, 9))]
+    forms = "".join(
+        edn_format.dumps(each) + random.choice([" ", "\n", ' ; ]"\n']) for each in values
+    )
+    array = json.dumps(values, indent=random.choice([None, 1]))
+
+    for text in (forms, f"[{forms}\n]"):
+        source.path.write_text(text)
+        assert [each for _, each in edn.forms(source)] == edn_format.loads_all(forms)
+    source.path.write_text(array)
+    assert [each for _, each in source.values()] == values
+    source.path.write_text(array[: random.randrange(3, len(array))])
+    with pytest.raises((Cutoff, HistoryError)):
+        list(source.values())
