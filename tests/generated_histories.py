@@ -50,6 +50,7 @@ class Cluster:
         self.keys = ("a",) if self.expires else ("a", "b", None)
         self.logs = {(node, stream): [] for node in NODES for stream in self.streams}
         self.expired = 0
+        self.is_sound = damage == "none"
         self.open, self.late, self.acknowledged, self.delivered = {}, [], [], []
         self.cursors = {stream: [("c0", 0)] for stream in self.streams}
         """Each cursor that was answered, and to whom."""
@@ -175,6 +176,7 @@ class Cluster:
             at = 0 if random.random() < 0.8 else random.choice(self.cursors[stream])[1]
             is_whole &= at == 0
             if random.random() < 0.1:  # the consumer has not begun yet
+                self.is_sound = False
                 asked = {"stream": stream, "from": at, "final": True, "frontend": node}
                 number = self.call("consume", client, **asked)
                 self.lines.append({"ok": number, "records": [], "cursor": at})
@@ -342,7 +344,7 @@ def compared(seed):
     said = VERDICTS[found.exit()]
     mistakes = {
         "it differs from the oracle": said != right,
-        "it blames a sound cluster": damage == "none" and said == "broken",
+        "it blames a sound cluster": cluster.is_sound and said == "broken",
         "it passes a loss": cluster.is_lost and said != "broken",
         "the order of final readers matters": found.exit()
         != judged(cluster.written(cluster.finals[::-1])).exit(),

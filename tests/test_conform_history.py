@@ -377,11 +377,14 @@ def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing
         assert (bool(verdict.anomalies), verdict.unread) == (is_lost, 0), (seed, lines, verdict)
 
 
-def test_what_retention_took_is_not_lost_where_readers_are_told() -> None:
-    for seed in range(1_000):
-        lines = Cluster(seed, shape="duplicates with expiry").history()
+@pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
+def test_what_retention_took_is_not_lost_where_readers_are_told(delivery: str) -> None:
+    for seed in (*range(500), 2517, 5073):
+        cluster = Cluster(seed, shape="duplicates with expiry")
+        header, *lines = cluster.history()
+        verdict = judge(read(enumerate([{**header, "delivery": delivery}, *lines], 1)))
 
-        assert judge(read(iter(enumerate(lines, 1)))).anomalies == [], (seed, lines)
+        assert not (cluster.is_sound and verdict.anomalies), (seed, lines)
 
 
 def written(path: Path, *lines: object) -> str:

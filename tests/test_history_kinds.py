@@ -18,7 +18,7 @@ from malachi_model.checker.judge.sources import Cutoff, HistoryError, Source
 from tests import foreign_histories as foreign
 from tests.client_histories import consume, page, produce, whole
 from tests.foreign_histories import consumer_log, written
-from tests.generated_histories import Cluster, judged
+from tests.generated_histories import DAMAGES, SHAPES, Cluster, judged
 from tests.schemas import validator
 from tests.test_conform_history import sent
 from tests.test_conform_history_formats import ALL, SENT, THREE, ops, polled, producer, stored
@@ -416,3 +416,20 @@ def test_forms_and_entries_are_read_as_the_libraries_read_them(tmp_path, seed):
     source.path.write_text(array[: random.randrange(3, len(array))])
     with pytest.raises((Cutoff, HistoryError)):
         list(source.values())
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_history_with_odd_fields_is_judged_or_refused_in_one_line(judge, seed):
+    random = Random(seed)
+    odd = [None, 0, 1, 2, -1, True, "", "start", "unknown", [], [[]], {}, 1.5, 10**30, "\ud800"]
+    names = ["from", "cursor", "final", "skipped", "client", "frontend", "stream", "records", "op"]
+    settings = {"delivery": "at-least-once", "retention": "unreported", "without_key": "spread"}
+    for number in range(40):
+        lines = Cluster(f"{seed} {number}", random.choice(DAMAGES), random.choice(SHAPES)).history()
+        lines[0] |= {name: value for name, value in settings.items() if random.random() < 0.3}
+        for line in random.choices(lines[1:-1], k=random.randint(1, 4) * (len(lines) > 2)):
+            line[random.choice(names)] = random.choice(odd)
+
+        code, said = judge(random.choice([lines, json.dumps(lines)]))
+
+        assert isinstance(said, dict) or (code, said.count("\n")) == (2, 1), lines

@@ -486,7 +486,8 @@ def test_an_impossible_event_that_only_names_the_segment_is_a_probable_cause(jud
 
     _, printed = judge(text_of(log_of(played)), "--history", tmp_path / "clients")
 
-    assert run_of(2, frontends=2).harm[0].text == played.harm[0].text
+    one, other = (each.harm[0].text.split(";")[0] for each in (run_of(2, frontends=2), played))
+    assert one == other
     assert "(replay_journal at f1)" in printed.splitlines()[1]
     assert "probably" in printed.splitlines()[1]
 

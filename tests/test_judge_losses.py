@@ -17,6 +17,7 @@ from tests.cluster_logs import (
     first_alarming_cut,
     judged,
     logs_to_cut,
+    outside_the_log,
     run_of,
     run_with_holes,
     thinned,
@@ -393,7 +394,7 @@ def test_the_footer_of_one_vnode_does_not_close_the_log_of_another(tmp_path, end
 def test_no_cut_of_a_run_without_a_loss_raises_an_alarm(seed):
     run, logs = logs_to_cut(seed)
 
-    assert (run.harm, list(map(first_alarming_cut, logs))) == ([], [0] * 5)
+    assert (outside_the_log(run)[0], list(map(first_alarming_cut, logs))) == (set(), [0] * 5)
 
 
 @pytest.mark.parametrize(
@@ -448,5 +449,5 @@ def test_a_run_that_registers_an_unlisted_segment_behind_the_cut_raises_no_alarm
     run, lines = run_with_holes(seed)
     report = judged(lines)
 
-    assert (run.harm, report.harm, report.impossible) == ([], [], [])
+    assert (outside_the_log(run)[0], report.harm, report.impossible) == (set(), [], [])
     assert "may still be registered" in "\n".join(report.lines())

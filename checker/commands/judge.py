@@ -125,6 +125,8 @@ def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:
         report.flawed("history", Exit.UNDETERMINED, said)
     elif not found.delivered:
         report.flawed("history", Exit.UNDETERMINED, f"{path}: no client read a record")
+    elif not found.anomalies and (doubt := next(iter(found.doubts()), None)):
+        report.flawed("history", Exit.UNDETERMINED, f"{path}: {doubt}")
     else:
         report.has_history = True
     return found.anomalies

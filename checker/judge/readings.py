@@ -223,6 +223,8 @@ class Reading:
     """What a reader has got up to a page. `walk` moves it through the trees of a stream."""
 
     def __init__(self) -> None:
+        self.followed: dict[Copy, tuple[Delivery, ...]] = {}
+        """What any reading got of its key directly before each copy. `restore` keeps it."""
         self.got: dict[Copy, Delivery] = {}
         self.last: dict[Queue, Delivery] = {}
         self.missing: dict[Copy, Missing] = {}
@@ -368,7 +370,8 @@ class Reading:
             return False
         if last.oldest < copy.record.copies[0].begun or last.copy.precedes(copy):
             return True
-        earlier = (self.got.get(each.copy) for each in copy.followed if each.copy.is_single)
+        followed = self.followed.get(copy, ())
+        earlier = (self.got.get(each.copy) for each in followed if each.copy.is_single)
         return copy.is_single and any(each and each.at >= self.gapless for each in earlier)
 
     def _may_have_expired(self, copy: Copy, page: Page) -> bool:

@@ -6,13 +6,9 @@ attempt may store one copy. A time is the number of a line.
 
 from bisect import bisect_left
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from malachi_model.checker.judge.anomalies import NEVER, Client, Outcome, Send, Spot, Subject
 from malachi_model.checker.judge.history import Produce, Promise
-
-if TYPE_CHECKING:
-    from malachi_model.checker.judge.readings import Delivery
 
 SENDS = 10
 """An anomaly lists so many attempts of its record."""
@@ -86,8 +82,6 @@ class Copy:
     """When it was acknowledged or delivered, whichever came first."""
     is_in_final: bool = False
     """Whether a final reading holds it."""
-    followed: tuple["Delivery", ...] = ()
-    """The deliveries of its key that readers got directly before it."""
 
     @property
     def ended(self) -> float:

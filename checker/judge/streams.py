@@ -102,11 +102,12 @@ class Judge:
 
     def _note_order(self, copy: Copy, previous: Delivery) -> None:
         """Keep one witness for each copy that a reading got directly before another."""
-        self._effort.spend(len(copy.followed))
-        for each in copy.followed:
+        known = self._reading.followed.get(copy, ())
+        self._effort.spend(len(known))
+        for each in known:
             if each.copy is previous.copy:
                 return
-        copy.followed += (previous,)
+        self._reading.followed[copy] = (*known, previous)
 
     def _judge(self, page: Page) -> None:
         reading = self._reading
@@ -178,7 +179,7 @@ class Judge:
                     break
                 if stored[at] not in reading.got and stored[at] not in reading.missing:
                     self._ends.miss(Missing(stored[at], page, copy))
-        if copy.previous is not None or copy.followed:
+        if copy.previous is not None or copy in reading.followed:
             for each in self._skipped_before(copy, page):
                 self._ends.miss(each)
 
@@ -191,7 +192,7 @@ class Judge:
             found.append(Missing(other, page, copy))
             other = other.previous
         yield from reversed(found)
-        for first in copy.followed:
+        for first in self._reading.followed.get(copy, ()):
             found = []
             each: Delivery | None = first
             while each is not None and each.copy not in got and each not in searched:
@@ -211,7 +212,8 @@ class Judge:
         if missing is not None:
             missing.came = True
         is_excused = missing is None or missing.excuse is not None
-        if is_excused and self._promise.is_repeating and reading.may_go_back:
+        is_later_copy = not copy.is_single
+        if is_excused and self._promise.is_repeating and (reading.may_go_back or is_later_copy):
             return
         other = None if missing is None else missing.before
         if other is None:
