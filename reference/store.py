@@ -129,27 +129,21 @@ def append_with_quorum(
 ) -> tuple[Map[Broker, Log], Appended | Sealed | Failed]:
     """[ROL-32] The primary stores a batch, copies it to the followers it reaches, and counts.
 
-    A copy starts where the follower ends, so a follower that missed batches gets them too.
+    A copy starts where the follower ends, so a follower that missed batches gets them too. Nobody
+    compares records: a follower that is ahead answers with its own end, and counts.
     """
     primary, *followers = replica_set
     stored, answer = append(copies.get(primary, Log(base)), records)
     if isinstance(answer, Sealed):
         return copies, answer
-    copies = copies.set(primary, stored)
+    copies, holders = copies.set(primary, stored), 1
     for broker in followers:
-        if broker in reached:
-            copies = copies.set(broker, _level(copies.get(broker, Log(base)), stored))
-    holders = [broker for broker in replica_set if _holds(copies.get(broker), stored)]
-    return copies, answer if 2 * len(holders) > len(replica_set) else NO_QUORUM
+        follower = copies.get(broker, Log(base))
+        if broker in reached and not follower.fenced:
+            copies, holders = copies.set(broker, _level(follower, stored)), holders + 1
+    return copies, answer if 2 * holders > len(replica_set) else NO_QUORUM
 
 
 def _level(follower: Log, primary: Log) -> Log:
-    """The follower with what it lacks of the primary, if nothing bars it."""
-    held = len(follower.records)
-    if follower.fenced or follower.records != primary.records[:held]:
-        return follower
-    return replace(follower, records=primary.records)
-
-
-def _holds(copy: Log | None, primary: Log) -> bool:
-    return copy is not None and copy.records == primary.records
+    """Return a follower with the records that the primary has beyond the follower's end."""
+    return replace(follower, records=follower.records + primary.records[len(follower.records) :])

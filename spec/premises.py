@@ -5,8 +5,10 @@ that it is shown it speaks, in words and as a function; of all others it holds, 
 them. A law that speaks of all of them says that.
 """
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache
 from typing import Literal, ParamSpec
 
 Judgement = Callable[..., bool]
@@ -142,3 +144,21 @@ def premise_of(law: Judgement) -> Premise:
     """The premise of a law."""
     assert law in _PREMISES, f"the law {getattr(law, '__name__', law)} does not say when it speaks"
     return _PREMISES[law]
+
+
+_CLAUSE = re.compile(r"\[([A-Z]+-\d+)\]")
+
+
+@cache
+def clause_cited(law: Judgement) -> str:
+    """The clause that a law's docstring begins with."""
+    found = _CLAUSE.match(law.__doc__ or "")
+    assert found is not None, f"the law {law.__name__} cites no clause"
+    return found[1]
+
+
+@cache
+def in_words(law: Judgement | str) -> str:
+    """The sentence that is the name of a law."""
+    words = (law if isinstance(law, str) else law.__name__).replace("_", " ")
+    return f"{words[0].upper()}{words[1:]}."

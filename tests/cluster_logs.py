@@ -6,12 +6,12 @@ from itertools import chain, count
 from math import inf
 from random import Random
 
-from malachi_model.checker.cluster import callers
-from malachi_model.checker.cluster.harness import Cluster
+from malachi_model.checker.cluster.actions import Actions
 from malachi_model.checker.cluster.members import BROKERS, Local
 from malachi_model.checker.cluster.recording import Unlogged, log_of
-from malachi_model.checker.cluster.runs import ACTIONS, at_each, begin, play
+from malachi_model.checker.cluster.runs import begin, create_topics, open_frontends, play
 from malachi_model.checker.cluster.schedule import Dice, Settings, Shape, drawn, schedule_of
+from malachi_model.checker.cluster.simulation import Simulation
 from malachi_model.checker.cluster.trace import Called, Entry, Stored
 from malachi_model.checker.judge.logs.events import KINDS
 from malachi_model.checker.judge.logs.facts import Facts, lasting_losses, open_losses
@@ -21,7 +21,6 @@ from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.protocol.terms import write_line
 from malachi_model.reference import store
 from malachi_model.spec.commands import (
-    CreateTopic,
     DeleteSegment,
     RegisterSegment,
     SealSegment,
@@ -201,32 +200,32 @@ def endless_log(segments):
     """The log of one cluster that never ends. Retention keeps so many segments, near 2^63."""
     shape = Shape(faults=("delay", "lose", "restart"))
     schedule = replace(schedule_of("1", shape), settings=Settings(1, 3, 40, False, 0.04))
-    cluster, root = Cluster(schedule, [Local()] * 3), RangeId("t", 0)
-    cluster.tell(CreateTopic("t", callers.BITS))
+    cluster, root = Simulation(schedule, [Local()] * 3), RangeId("t", 0)
+    create_topics(cluster)
     for number in range(segments):
         one, start = SegmentId(root, number), HIGH + number
-        cluster.tell(RegisterSegment(root, one, BROKERS[:1], start))
-        cluster.put("copy", "b1", one, store.append(store.Log(start), (Record(None, b"old"),))[0])
-        cluster.fence("b1", one, start)
-        cluster.tell(SealSegment(one, 1, 42, 0))
-    at_each(cluster, callers.start)
+        cluster.apply(RegisterSegment(root, one, BROKERS[:1], start))
+        log = store.append(store.Log(start), (Record(None, b"old"),))[0]
+        cluster.put("copy", one, "b1", store.fence(log)[0])
+        cluster.apply(SealSegment(one, 1, 42, 0))
+    open_frontends(cluster)
+    cluster.judge = lambda *_, **__: cluster.facts.clear()  # the observer's notes would only grow
+    actions = Actions(cluster)
     yield next(log_of(cluster.run))
-    yield from numbered(each for seed in count() for each in go_on(cluster, seed, segments))
+    yield from numbered(each for seed in count() for each in go_on(actions, seed, segments))
 
 
-def go_on(cluster, seed, segments):
+def go_on(actions, seed, segments):
     """The events of some more actions, of which the cluster then keeps nothing."""
-    run = cluster.run
-    for action in drawn(Dice(seed), run.schedule.shape, 40, cluster.now):
+    cluster, run = actions.cluster, actions.cluster.run
+    for action in drawn(Dice(seed), run.schedule.shape, 40, cluster.time):
         if action.name not in {"split", "merge", "history"}:
             cluster.advance(action.at)
-            dice = Dice(action.seed, action.faults, run.schedule.settings.fault_rate)
-            begin(cluster, ACTIONS[action.name], cluster.nodes[action.frontend], dice)
-    for one in sorted(cluster.listed.segments)[:-segments]:
-        cluster.tell(DeleteSegment(one))
-        for broker in sorted(cluster.copies.get(one, ())):
-            cluster.put("drop", broker, one, None)
-        cluster.copies.pop(one, None)
+            begin(actions, action)
+    for one in sorted(actions.listed.segments)[:-segments]:
+        cluster.apply(DeleteSegment(one))
+        cluster.remove(one, sorted(cluster.copies(one)))
+    cluster.write_down(is_in_call=False)
     _, *events, _ = log_of(run)
     cluster.world = replace(cluster.world, told=None)
     for kept in (run.steps, run.history, run.served, run.acknowledged):

@@ -9,11 +9,12 @@ from dataclasses import replace
 import jsonschema
 import pytest
 
+from malachi_model.checker.cluster.actions import ACTIONS
 from malachi_model.checker.cluster.campaign import Campaign, Damage
 from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.members import Local, Remote
 from malachi_model.checker.cluster.recording import log_of
-from malachi_model.checker.cluster.runs import ACTIONS, play
+from malachi_model.checker.cluster.runs import play
 from malachi_model.checker.cluster.schedule import OF_NODES, WORK, Shape, schedule_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.spec import schema_text

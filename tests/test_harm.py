@@ -10,13 +10,14 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.invariants.facts import size_of
 from malachi_model.checker.pages.sequences import scene_of
 from malachi_model.checker.search.explore import search
+from malachi_model.checker.system.cluster import PHRASES
+from malachi_model.checker.system.scripts import actors_of, task_of
+from malachi_model.checker.system.state import record_named
+from malachi_model.checker.system.stepping import UNMET
 from malachi_model.checker.world.behaviours.worlds import world_named
-from malachi_model.checker.world.clients.parts import record_named, size_of
-from malachi_model.checker.world.clients.scene import PHRASES
-from malachi_model.checker.world.clients.scripts import actors_of, task_of
-from malachi_model.checker.world.clients.steps import UNMET
 from malachi_model.checker.world.defects import DEFECTS, FAULTS, defect_named
 from malachi_model.checker.world.harms import (
     CLIENT_SCOPES,

@@ -9,11 +9,13 @@ import pytest
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit, explained
 from malachi_model.checker.protocol.rules import RAFT
+from malachi_model.checker.system import settings
+from malachi_model.checker.system.settings import Script
 from malachi_model.checker.wording import MistakeError
 from malachi_model.checker.world import entries
-from malachi_model.checker.world.behaviours.settings import Script
+from malachi_model.checker.world.behaviours.model import model_of, refuse_unmet_faults
+from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.worlds import worlds
-from malachi_model.checker.world.clients import steps
 
 HEAD = '[mine]\nsentence = "first"\n[mine.world.script]\n'
 
@@ -26,8 +28,8 @@ def built(tmp_path, monkeypatch):
     def build(text):
         file.write_bytes(text.encode())
         script = Script(**entries.read_entries()["mine"]["world"]["script"])
-        model = steps.scripted("mine", script, 0, RAFT)
-        steps.refuse_unmet_faults(model)
+        model = model_of("mine", World(script=script), RAFT)
+        refuse_unmet_faults("mine", World(script=script), RAFT)
         return model
 
     return build
@@ -41,6 +43,7 @@ def built(tmp_path, monkeypatch):
         ('first = ["f1 merges r0"]', "is no act"),
         ('first = ["f1 commits r1 for g"]', "is no act"),
         ('first = ["f1 commits r0 at start, r0 of u at start for g"]', "is no act"),
+        ('first = ["f3 rolls"]', "set more `frontends`"),
         ('first = ["b2 stops"]', "there is only b1"),
         ('last = ["f1 produces x0", "the audit"]', "both produce x0"),
         ('first = ["f1 produces a0, but the fence fails"]', "'the batch is lost'"),
@@ -78,9 +81,9 @@ def test_a_fault_that_happens_in_one_order_alone_is_no_mistake(built):
 
 
 def test_what_may_be_unreliable_is_what_the_acts_ask_for():
-    code = "".join(each.read_text("utf-8") for each in Path(steps.__file__).parent.glob("*.py"))
+    code = "".join(each.read_text("utf-8") for each in Path(settings.__file__).parent.glob("*.py"))
 
-    assert {*re.findall(r'goes_wrong\("(.+?)"', code)} == {*entries.UNRELIABLE}
+    assert {*re.findall(r'goes_wrong\("(.+?)"', code)} == {*settings.UNRELIABLE}
 
 
 def test_check_refuses_a_script_whose_fault_never_happens(monkeypatch, capsys):

@@ -7,10 +7,10 @@ from malachi_model.checker.cases.laws_of_calls import CALLS, PAGES
 from malachi_model.checker.cases.laws_of_states import EVER, on_owners, safe
 from malachi_model.checker.cases.streams import Bound, Taken
 from malachi_model.checker.world.findings import finding_named
-from malachi_model.checker.world.invariants import clause_cited, in_words
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec.laws import producing
+from malachi_model.spec.premises import clause_cited, in_words
 from malachi_model.spec.replies import Eof, Records
 from malachi_model.spec.truth import Acknowledged, edge_of, is_sealed_in
 from malachi_model.spec.vocabulary import Cursor, Offset, RangeId

@@ -1,7 +1,8 @@
-"""A whole cluster under one seed: deterministic simulation of frontends, stores and clients.
+"""Simulates the one cluster under a seed, with any implementations as its frontends.
 
-A seed becomes a `schedule` of actions. `runs` plays it on the `harness`: each action is a process
-from `clients`, `callers` or `coordinators` that calls `members`. `campaign` plays many seeds,
-steered by `coverage`, and shrinks what fails. `stories`, `saving` and `recording` write a run for
-people, as a case, and as an event log.
+A seed becomes a `schedule` of actions, and `actions` turns each into acts of `checker.system`.
+`simulation` delays their messages and draws their faults; `frontends` makes and judges each call.
+`runs` plays a schedule to its end. A `campaign` plays many seeds, steered by `coverage`, and
+shrinks what fails. `stories`, `saving`, `recording` and `clients` write a run for people, as a
+case, as an event log and as a client history.
 """

@@ -12,7 +12,7 @@ from typing import Any
 
 from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.members import Local, Member
-from malachi_model.checker.cluster.runs import CLAUSES, play
+from malachi_model.checker.cluster.runs import play
 from malachi_model.checker.cluster.schedule import (
     SEED,
     Action,
@@ -38,6 +38,7 @@ CONTROLS = 4
 LATE = 20
 """So many milliseconds more are a delay; a message takes up to six."""
 SERVICE = "worse service"
+OF_RECORDS = frozenset({"lost", "duplicated", "reordered", "phantom", "false skip", "no skip"})
 
 
 class Damage(IntEnum):
@@ -88,9 +89,9 @@ def harm_of(run: Run, controls: int = 0) -> Harm | None:
     kinds = {each.kind for each in run.harm} - {each.kind for each in twin.harm}
     for number in range(controls if kinds else 0):
         kinds -= {each.kind for each in alone(run, Local(), jittered(run.schedule, number)).harm}
-    # One hole shows as several anomalies of the queue, so none counts where the reference has one.
-    if any(each.kind in CLAUSES for each in twin.harm):
-        kinds -= {*CLAUSES}
+    # One hole harms records in several ways, so none counts where the reference has one.
+    if any(each.kind in OF_RECORDS for each in twin.harm):
+        kinds -= OF_RECORDS
     if kinds:
         return next(each for each in run.harm if each.kind in kinds)
     pairs = [

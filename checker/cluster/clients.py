@@ -1,290 +1,156 @@
-"""Producers and consumers. They write what they ask and hear into a client history."""
+"""Writes what the clients of a run saw: a client history, and how well each request was served."""
 
-from collections.abc import Callable, Iterable
-from functools import partial
+from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Any
 
-from malachi_model.checker.cluster.callers import WINDOW, active_ranges, tick
-from malachi_model.checker.cluster.harness import Cluster, Node, Process, Waiting
-from malachi_model.checker.cluster.schedule import Dice
+from malachi_model.checker.cluster.trace import Note, Run, Served
+from malachi_model.checker.invariants import facts
+from malachi_model.checker.invariants.facts import Fact
 from malachi_model.checker.protocol.codecs import key_text
-from malachi_model.checker.protocol.environment import replicating
+from malachi_model.checker.system.cluster import values_of
+from malachi_model.checker.system.state import range_named
 from malachi_model.checker.wording import counted
-from malachi_model.reference.controlplane import segments_of
-from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Appended, Ok, Records, Refusal, Sealed
-from malachi_model.spec.vocabulary import (
-    DONE,
-    START,
-    ConsumeCursor,
-    Dispatch,
-    Page,
-    RangeId,
-    Record,
-    TopicName,
-)
-
-KEYS = (b"a", b"b", b"c", b"d", b"e", None)
-CONSUMERS = ("c1", "c2")
-GROUP = "g"
-HOLDS = 6
-"""So often a held batch asks whether the fence is still awaited; then its client gives up."""
-Batch = tuple[Record, ...]
+from malachi_model.spec.vocabulary import Page, Record, TopicName
 
 
-def invoke(cluster: Cluster, client: str, op: str, topic: str, **fields: object) -> int:
-    """A call of a client begins; its number."""
-    number = len(cluster.run.history)
-    line = {"invoke": number, "client": client, "op": op, "topic": topic, "time": cluster.now}
-    cluster.run.history.append(line | fields)
-    return number
+@dataclass(slots=True)
+class Producing:
+    """A produce of which some records have no answer yet."""
+
+    number: int
+    records: tuple[Record, ...]
+    left: int
+    is_ok: bool = True
 
 
-def ended(cluster: Cluster, number: int, outcome: str, **fields: object) -> None:
-    """A call of a client ends."""
-    cluster.run.history.append({outcome: number, "time": cluster.now, **fields})
+def cursor_of(cursor: object) -> object:
+    """Return a cursor as a history writes it."""
+    return list(cursor) if isinstance(cursor, tuple) else cursor
 
 
 def shown(records: Iterable[Record]) -> list[dict[str, str | None]]:
-    """Records as a history has them."""
+    """Return records as a history writes them."""
     return [
-        {"key": None if each.key is None else each.key.decode(), "value": each.value.decode()}
+        {
+            "key": None if each.key is None else each.key.decode(errors="replace"),
+            "value": each.value.decode(errors="replace"),
+        }
         for each in records
     ]
 
 
-def values_of(records: Iterable[Record]) -> str:
-    """Records as a story has them."""
-    return " ".join(each.value.decode() for each in records) or "no records"
+class Clients:
+    """Takes the facts of a run's steps."""
 
+    def __init__(self, run: Run) -> None:
+        self._run = run
+        self._producing: dict[bytes, Producing] = {}
+        self._name, self._time, self._action = "", 0, 0
+        self.is_final = False
+        """Whether the faults and the writes have ended."""
 
-def cursor_of(cursor: ConsumeCursor | None) -> object:
-    """A cursor as a history has it."""
-    return list(cursor) if isinstance(cursor, tuple) else cursor
+    def take(self, happened: Iterable[Fact], time: int, action: int) -> None:  # noqa: C901
+        """Take the facts of one step, which belongs to the action with this seed."""
+        self._time, self._action = time, action
+        for fact in happened:
+            match fact:
+                case str():
+                    pass
+                case facts.Acting(name):
+                    self._name = name
+                case facts.Requested(topic, records):
+                    number = self._produce(f"a producer at {self._name}", topic, records)
+                    request = Producing(number, records, len(records))
+                    self._producing |= {each.value: request for each in records}
+                case facts.Acknowledged(records) | facts.Refused(records):
+                    self._answer(records, is_ok=isinstance(fact, facts.Acknowledged))
+                case facts.Stored(segment_id, records, is_duplicate=True):
+                    # A store cannot tell a duplicate from a retry, so it is one more attempt.
+                    self._produce("the network", segment_id.range_id.topic, records)
+                case facts.Consuming():
+                    for got in fact.ranges:
+                        self._consume(fact, got)
+                case facts.Fetched(range_id, offset, records):
+                    what = f"the read of {key_text(range_id)} at offset {offset}"
+                    self._serve(what, f"has {values_of(records)}", len(records))
+                case facts.Responded(what, error):
+                    outcome = f"fails with {error}" if error else "succeeds"
+                    self._serve("the request" if what == "it" else what, outcome, not error)
+                case facts.Set() | facts.Shown():
+                    self._positions(fact)
+                case _:
+                    pass
 
+    def _invoke(self, client: str, op: str, topic: str, **fields: object) -> int:
+        number = len(self._run.history)
+        line = {"invoke": number, "client": client, "op": op, "topic": topic, "time": self._time}
+        self._run.history.append(line | fields)
+        return number
 
-def batch_of(cluster: Cluster, keys: Iterable[bytes | None]) -> Batch:
-    """New records, each with a value of its own. All values of a run have about one size."""
-    return tuple(Record(key, b"v%02d" % next(cluster.values)) for key in keys)
+    def _end(self, number: int, outcome: str, **fields: object) -> None:
+        self._run.history.append({outcome: number, "time": self._time, **fields})
 
+    def _serve(self, request: str, outcome: str, *rank: float) -> None:
+        """Note how a request ended. Only those of the schedule are compared between runs."""
+        if self._action:
+            request = f"{request} at {self._name}"
+            self._run.served[self._action, request] = Served(self._time, request, outcome, rank)
 
-def drawn_batch(cluster: Cluster, dice: Dice) -> Batch:
-    """Up to three new records."""
-    return batch_of(cluster, [dice.pick(KEYS) for _ in range(dice.pick((1, 1, 2, 3)))])
+    def _produce(self, client: str, topic: TopicName, records: tuple[Record, ...]) -> int:
+        return self._invoke(client, "produce", topic, records=shown(records))
 
+    def _answer(self, records: tuple[Record, ...], *, is_ok: bool) -> None:
+        """End a produce once all its batches are answered. An error leaves its outcome unknown."""
+        for record in records:
+            if (request := self._producing.pop(record.value, None)) is None:
+                continue
+            request.left, request.is_ok = request.left - 1, request.is_ok and is_ok
+            if not request.left:
+                self._end(request.number, "ok" if request.is_ok else "lost")
+                what = f"the write of {values_of(request.records)}"
+                outcome = "is acknowledged" if request.is_ok else "fails"
+                self._run.steps.append(Note(self._time, f"{what} at {self._name} {outcome}"))
+                self._serve(what, outcome, request.is_ok)
 
-def answered(
-    cluster: Cluster, node: Node, dice: Dice, number: int, batch: Batch, *, is_ok: bool
-) -> None:
-    """Tell a producer. An error does not say that nothing was stored."""
-    ended(cluster, number, "ok" if is_ok else "lost")
-    request = f"the write of {values_of(batch)} at {node.name}"
-    outcome = "is acknowledged" if is_ok else "fails"
-    cluster.note(f"{request} {outcome}")
-    cluster.served(dice, request, outcome, is_ok)
+    def _consume(self, fact: facts.Consuming, got: facts.Pages) -> None:
+        client = fact.consumer or f"new consumer {len(self._run.history)} at {self._name}"
+        stream, cursor = key_text(got.range_id), got.asked
+        final = {"frontend": self._name, **({"final": True} if self.is_final else {})}
+        answers: list[Page | None] = [*got.pages, *([None] if got.error else [])]
+        for page in answers if fact.has_skips else ():
+            asked: dict[str, Any] = {"stream": stream, "from": cursor_of(cursor), **final}
+            number = self._invoke(client, "consume", fact.topic, **asked)
+            if page is None:
+                self._end(number, "fail")
+                break
+            passed, cursor = [each.offsets for each in page.skips], page.cursor
+            skipped = "unknown" if None in passed else sum(each or 0 for each in passed)
+            self._end(
+                number, "ok", records=shown(page.records), cursor=cursor_of(cursor), skipped=skipped
+            )
+        records = [each for page in got.pages for each in page.records]
+        skips = sum(len(page.skips) for page in got.pages)
+        request = (
+            f"the read of {stream} from {cursor_of(got.asked)} by {fact.consumer or 'somebody'}"
+        )
+        outcome = f"has {values_of(records)} and {counted(skips, 'skip')}"
+        # An error hides nothing, so it is better than an empty page only if records are owed.
+        self._serve(request, "fails" if got.error else outcome, len(records), skips, not got.error)
 
-
-def produce(cluster: Cluster, node: Node, dice: Dice) -> None:
-    """Write through `produce`, which sends the batches itself."""
-    produced(cluster, node, dice, dice.pick(cluster.topics), drawn_batch(cluster, dice))
-
-
-def produced(cluster: Cluster, node: Node, dice: Dice, topic: TopicName, batch: Batch) -> object:
-    """Write these records through `produce`; its reply."""
-    number = invoke(cluster, f"a producer at {node.name}", "produce", topic, records=shown(batch))
-    reply = cluster.call(node, dice, "produce", topic=topic, records=batch)
-    answered(cluster, node, dice, number, batch, is_ok=not isinstance(reply, Refusal))
-    tick(cluster, node, dice)
-    return reply
-
-
-def write(cluster: Cluster, node: Node, dice: Dice) -> Process:
-    """Write through `produce_plan`, whose batches travel while the frontend does other things."""
-    topic, batch = dice.pick(cluster.topics), drawn_batch(cluster, dice)
-    number = invoke(cluster, f"a producer at {node.name}", "produce", topic, records=shown(batch))
-    awaited = partial(cluster.call, node, dice, "range_awaiting_fence", topic=topic)
-    is_ok = not dice.one_in(3) or (yield from held(cluster, node, awaited))
-    is_ok = is_ok and (yield from planned(cluster, node, dice, topic, batch, is_again=False))
-    answered(cluster, node, dice, number, batch, is_ok=is_ok)
-
-
-def held(cluster: Cluster, node: Node, awaited: Callable[..., object]) -> Waiting[bool]:
-    """[ROL-42] Wait while a fence is awaited; whether the wait ended in time."""
-    for _ in range(HOLDS):
-        if not awaited(now=cluster.clock(node), window=WINDOW):
-            return True
-        yield WINDOW // 3
-    return False
-
-
-def planned(
-    cluster: Cluster, node: Node, dice: Dice, topic: TopicName, batch: Batch, *, is_again: bool
-) -> Waiting[bool]:
-    """Plan records and send their batches side by side; whether all were stored."""
-    plan = cluster.call(node, dice, "produce_plan", topic=topic, records=batch)
-    if isinstance(plan, Refusal):
-        return False
-    results: list[bool] = []
-
-    def send(dispatch: Dispatch, own: Dice) -> Process:
-        is_ok = False
-        try:
-            is_ok = yield from sent(cluster, node, own, dispatch, is_again=is_again)
-        finally:
-            results.append(is_ok)
-
-    for dispatch in plan.dispatches:
-        cluster.spawn(send(dispatch, dice.fork()), node)
-    yield dice.below(5)
-    tick(cluster, node, dice)
-    while len(results) < len(plan.dispatches):
-        yield 4
-    return all(results)
-
-
-def sent(
-    cluster: Cluster, node: Node, dice: Dice, one: Dispatch, *, is_again: bool
-) -> Waiting[bool]:
-    """[PRD-29, PRD-34] Send one batch, and tell the frontend the answer."""
-    topic, reached = one.range_id.topic, cluster.followers(dice, one.replica_set)
-    call = partial(cluster.call, node, dice, range=one.range_id, segment=one.segment_id)
-
-    def arrive() -> object:
-        return cluster.append(replicating(one), reached & cluster.live, one)
-
-    def arrive_again() -> None:
-        # A store cannot tell a duplicate from a retry, so it counts as one more attempt.
-        invoke(cluster, "the network", "produce", topic, records=shown(one.records))
-        arrive()
-
-    what = f"the batch {values_of(one.records)}"
-    reply = yield from cluster.request(dice, what, arrive, arrive_again)
-    if isinstance(reply, Appended):
-        cluster.run.acknowledged.append((one.segment_id, reply.last, one.records))
-        call("adopt_offsets", last=reply.last)
-    if not isinstance(reply, Sealed):
-        return isinstance(reply, Appended)
-    call("forget_sealed", end_offset=reply.end_offset)
-    awaited = partial(call, "awaiting_fence")
-    is_own = node.recorded == one.segment_id or awaited(now=cluster.clock(node), window=WINDOW)
-    if is_again or not is_own or not (yield from held(cluster, node, awaited)):
-        return False
-    return (yield from planned(cluster, node, dice, topic, one.records, is_again=True))
-
-
-def consume(cluster: Cluster, node: Node, dice: Dice) -> None:
-    """A consumer asks for its next page."""
-    client, range_id = dice.pick(CONSUMERS), dice.pick(active_ranges(cluster))
-    page_of(cluster, node, dice, client, range_id, dice.pick((1, 2, 3, 8)))
-
-
-def page_of(
-    cluster: Cluster, node: Node, dice: Dice, client: str, one: RangeId, most: int, **final: bool
-) -> Page | Refusal:
-    """Ask for a page, and move the consumer behind it."""
-    cursor = cluster.cursors.get((client, one), START)
-    asked = {"stream": key_text(one), "from": cursor_of(cursor), "frontend": node.name, **final}
-    number = invoke(cluster, client, "consume", one.topic, **asked)
-    page: Page | Refusal = cluster.call(
-        node, dice, "read_consume", range=one, cursor=cursor, max=most
-    )
-    request = f"the page of {key_text(one)} from {cursor_of(cursor)} for {client} at {node.name}"
-    if isinstance(page, Refusal):
-        ended(cluster, number, "fail")
-        # An error is better than an empty page only where that would hide records.
-        cluster.served(dice, request, "fails", 0.5 if is_behind(cluster, one, cursor) else -1)
-        return page
-    passed = [each.offsets for each in page.skips]
-    skipped = "unknown" if None in passed else sum(each or 0 for each in passed)
-    got = {"records": shown(page.records), "cursor": cursor_of(page.cursor), "skipped": skipped}
-    ended(cluster, number, "ok", **got)
-    cluster.cursors[client, one] = page.cursor
-    outcome = f"has {values_of(page.records)} and {counted(len(passed), 'skip')}"
-    cluster.served(dice, request, outcome, len(page.records), len(passed))
-    if len(page.records) > most:
-        cluster.harmed("oversized", "RDG-9", f"{request} {outcome}; {most} were asked for")
-    return page
-
-
-def is_behind(cluster: Cluster, range_id: RangeId, cursor: ConsumeCursor) -> bool:
-    """Whether a range itself stores records behind a cursor."""
-    own = len(cluster.listed.ranges[range_id].parents)
-    offset = cursor.offset if cursor != START and cursor.source == own else 0
-    return any(
-        log.records and log.end > offset
-        for each, _ in segments_of(cluster.listed, range_id)
-        for log in cluster.copies.get(each, Map()).values()
-    )
-
-
-def fetch(cluster: Cluster, node: Node, dice: Dice) -> None:
-    """Somebody reads at a few offsets, near the beginnings of segments."""
-    listed = sorted(cluster.listed.segments.items())
-    for _, segment in [dice.pick(listed) for _ in listed[:3]]:
-        offset = max(0, segment.start_offset + dice.pick((-1, 0, 0, 1)))
-        read_at(cluster, node, dice, segment.range_id, offset)
-
-
-def read_at(cluster: Cluster, node: Node, dice: Dice, one: RangeId, offset: int) -> None:
-    """Read at an offset of a range."""
-    reply = cluster.call(node, dice, "read", range=one, offset=offset, max=dice.pick((1, 2, 8)))
-    records = reply.records if isinstance(reply, Records) else ()
-    request = f"the read of {key_text(one)} at offset {offset} at {node.name}"
-    cluster.served(dice, request, f"has {values_of(records)}", len(records))
-    for record in records:
-        if is_cut_off(cluster, one, record):
-            said = f"{request} has {values_of([record])}, which lies above its segment's edge"
-            cluster.harmed("overrun", "RDG-6", said)
-
-
-def is_cut_off(cluster: Cluster, range_id: RangeId, record: Record) -> bool:
-    """Whether the segments that store a record are all sealed below it."""
-    holders = [
-        one
-        for each, one in segments_of(cluster.listed, range_id)
-        if any(record in log.records for log in cluster.copies.get(each, Map()).values())
-    ]
-    return bool(holders) and all(
-        one.length is not None and one.start_offset + one.length <= (record.offset or 0)
-        for one in holders
-    )
-
-
-def history(cluster: Cluster, node: Node, dice: Dice) -> None:
-    """Somebody reads the history of a range: at once, or its first pages."""
-    one, call = dice.pick(active_ranges(cluster)), partial(cluster.call, node, dice)
-    request, most = f"the history of {key_text(one)} at {node.name}", dice.pick((1, 3))
-    records: Batch = ()
-    cursor: Any = START
-    if dice.one_in(3):
-        records, cursor = getattr(call("read_history", range=one), "records", ()), DONE
-    for _ in range(0 if cursor == DONE else 8):
-        page = call("stream_history", range=one, cursor=cursor, max=most)
-        if isinstance(page, Refusal) or cursor == DONE:
-            break
-        if page.cursor == cursor:
-            cluster.harmed("stuck", "RDG-28", f"{request} stays at {cursor_of(cursor)} for ever")
-            break
-        records, cursor = records + page.records, page.cursor
-    cluster.served(dice, request, f"has {values_of(records)}", len(records))
-
-
-def commit(cluster: Cluster, node: Node, dice: Dice) -> None:
-    """The first consumer asks where its group stands, reads a page, and commits its cursor."""
-    one, client = dice.pick(active_ranges(cluster)), CONSUMERS[0]
-    call = partial(cluster.call, node, dice, group=GROUP, topic=one.topic)
-    about = {"group": GROUP, "stream": key_text(one), "frontend": node.name}
-    number = invoke(cluster, client, "committed", one.topic, **about)
-    position = call("committed_offsets").get(one)
-    ended(cluster, number, "ok", cursor=cursor_of(position))
-    request = f"the position of the group in {key_text(one)} at {node.name}"
-    rank = position if isinstance(position, tuple) else ()
-    is_recorded = position is None or (one, position) in cluster.committed
-    outcome = f"is {cursor_of(position)}" + ("" if is_recorded else ", whose commit failed")
-    cluster.served(dice, request, outcome, is_recorded, *rank)
-    page_of(cluster, node, dice, client, one, 1)
-    cursor = cluster.cursors.get((client, one), START)
-    number = invoke(cluster, client, "commit", one.topic, cursor=cursor_of(cursor), **about)
-    reply = call("commit_offset", positions=Map({one: cursor}))
-    is_refused = isinstance(reply, Refusal) and reply.is_definite
-    ended(cluster, number, "ok" if reply == Ok() else "fail" if is_refused else "lost")
+    def _positions(self, fact: facts.Set | facts.Shown) -> None:
+        for (topic, key), value in fact.values:
+            group, _, name = key.partition(" in ")
+            if not name or (value is None and group != "g"):
+                continue
+            stream = key_text(range_named(f"{name} of {topic}"))
+            about = {"group": group, "stream": stream, "frontend": self._name}
+            if isinstance(fact, facts.Set):
+                number = self._invoke(group, "commit", topic, cursor=cursor_of(value), **about)
+                self._end(number, "ok" if fact.is_confirmed else "lost")
+                continue
+            self._end(
+                self._invoke(group, "committed", topic, **about), "ok", cursor=cursor_of(value)
+            )
+            rank = value if isinstance(value, tuple) else ()
+            self._serve(f"the position of {group} in {stream}", f"is {cursor_of(value)}", 0, *rank)

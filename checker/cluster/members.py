@@ -64,12 +64,20 @@ class Member(Protocol):
     blank: Frontend
     """A frontend that hashes and places as it does."""
     takes_logs: bool
+    is_local: bool
+    """Whether it runs in this process, on the very value that it is given."""
 
-    def begin(self, blank: Frontend) -> None:
+    def begin(self) -> None:
         """Forget the last run."""
 
     def call(
-        self, node: str, op: str, args: Arguments, effects: Environment, log: LoggedView | None
+        self,
+        node: str,
+        op: str,
+        front: Frontend,
+        args: Arguments,
+        effects: Environment,
+        log: LoggedView | None,
     ) -> Made:
         """Make a call. `log` leads to the view among the arguments."""
 
@@ -86,27 +94,29 @@ class Local:
         self.ops: Collection[str] = OPERATIONS
         self.own: Collection[str] = () if faulty is None else faulty.calls
         self.comparison = StateComparison(Capabilities(clock="injected"))
-        self.blank = self._opening = BLANK
-        self.takes_logs = False
-        self._fronts: dict[str, Frontend] = {}
+        self.blank = BLANK
+        self.takes_logs, self.is_local = False, True
 
-    def begin(self, blank: Frontend) -> None:
-        """Forget the last run, and hash as the other members do."""
-        self._fronts, self._opening = {}, blank
+    def begin(self) -> None:
+        """Do nothing: the cluster holds the state."""
 
     def call(
-        self, node: str, op: str, args: Arguments, effects: Environment, log: LoggedView | None
+        self,
+        node: str,
+        op: str,
+        front: Frontend,
+        args: Arguments,
+        effects: Environment,
+        log: LoggedView | None,
     ) -> Made:
         """Run the function."""
-        del log
-        front = self._opening if op == "open" else self._fronts[node]
+        del node, log
         try:
             front, reply = self._operations[op].run(front, args, effects)
         except Exception as error:
             if not self.own:
                 raise
             reply = Crashed(f"{type(error).__name__}: {error}")
-        self._fronts[node] = front
         return Made(reply, front)
 
     def bench(self) -> Bench:
@@ -125,7 +135,7 @@ class Remote:
         self.ops: Collection[str] = welcome.ops
         self.own: Collection[str] = OPERATIONS
         self.comparison = StateComparison(self._can)
-        self.takes_logs = self._can.view == "log"
+        self.takes_logs, self.is_local = self._can.view == "log", False
         hashing: dict[str, Any] = {}
         if self._can.position == "oracle":
             hashing["position_fun"] = cache(self._position)
@@ -134,9 +144,8 @@ class Remote:
             hashing["rank_fun"] = lambda segment_id, broker: -ranking(segment_id).index(broker)
         self.blank = replace(BLANK, options=replace(BLANK.options, **hashing)) if hashing else BLANK
 
-    def begin(self, blank: Frontend) -> None:
+    def begin(self) -> None:
         """Forget the last run."""
-        del blank
         self._exchange(messages.reset(0), {"ready"})
 
     def bench(self) -> Bench:
@@ -144,9 +153,16 @@ class Remote:
         return self._bench
 
     def call(
-        self, node: str, op: str, args: Arguments, effects: Environment, log: LoggedView | None
+        self,
+        node: str,
+        op: str,
+        front: Frontend,
+        args: Arguments,
+        effects: Environment,
+        log: LoggedView | None,
     ) -> Made:
         """Send the call, answer its effects, and read the reply and the state."""
+        del front
         operation, show = OPERATIONS[op], self._is_shown and self._can.show
         told = operation.encode(args if log is None else {**args, "view": log})
         call = messages.call(0, node, op, told, effects.now or 0, show=show)

@@ -5,8 +5,7 @@ from collections.abc import Collection, Iterator
 from typing import Any
 from zlib import crc32
 
-from malachi_model.checker.cluster.callers import BITS
-from malachi_model.checker.cluster.harness import POLICIES, written_reply
+from malachi_model.checker.cluster.frontends import written_reply
 from malachi_model.checker.cluster.trace import Called, Entry, Exchanged, Run, Step, Stored
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.judge.logs import stamps
@@ -19,6 +18,7 @@ from malachi_model.checker.protocol.calls import CALLS
 from malachi_model.checker.protocol.environment import CommandAnswer, Installed
 from malachi_model.checker.protocol.forms import SEGMENT, form_of
 from malachi_model.checker.protocol.recorded import ARGUMENTS, answer, write_args, written_effect
+from malachi_model.checker.system.state import BITS, POLICIES
 from malachi_model.reference.frontend import PositionFun
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View

@@ -1,61 +1,26 @@
-"""One run: the actions of a schedule, then a time without faults, then the verdict of clients."""
+"""Plays one run: the actions of a schedule, a time without faults, and a closing audit."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
-from malachi_model.checker.cluster import callers, clients, coordinators
-from malachi_model.checker.cluster.callers import BITS, WINDOW, active_ranges
+from malachi_model.checker.cluster.actions import ACTIONS, CONSUMERS, Actions, Lines
 from malachi_model.checker.cluster.coverage import Coverage
-from malachi_model.checker.cluster.harness import Cluster, Node, Process
+from malachi_model.checker.cluster.frontends import AbortedError
 from malachi_model.checker.cluster.members import BROKERS, Member
-from malachi_model.checker.cluster.schedule import OF_NODES, WORK, Dice, Schedule
+from malachi_model.checker.cluster.schedule import Action, Dice, Schedule
+from malachi_model.checker.cluster.simulation import RACKS, Simulation
 from malachi_model.checker.cluster.trace import Run
 from malachi_model.checker.judge import history
-from malachi_model.checker.judge.verdict import judge
-from malachi_model.checker.protocol.codecs import key_text
-from malachi_model.checker.protocol.recorded import answer
-from malachi_model.checker.wording import in_brief
+from malachi_model.checker.system import refreshing
+from malachi_model.checker.system.scripts import task_of
+from malachi_model.checker.system.state import BITS, record_named
 from malachi_model.spec.commands import CreateTopic, RegisterSegment
-from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
 from malachi_model.spec.vocabulary import Sequence as Number
 
-Doing = Callable[[Cluster, Node, Dice], Process | None]
-ACTIONS: Mapping[str, Doing] = {
-    name: getattr(module, name)
-    for module in (clients, coordinators, callers)
-    for name in (*WORK, *OF_NODES)
-    if hasattr(module, name)
-}
-"""Each action is the function of its name."""
-CLAUSES = {
-    "lost": "ROL-35",
-    "duplicated": "RDG-14",
-    "reordered": "RDG-14",
-    "phantom": "RDG-35",
-    "position": "RFR-33",
-}
-"""The clause under which each kind of anomaly of a history is listed."""
-ROUNDS = 4
-"""So many rounds of healing, fences and refreshes a cluster gets to come to rest."""
-PAGE = 16
 CALM = "the faults end"
-
-
-def begin(cluster: Cluster, doing: Doing, node: Node, dice: Dice) -> None:
-    """Start an action as a process on its frontend."""
-
-    def process() -> Process:
-        yield from doing(cluster, node, dice) or ()
-
-    cluster.spawn(process(), node)
-
-
-def at_each(cluster: Cluster, doing: Doing, nodes: Sequence[Node] = ()) -> None:
-    """Do something without faults at one frontend after the other."""
-    for node in nodes or cluster.nodes:
-        begin(cluster, doing, node, Dice(0))
-        cluster.advance()
 
 
 def play(
@@ -66,123 +31,115 @@ def play(
     until_departure: bool = False,
 ) -> Run:
     """Play a schedule with these implementations as its frontends."""
-    cluster, shape = Cluster(schedule, members, coverage), schedule.shape
-    run = cluster.run
-    for topic in cluster.topics:
-        cluster.tell(CreateTopic(topic, BITS))
-        if shape.first_offset:
-            first = SegmentId(RangeId(topic, Number(0)), Number(0))
-            replicas = BROKERS[: schedule.settings.replicas]
-            cluster.tell(
-                RegisterSegment(first.range_id, first, replicas, Offset(shape.first_offset))
-            )
-    at_each(cluster, callers.start)
-    for action in schedule.actions:
+    cluster = Simulation(schedule, members, coverage)
+    _play(Actions(cluster), until_departure=until_departure)
+    cluster.close_down()
+    return cluster.run
+
+
+def _play(actions: Actions, *, until_departure: bool) -> None:
+    cluster, run = actions.cluster, actions.cluster.run
+    create_topics(cluster)
+    open_frontends(cluster)
+    for action in run.schedule.actions:
         cluster.advance(action.at)
         if until_departure and run.departure:
-            return run
-        dice = Dice(action.seed, action.faults, schedule.settings.fault_rate)
-        begin(cluster, ACTIONS[action.name], cluster.nodes[action.frontend], dice)
+            return
+        begin(actions, action)
     cluster.advance()
     if not (until_departure and run.departure):
-        come_to_rest(cluster)
-        for each in judge(history.read(enumerate(history_of(run), 1))).anomalies:
-            cluster.harmed(each.kind, CLAUSES[each.kind], each.text)
-    return run
+        come_to_rest(actions)
+        audit(actions)
+
+
+def create_topics(cluster: Simulation) -> None:
+    """Create each topic, with a first segment if its offsets are not to begin at 0."""
+    setup = cluster.setup
+    for topic in setup.topics:
+        cluster.apply(CreateTopic(topic, BITS))
+        if setup.first_offset:
+            first = SegmentId(RangeId(topic, Number(0)), Number(0))
+            replicas, start = (
+                BROKERS[: setup.options.replication_factor],
+                Offset(setup.first_offset),
+            )
+            cluster.apply(RegisterSegment(first.range_id, first, replicas, start))
+
+
+def open_frontends(cluster: Simulation) -> None:
+    """Open each frontend on the control plane as it is."""
+    cluster.facts.clear()
+    for name in cluster.setup.frontends:
+        cluster.turn_to(name)
+        with suppress(AbortedError):
+            refreshing.start(cluster)
+    cluster.judge("")
+
+
+def begin(actions: Actions, action: Action) -> None:
+    """Begin an action. Each of its acts draws faults from dice of its own."""
+    cluster = actions.cluster
+    dice = Dice(action.seed, action.faults, cluster.run.schedule.settings.fault_rate)
+    lines = ACTIONS[action.name](actions, cluster.setup.frontends[action.frontend], dice)
+    _go_on(cluster, lines, dice.fork(), action.seed)
+
+
+def _go_on(cluster: Simulation, lines: Lines, dice: Dice, action: int) -> None:
+    for line in lines:
+        if isinstance(line, int):
+            cluster.schedule(line, partial(_go_on, cluster, lines, dice, action), dice)
+            return
+        cluster.step(task_of(line, is_whole=False), dice.fork(), action)
 
 
 def history_of(run: Run) -> Iterator[dict[str, Any]]:
-    """The lines of a run's client history."""
+    """Yield the lines of a run's client history."""
     yield {"format": history.FORMAT}
     yield from run.history
     yield {"footer": {"events": len(run.history)}}
 
 
-def come_to_rest(cluster: Cluster) -> None:
-    """Without faults every roll is settled, every range takes writes, and all can be read."""
+def come_to_rest(actions: Actions) -> None:
+    """End the faults, and let timers and the coordinator do what is left."""
+    cluster = actions.cluster
     cluster.note(CALM)
-    cluster.now += sum(2 * WINDOW for each in cluster.run.schedule.actions if each.name == "clock")
-    at_each(cluster, restore_racks)
-    at_each(cluster, coordinators.restore_replicas)
-    settle(cluster)
-    write_everywhere(cluster)
-    settle(cluster)
-    at_each(cluster, read_to_the_end)
+    setup, first = cluster.setup, cluster.setup.frontends[0]
+    cluster.time += sum(600 for each in cluster.run.schedule.actions if each.name == "clock")
+    for name in setup.frontends if setup.options.spread_by else ():
+        cluster.do(f"{name} hears that the racks are {RACKS}")
+    for topic in setup.topics if setup.options.spread_by else ():
+        if actions.listed.topics[topic].policy is not None:
+            cluster.do(f"{first} binds {topic} to nothing")
+    cluster.do(*actions.restore(first))
+    # The first refresh replays the journal, and only the second holds just what it read.
+    cluster.do("things settle", f"{first} fails over", f"{first} looks for orphaned fences")
+    cluster.do("things settle")
 
 
-def restore_racks(cluster: Cluster, node: Node, dice: Dice) -> None:
-    """Let there be enough racks for any placement."""
-    if cluster.run.schedule.settings.has_racks:
-        cluster.call(node, dice, "set_broker_attributes", attributes=callers.racks(3))
-
-
-def settle(cluster: Cluster) -> None:
-    """[ROL-38] Send fences, heal and refresh until no roll is owed."""
-    owed: list[str] = []
-
-    def look(cluster: Cluster, node: Node, dice: Dice) -> None:
-        rolls = cluster.call(node, dice, "due_rolls")
-        owed.extend(f"{node.name} owes the roll of {key_text(one.segment_id)}" for one in rolls)
-
-    for _ in range(ROUNDS):
-        cluster.now += WINDOW
-        owed.clear()
-        at_each(cluster, callers.tick)
-        at_each(cluster, coordinators.heal, cluster.nodes[:1])
-        # The first refresh replays the journal, and only the second holds just what it read.
-        for doing in (callers.refresh, callers.refresh, look):
-            at_each(cluster, doing)
-        if not owed:
-            return
-    cluster.harmed("unsettled", "ROL-38", f"{owed[0]} for ever")
-
-
-def write_everywhere(cluster: Cluster) -> None:
-    """[ROL-39] Write a record to each range at each frontend, with rounds of repairs between."""
-    position, blocks = cluster.run.blank.options.position_fun, cluster.listed.ranges
+def audit(actions: Actions) -> None:
+    """Let each frontend take a record for each range, and serve every record."""
+    cluster = actions.cluster
+    setup, blocks, first = cluster.setup, actions.listed.ranges, cluster.setup.frontends[0]
+    positions = {
+        key: setup.options.position_fun(record_named(f"a{key}").key, 1 << BITS)
+        for key in "9876543210_"
+    }
     keys = {
         each: key
-        for each in active_ranges(cluster)
-        for key in reversed(clients.KEYS)
-        if blocks[each].key_start <= position(key, 1 << BITS) < blocks[each].key_end
+        for each in actions.active
+        for key, position in positions.items()
+        if blocks[each].key_start <= position < blocks[each].key_end
     }
-    left: dict[tuple[str, RangeId], object] = {
-        (n.name, each): None for n in cluster.nodes for each in keys
-    }
-
-    def write(cluster: Cluster, node: Node, dice: Dice) -> Process:
-        own = [each for name, each in left if name == node.name]
-        if own:
-            yield from callers.refresh(cluster, node, dice)
-        for each in own:
-            batch = clients.batch_of(cluster, [keys[each]])
-            left[node.name, each] = clients.produced(cluster, node, dice, each.topic, batch)
-            if not isinstance(left[node.name, each], Refusal):
-                del left[node.name, each]
-
-    for _ in range(ROUNDS):
-        at_each(cluster, write)
-        if not left:
-            return
-        settle(cluster)
-    (name, each), reply = next(iter(left.items()))
-    said = f"{key_text(each)} takes no write at {name} any more: {in_brief(answer(reply))}"
-    cluster.harmed("unwritable", "ROL-39", said)
-
-
-def read_to_the_end(cluster: Cluster, node: Node, dice: Dice) -> None:
-    """[RDG-32] A new consumer reads every range. At the first frontend the old ones read on."""
-    old = clients.CONSUMERS if node is cluster.nodes[0] else ()
-    most = 2 * next(cluster.values)
-    for each in active_ranges(cluster):
-        readers = [one for one in old if (one, each) in cluster.cursors]
-        for client in (*readers, f"a new consumer of {node.name}"):
-            said = "its pages never end"
-            for _ in range(most):
-                page = clients.page_of(cluster, node, dice, client, each, PAGE, final=True)
-                if isinstance(page, Refusal) or not page.records:
-                    said = in_brief(answer(page)) if isinstance(page, Refusal) else ""
-                    break
-            if said:
-                said = f"{client} cannot read {key_text(each)} to its end: {said}"
-                cluster.harmed("stuck", "RDG-32", said)
+    for name in setup.frontends:
+        cluster.do(f"{name} refreshes")
+        for range_id, key in keys.items():
+            cluster.do(f"{name} produces {actions.records(key)} to {range_id.topic} and waits")
+    cluster.do("things settle", "things settle")
+    cluster.clients.is_final = True
+    for topic in setup.topics:
+        cluster.do(
+            *(f"{each} reads in pages of 16 in {topic} through {first}" for each in CONSUMERS)
+        )
+        for name in setup.frontends:
+            cluster.do(f"a new consumer reads {topic} in pages of 16 through {name}")
+    cluster.do("time passes", f"{first} finds what is older than 0")

@@ -7,7 +7,6 @@ the others, so a schedule can be shrunk and mutated.
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from random import Random
 from typing import NamedTuple, TypeVar
 
 from malachi_model.checker.protocol.environment import Mode
@@ -16,6 +15,7 @@ from malachi_model.spec.values import replace
 Choice = TypeVar("Choice")
 SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")
 """A number, and behind each dot the number of a mutation."""
+WORD, MIX = (1 << 64) - 1, 0xBF58476D1CE4E5B9
 OF_MESSAGES = ("delay", "lose", "duplicate")
 OF_NODES: Mapping[str, float] = {
     "stop": 3,
@@ -90,11 +90,20 @@ class Schedule:
 
 
 class Dice:
-    """Random choices. They use `random` alone, which is the same in every release of Python."""
+    """Random choices, by SplitMix64. A run makes thousands of dice, so seeding has to be cheap."""
+
+    __slots__ = ("_faults", "_rate", "_state", "seed")
 
     def __init__(self, seed: int, faults: frozenset[str] = frozenset(), rate: float = 0) -> None:
         self.seed, self._faults, self._rate = seed, faults, rate
-        self.share = Random(seed).random  # noqa: S311 # it has to repeat
+        self._state = (seed ^ (seed >> 64) * MIX) & WORD
+
+    def share(self) -> float:
+        """Draw a number from 0 to 1, without 1."""
+        mixed = self._state = (self._state + 0x9E3779B97F4A7C15) & WORD
+        mixed = ((mixed ^ mixed >> 30) * MIX) & WORD
+        mixed = ((mixed ^ mixed >> 27) * 0x94D049BB133111EB) & WORD
+        return (mixed >> 11) / (1 << 53)
 
     def below(self, bound: int) -> int:
         """A number from 0."""
@@ -109,8 +118,8 @@ class Dice:
         return self.below(many) == 0
 
     def hits(self, fault: str, times: float = 1) -> bool:
-        """Whether a fault happens. A draw is used up also where the fault is turned off."""
-        return self.share() < self._rate * times and fault in self._faults
+        """Whether a fault happens. It draws also for a fault that is off, unless all are."""
+        return bool(self._faults) and self.share() < self._rate * times and fault in self._faults
 
     def fork(self) -> "Dice":
         """The dice of a process that this one starts."""

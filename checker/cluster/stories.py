@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import Any
 
-from malachi_model.checker.cluster.clients import cursor_of, values_of
-from malachi_model.checker.cluster.harness import written_reply
+from malachi_model.checker.cluster.clients import cursor_of
+from malachi_model.checker.cluster.frontends import written_reply
 from malachi_model.checker.cluster.runs import CALM
 from malachi_model.checker.cluster.trace import Called, Entry, Note, Run, Step, Stored
 from malachi_model.checker.judge.logs.events import KIND_OF
@@ -12,6 +12,7 @@ from malachi_model.checker.judge.logs.stamps import FIELDS, held_of
 from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.forms import form_of
 from malachi_model.checker.protocol.recorded import answer
+from malachi_model.checker.system.cluster import values_of
 from malachi_model.checker.wording import in_brief
 from malachi_model.spec.commands import Command, RegisterSegment
 from malachi_model.spec.replies import Ok, Planned, Produced, Refusal

@@ -1,5 +1,6 @@
 """What a run leaves behind: its steps, what clients saw, and what went wrong."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -44,7 +45,7 @@ class Called(NamedTuple):
     incarnation: int
     op: str
     args: Arguments
-    effects: list[Exchanged]
+    effects: Sequence[Exchanged]
     reply: Any
     before: Frontend | None
     after: Frontend | None
@@ -105,6 +106,8 @@ class Harm(NamedTuple):
     kind: str
     clause: str
     text: str
+    invariant: str = ""
+    """The name of the invariant that is broken; empty for a crash and for worse service."""
 
 
 class Served(NamedTuple):

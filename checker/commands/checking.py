@@ -45,7 +45,8 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import REQUEST, Limits, Progress, Report, Trace
 from malachi_model.checker.search.traces import all_shortest
 from malachi_model.checker.wording import MistakeError, counted
-from malachi_model.checker.world.behaviours.worlds import is_scripted
+from malachi_model.checker.world.behaviours.settings import World
+from malachi_model.checker.world.behaviours.worlds import is_scripted, rules_of, world_named
 from malachi_model.checker.world.counts import record_counts
 from malachi_model.checker.world.kinds import Level, Scope, Size
 from malachi_model.checker.world.scopes import SCOPES, no_such_scope, scope_named
@@ -244,9 +245,11 @@ class Run:
             or (self.is_named and not size_problem(scope, report))
         )
         if is_asked and report.verdict == "holds" and is_scripted(scope.name):
-            from malachi_model.checker.world.clients.steps import refuse_unmet_faults  # noqa: PLC0415 - slow to import
+            from malachi_model.checker.world.behaviours.model import refuse_unmet_faults  # noqa: PLC0415 - slow to import
 
-            refuse_unmet_faults(scope.build())
+            refuse_unmet_faults(
+                scope.name, world_named(scope.name) or World(), rules_of(scope.name)
+            )
         if self.is_recording and record_sizes({scope.name: report}):
             scope = replace(scope, size=Size(report.states, report.transitions, report.depth))
             record_counts(scope, report)

@@ -132,7 +132,7 @@ class Scope:
         calls = []
         for version, again in zip(self.pair, parting.again, strict=True):
             if self.has_clients:  # a step that is remembered would make no call
-                version["_play"].cache_clear()
+                version.forget_steps()
             with recording(version) as made:
                 again()
             calls.append(made)

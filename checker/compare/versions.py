@@ -39,7 +39,7 @@ MODULES = {
     "FINDINGS finding_named closing": "world.findings",
     "judged_by world_with": "world.seeding",
     "owner_of": "world.behaviours.stepping",
-    "_play": "world.clients.steps",
+    "_play forget_steps": "system.stepping world.clients.steps",
     "Bench": "conform.running",
     "Limits": "conform.messages",
     "InProcess": "conform.channel conform.transports.inprocess",
@@ -77,6 +77,13 @@ class Version:
                     return getattr(module, name)
         said = f"{self.name} has no {name} in checker.{modules.split()[0]}"
         raise CommandError(f"{said}: this program is too old or too new to compare it")
+
+    def forget_steps(self) -> None:
+        """Let scripts run their rules again, and not answer from memory."""
+        if (self.root / "checker" / "system").is_dir():
+            self["forget_steps"]()
+        else:
+            self["_play"].cache_clear()
 
     def module(self, name: str) -> ModuleType:
         """A module of this version. Raises CommandError where it does not import."""

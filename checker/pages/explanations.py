@@ -20,11 +20,10 @@ from malachi_model.checker.world.defects import DEFECTS, defect_named
 from malachi_model.checker.world.findings import FINDINGS, Finding, Remedy, finding_named
 from malachi_model.checker.world.harms import HARMS, witness_for
 from malachi_model.checker.world.idling import why_idle
-from malachi_model.checker.world.invariants import in_words
 from malachi_model.checker.world.scopes import SCOPES
 from malachi_model.checker.world.seeding import Defect, judging
 from malachi_model.spec.clauses import Clause, clauses, sentence_of
-from malachi_model.spec.premises import premises
+from malachi_model.spec.premises import in_words, premises
 
 FIRST = 5
 """So many scopes are named, and the others are counted."""

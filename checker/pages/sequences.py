@@ -10,7 +10,7 @@ from typing import Literal
 from malachi_model.checker.differences import content_of
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.world.clients.parts import Task
+from malachi_model.checker.system.state import Task
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View

@@ -4,9 +4,9 @@
 observed, recorded, or run on another implementation.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import fields, replace
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_origin
 
 from malachi_model.checker.protocol.calls import (
     CALLS,
@@ -20,10 +20,7 @@ from malachi_model.checker.protocol.calls import (
 from malachi_model.checker.protocol.rules import Function, Rules
 from malachi_model.reference.frontend import Frontend, no_policy
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.maps import Map
 
-VALUES = (str, bytes, tuple, Map)
-"""Arguments that can be iterated, and are values already."""
 RULE_OF: Mapping[str, str] = {
     call.name: call.function.__name__
     for call in CALLS.values()
@@ -60,6 +57,10 @@ class Functions:
     def __init__(self, functions: Mapping[Kind, Function]) -> None:
         self._functions = functions
         self.made: list[Effected] = []
+
+    def has(self, kind: Kind) -> bool:
+        """Whether a function serves effects of a kind."""
+        return kind in self._functions
 
     def command(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
         """Send a command to the control plane."""
@@ -138,15 +139,13 @@ def _effects_of(made: Call) -> list[Kind]:
 def _as_rule(made: Call, make: Make) -> Function:
     """Return a function that is called like the reference's, and goes through `make`."""
     names, kinds = tuple(made.arguments), _effects_of(made)
+    listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 
     def rule(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
-        args = {
-            name: tuple(each)
-            if isinstance(each, Iterable) and not isinstance(each, VALUES)
-            else each
-            for name, each in zip(names, given, strict=False)
-        }
-        effects = Functions(dict(zip(kinds, given[len(names) :], strict=False)))
+        args = dict(zip(names, given, strict=False))
+        for name in listed:
+            args[name] = tuple(args[name])
+        effects = Functions(dict(zip(kinds, given[len(names) :], strict=False)) if kinds else {})
         return made.unsort(*make(made, front, args, effects))
 
     return rule

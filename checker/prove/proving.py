@@ -53,13 +53,12 @@ from malachi_model.checker.world.behaviours.parts import (
     segment_of,
 )
 from malachi_model.checker.world.behaviours.settings import World
-from malachi_model.checker.world.invariants import clause_cited
 from malachi_model.checker.world.projection import closing_in, listing_of, seen_by, stored_in
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.laws import producing, ranges, rolling, supporting
-from malachi_model.spec.premises import Judgement
+from malachi_model.spec.premises import Judgement, clause_cited
 from malachi_model.spec.replies import Appended, Sealed
 from malachi_model.spec.truth import Acknowledged, Listing, Stored
 from malachi_model.spec.vocabulary import ByteSize, Offset

@@ -34,9 +34,9 @@ from malachi_model.checker.world.behaviours.parts import Sent
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.worlds import world_named, worlds
 from malachi_model.checker.world.defects import FAULTS
-from malachi_model.checker.world.invariants import in_words
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
+from malachi_model.spec.premises import in_words
 from malachi_model.spec.vocabulary import ByteSize
 
 

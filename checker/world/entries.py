@@ -7,9 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.inputs import UnreadableError, read_text, read_toml
+from malachi_model.checker.system.settings import UNRELIABLE, Script
 from malachi_model.checker.wording import MistakeError, unknown
 from malachi_model.checker.world.behaviours.parts import Left, Troubles
-from malachi_model.checker.world.behaviours.settings import Duty, Fault, Script, World
+from malachi_model.checker.world.behaviours.settings import Duty, Fault, World
 from malachi_model.checker.world.kinds import Level, Size
 
 _CACHE_IGNORES = ("_file", "read_text")  # models use them only to find the line of a mistake
@@ -57,10 +58,6 @@ OF_A_WORLD: Table = {
     "reshapes": [[0]],
 }
 """The settings that TOML can say. A tuple stands for any of its types."""
-UNRELIABLE = (
-    *("batches", "followers", "fences", "commands", "replies", "vnodes", "recoveries", "reads"),
-    "stray answers",
-)
 TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", list: "list"}
 
 
@@ -141,7 +138,7 @@ def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
 
 def _of_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
     yield from _unknown("unreliable part", script.unreliable, UNRELIABLE)
-    for key, most in (("brokers", 9), ("replicas", 9), ("vnodes", 2)):
+    for key, most in (("frontends", 9), ("brokers", 9), ("replicas", 9), ("vnodes", 2)):
         if not 1 <= getattr(script, key) <= most:
             yield key, f"`{key}` has to be from 1 to {most}"
     if script.brokers <= script.replicas // 2:

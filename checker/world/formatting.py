@@ -5,6 +5,7 @@ from dataclasses import fields
 
 from malachi_model.checker.protocol.rules import NOW
 from malachi_model.checker.search.model import Parts
+from malachi_model.checker.system.state import Surroundings
 from malachi_model.checker.world.behaviours.consuming import where
 from malachi_model.checker.world.behaviours.orders import in_words, segment_in_words
 from malachi_model.checker.world.behaviours.parts import (
@@ -30,7 +31,6 @@ from malachi_model.checker.world.behaviours.parts import (
     Troubles,
     place,
 )
-from malachi_model.checker.world.clients.parts import Surroundings
 from malachi_model.checker.world.projection import blocks_of, listing_in, listing_of, seen_by
 from malachi_model.reference.calling import Healing, PendingRead
 from malachi_model.reference.frontend import Frontend

@@ -4,7 +4,6 @@ An invariant is a function of `spec.laws`. Its parameters say what it is shown: 
 `transitions` find their values in the parts of a world. The steps that it judges stand above it.
 """
 
-import re
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
@@ -14,6 +13,7 @@ from operator import itemgetter
 from typing import get_type_hints
 
 from malachi_model.checker.inputs import shipped_toml
+from malachi_model.checker.invariants.harm import INVARIANTS as HARM
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Law, Model, Parts, Step, StepLaw
 from malachi_model.checker.world import states, transitions
@@ -23,28 +23,13 @@ from malachi_model.checker.world.transitions import Deed, Selection, condition_f
 from malachi_model.spec.premises import (
     Event,
     Judgement,
+    clause_cited,
     events_of,
+    in_words,
     is_tempting,
     laws_read,
     premise_of,
 )
-
-_CLAUSE = re.compile(r"\[([A-Z]+-\d+)\]")
-
-
-@cache
-def clause_cited(law: Judgement) -> str:
-    """The clause that a law's docstring begins with."""
-    found = _CLAUSE.match(law.__doc__ or "")
-    assert found is not None, f"the law {law.__name__} cites no clause"
-    return found[1]
-
-
-@cache
-def in_words(law: Judgement | str) -> str:
-    """The sentence that is the name of a law."""
-    words = (law if isinstance(law, str) else law.__name__).replace("_", " ")
-    return f"{words[0].upper()}{words[1:]}."
 
 
 @cache
@@ -104,13 +89,16 @@ def judged(
     chosen = [
         law
         for name, law in known_laws().items()
-        if name in names or not (name in left_out or is_tempting(law))
+        if name not in HARM and (name in names or not (name in left_out or is_tempting(law)))
     ]
     found = [(None if events_of(law) else world.law(law)) or world.step_law(law) for law in chosen]
     return replace(
         model,
         laws=tuple(each for each in found if isinstance(each, Law)),
-        step_laws=tuple(each for each in found if isinstance(each, StepLaw)),
+        step_laws=(
+            *(each for each in model.step_laws if each.name in HARM),
+            *(each for each in found if isinstance(each, StepLaw)),
+        ),
     )
 
 

@@ -98,7 +98,7 @@ def a_consumer_is_never_stuck(consumed: Consumed) -> bool:
 @where("a record has expired", lambda consumed: bool(consumed.expired))
 def every_loss_is_told(consumed: Consumed) -> bool:
     """[RDG-20] A consumer that is led past an expired record gets a skip that covers it. (S17)"""
-    delivered = _delivered(consumed)
+    delivered = set(_delivered(consumed))
     return all(
         any(_covers(skip, record) for skip in stream.skips)
         for record in consumed.expired
@@ -115,6 +115,8 @@ def no_loss_is_told_that_did_not_happen(consumed: Consumed) -> bool:
     """[RDG-20] A skip counts expired records alone, and each of them once. (S17)"""
     expired = {(each.range_id, each.offset) for each in consumed.expired}
     for stream in consumed.streams:
+        if sum(skip.offsets or 0 for skip in stream.skips or ()) > len(expired):
+            return False
         told = [
             (skip.source_range_id, skip.from_offset + place)
             for skip in stream.skips or ()
@@ -225,7 +227,7 @@ def _delivered(consumed: Consumed) -> list[bytes]:
 
 def _undelivered(consumed: Consumed) -> Iterator[Written]:
     """What is due, has not expired, and was not delivered."""
-    delivered = _delivered(consumed)
+    delivered = set(_delivered(consumed))
     return (each for each in consumed.due - consumed.expired if each.value not in delivered)
 
 

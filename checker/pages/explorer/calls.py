@@ -27,6 +27,7 @@ from malachi_model.checker.world import invariants
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Latch
 from malachi_model.reference.vnodes import merged
+from malachi_model.spec.premises import clause_cited
 from malachi_model.spec.replies import Appended, Planned, Produced, Sealed
 from malachi_model.spec.vocabulary import Page, Roll, State
 
@@ -60,8 +61,7 @@ class CallStage:
         self.case = case
         every = invariants.known_laws()
         self.laws: Mapping[str, str] = {
-            name: invariants.clause_cited(every[name]) if name in every else ""
-            for name in known_laws()
+            name: clause_cited(every[name]) if name in every else "" for name in known_laws()
         }
         self._run = Run(case)
         self.first = Visit(cast("Any", self._run.state()))

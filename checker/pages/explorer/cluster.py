@@ -11,13 +11,14 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from malachi_model.checker.differences import shown
+from malachi_model.checker.invariants.observer import History
 from malachi_model.checker.protocol.rules import NOW
 from malachi_model.checker.search.model import Parts
+from malachi_model.checker.system.state import Callers, Surroundings, Task
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world import fencecore
 from malachi_model.checker.world.behaviours import parts as part
 from malachi_model.checker.world.behaviours.model import first_view
-from malachi_model.checker.world.clients.parts import History, Surroundings, Task
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.store import Latch, Log
 from malachi_model.reference.vnodes import View
@@ -201,11 +202,13 @@ def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
             known = {each for front in cluster.frontends.values() for each in front.options.brokers}
             cluster.brokers = {each: each not in value.down for each in sorted(known | value.down)}
             cluster.now = value.now
-            cluster.reads += [(who, e.view) for who, begun in value.reads.items() for e in begun]
-            for who, _, request in value.held:
-                cluster.facts[PRODUCERS][values_of(request.records)] = f"held by {who}"
             for each, broker in sorted(value.damaged):
                 cluster.facts[OTHERS][f"{part.place(each)} at {broker}"] = "damaged"
+        case Callers():
+            for who, begun in sorted(value.refreshes.items()):
+                cluster.reads += [(who, each.read.view) for each in begun if each.read]
+            for who, _, request in value.held:
+                cluster.facts[PRODUCERS][values_of(request.records)] = f"held by {who}"
         case History():
             cluster.acknowledged |= {
                 (each, offset, record.value)
@@ -216,7 +219,7 @@ def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
             }
             told = ", ".join(map(value_of, sorted(value.acknowledged)))
             cluster.facts[PRODUCERS]["acknowledged"] = told or "nothing"
-            for range_id, mark in sorted(value.bookmarks.items()):
+            for (_, range_id), mark in sorted(value.bookmarks.items()):
                 cluster.cursors.append(("consumer", range_id, mark.cursor))
                 given = Page(mark.records, mark.cursor, mark.skips)
                 cluster.facts[CONSUMERS][f"got of r{range_id.seq}"] = page_in_words(given)

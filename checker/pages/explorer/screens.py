@@ -30,8 +30,8 @@ from malachi_model.checker.search.report import ModelError
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world.assumptions import Assumption
 from malachi_model.checker.world.findings import Finding
-from malachi_model.checker.world.invariants import in_words
 from malachi_model.spec.clauses import clauses
+from malachi_model.spec.premises import in_words
 
 OF_A_LOG = re.compile(rb'^(?! *(#|\w+ =)).*("malachi-events/|"event"\s*:)', re.MULTILINE)
 """A header or an event, which is neither in a comment nor in a value of a case."""

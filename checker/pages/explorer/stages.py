@@ -21,8 +21,8 @@ from malachi_model.checker.pages.explorer.links import checksum
 from malachi_model.checker.search.model import Model, Parts, Step
 from malachi_model.checker.search.report import Move
 from malachi_model.checker.search.tables import run_rule
+from malachi_model.checker.system.state import Surroundings, Task
 from malachi_model.checker.world.behaviours.parts import Left, Troubles
-from malachi_model.checker.world.clients.parts import Surroundings, Task
 
 BROKERS, FAULTS = "Brokers", "Faults"
 TWIN = "x"

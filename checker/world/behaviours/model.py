@@ -9,6 +9,9 @@ from collections.abc import Collection, Hashable
 
 from malachi_model.checker.protocol.rules import NOW, REFERENCE, Rules
 from malachi_model.checker.search.model import Model, Step
+from malachi_model.checker.system.model import scripted, unmet_faults
+from malachi_model.checker.system.scripts import mistakes_in
+from malachi_model.checker.system.settings import Script
 from malachi_model.checker.world.behaviours.brokers import serving, storing
 from malachi_model.checker.world.behaviours.calling import (
     calling,
@@ -35,7 +38,7 @@ from malachi_model.checker.world.behaviours.reshaping import reshaping
 from malachi_model.checker.world.behaviours.rolling import rolling
 from malachi_model.checker.world.behaviours.settings import Duty, World
 from malachi_model.checker.world.behaviours.writing import first_parts, writing
-from malachi_model.checker.world.clients.steps import scripted
+from malachi_model.checker.world.entries import mistake
 from malachi_model.checker.world.goals import goals
 from malachi_model.checker.world.invariants import judged
 from malachi_model.checker.world.limits import limits
@@ -60,6 +63,8 @@ def model_of(
 ) -> Model:
     """The model of a world, run by these rules; its invariants let these findings pass."""
     if world.script is not None:
+        for line, reason in mistakes_in(world.script):
+            raise mistake(name, line, reason)
         return judged(scripted(name, world.script, world.faults, rules), rules, (), findings)
     steps = [step for behaviour in BEHAVIOURS for step in behaviour(world, rules)]
     if world.is_reshaped:
@@ -76,6 +81,14 @@ def model_of(
     )
     also = {"a_delivered_record_lies_below_the_edge"} if world.is_sure else ()
     return with_progress(judged(model, rules, also, findings), world, findings)
+
+
+def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
+    """Refuse a script with a line `..., but FAULT` whose fault happens in no run."""
+    for task, possible in unmet_faults(world.script or Script(), world.faults, rules).items():
+        listed = ", ".join(map(repr, sorted(possible))) or "no fault"
+        said = f"{task.words!r} happens in no run: this act can meet {listed}"
+        raise mistake(name, task.fault, said)
 
 
 def _watched(step: Step, parts: tuple[str, ...]) -> Step:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
+from malachi_model.checker.system.settings import Script
 from malachi_model.checker.world.behaviours.orders import Order, in_words
 from malachi_model.checker.world.behaviours.parts import (
     BROKERS,
@@ -74,44 +75,6 @@ class Duty(Enum):
 
 
 ON_THREE_BROKERS = Options(brokers=BROKERS, replication_factor=len(BROKERS))
-
-
-@dataclass(frozen=True, slots=True)
-class Script:
-    """What clients, operators and timers do in a world with clients: see `world.clients`."""
-
-    first: tuple[str, ...] = ()
-    together: tuple[tuple[str, ...], ...] = ()
-    """Lists of acts, whose messages come in every order."""
-    last: tuple[str, ...] = ("the audit",)
-    unreliable: tuple[str, ...] = ()
-    """What may meet a fault meanwhile: `batches`, `followers`, `fences`, `commands`, `replies`,
-    `vnodes`, `recoveries`, `reads`, `stray answers`."""
-    brokers: int = 1
-    replicas: int = 1
-    roll_at: int = 0
-    """How many records of one frontend fill a segment; 0 where size rolls nothing."""
-    vnodes: int = 1
-    racks: str = ""
-    """The rack of each broker, as `a a b`; then each replica is to stand in another."""
-    is_hard: bool = True
-    """Whether a segment is refused that cannot."""
-
-    @property
-    def broker_names(self) -> tuple[Broker, ...]:
-        """b1, b2 and so on."""
-        return tuple(Broker(f"b{number}") for number in range(1, self.brokers + 1))
-
-    def in_words(self, faults: int) -> Mapping[str, str]:
-        """What is bounded, for the report."""
-        return {
-            "first": "; ".join(self.first) or "none",
-            "together": " | ".join(map("; ".join, self.together)) or "none",
-            "last": "; ".join(self.last) or "none",
-            "replicas": f"{self.replicas}, on {', '.join(self.broker_names)}",
-            "size roll": f"at {_count(self.roll_at)}" if self.roll_at else "none",
-            "faults": f"at most {faults}, of {', '.join(self.unreliable)}" if faults else "none",
-        }
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.protocol.rules import REFERENCE, Rules, in_raft
 from malachi_model.checker.search.model import Model
+from malachi_model.checker.system.settings import Script
 from malachi_model.checker.world.behaviours.calling import COMMANDED
 from malachi_model.checker.world.behaviours.parts import (
     Left,
@@ -18,7 +19,7 @@ from malachi_model.checker.world.behaviours.rules import (
     REMEMBERED,
     serve_what_a_majority_holds,
 )
-from malachi_model.checker.world.behaviours.settings import Duty, Fault, Script, World
+from malachi_model.checker.world.behaviours.settings import Duty, Fault, World
 from malachi_model.checker.world.entries import conflicts_in, mistake, read_entries
 from malachi_model.checker.world.goals import kind_of
 from malachi_model.spec.values import replace

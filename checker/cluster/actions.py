@@ -1,0 +1,230 @@
+"""Turns each action of a schedule into acts of the one cluster.
+
+An action looks at the cluster when it begins, and yields lines as a script would write them. A
+number between the lines is a pause in milliseconds.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import combinations
+from string import ascii_lowercase
+
+from malachi_model.checker.cluster.members import BROKERS
+from malachi_model.checker.cluster.schedule import OF_NODES, WORK, Dice
+from malachi_model.checker.cluster.simulation import RACKS, WINDOW, Simulation
+from malachi_model.checker.system.state import GROUPS, POLICIES, name_of, place
+from malachi_model.reference import coordinating, vnodes
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.keyspace import are_buddies
+from malachi_model.spec.vocabulary import Broker, Cursor, RangeId, SegmentId, State
+
+Lines = Iterator[str | int]
+KEYS = "01234_"
+CONSUMERS = ("consumer 1", "consumer 2")
+RANGES = 12
+"""A topic is split and merged until it has had so many ranges."""
+
+
+class Actions:
+    """The actions of one run. Each method is given a frontend's name, and the action's dice."""
+
+    def __init__(self, cluster: Simulation) -> None:
+        self.cluster = cluster
+        self._records = 0
+        self._troubled: set[Broker] = set()
+        self.emptied: dict[SegmentId, tuple[Broker, ...]] = {}
+        """The replicas that an operator took from segments."""
+
+    @property
+    def listed(self) -> Metadata:
+        """All that the control plane lists."""
+        return vnodes.merged(self.cluster.control)
+
+    @property
+    def active(self) -> list[RangeId]:
+        """The ranges that the control plane lists as active."""
+        return sorted(each for each, one in self.listed.ranges.items() if one.state is State.ACTIVE)
+
+    def records(self, keys: Iterable[str]) -> str:
+        """Return the names of new records with these keys: `aa0`, `ab3`, and so on."""
+        names = []
+        for key in keys:
+            number, letters = self._records, ""
+            self._records += 1
+            while number or len(letters) <= 1:
+                number, letter = divmod(number, len(ascii_lowercase))
+                letters = ascii_lowercase[letter] + letters
+            names.append(letters + key)
+        return " ".join(names)
+
+    def _produces(self, name: str, dice: Dice) -> str:
+        keys = [dice.pick(KEYS) for _ in range(dice.pick((1, 1, 2, 3)))]
+        return f"{name} produces {self.records(keys)} to {dice.pick(self.cluster.setup.topics)}"
+
+    # Clients
+
+    def write(self, name: str, dice: Dice) -> Lines:
+        """Produce through `produce_plan`, whose batches travel while other things happen."""
+        yield from (self._produces(name, dice), dice.below(5), f"{name} fences")
+
+    def produce(self, name: str, dice: Dice) -> Lines:
+        """Produce through `produce`, which sends the batches itself."""
+        yield from (f"{self._produces(name, dice)} and waits", f"{name} fences")
+
+    def consume(self, name: str, dice: Dice) -> Lines:
+        """Let a consumer ask for its next pages."""
+        most, topic = dice.pick((1, 2, 3, 8)), dice.pick(self.cluster.setup.topics)
+        yield f"{dice.pick(CONSUMERS)} reads a page of {most} in {topic} through {name}"
+
+    def fetch(self, name: str, dice: Dice) -> Lines:
+        """Read at a few offsets near the starts of segments."""
+        listed = sorted(self.listed.segments.items())
+        for _, segment in [dice.pick(listed) for _ in listed[:3]]:
+            at, most = max(0, segment.start_offset + dice.pick((-1, 0, 0, 1))), dice.pick((1, 2, 8))
+            yield f"{name_of(segment.range_id)} is read at {at} in a page of {most} through {name}"
+
+    def history(self, name: str, dice: Dice) -> Lines:
+        """Read the history of a topic."""
+        topic = dice.pick(self.cluster.setup.topics)
+        what = "the whole history" if dice.one_in(3) else f"the history of {topic}"
+        yield f"{what} is read through {name}"
+
+    def commit(self, name: str, dice: Dice) -> Lines:
+        """Let the first consumer ask where its group is, read a page, and commit its cursor."""
+        one = dice.pick(self.active)
+        yield f"{name} is asked"
+        yield f"{CONSUMERS[0]} reads a page of 1 in {one.topic} through {name}"
+        cursor = self.cluster.callers.cursors.get((CONSUMERS[0], one))
+        at = "{}.{}".format(*cursor) if isinstance(cursor, Cursor) else "start"
+        yield f"{name} commits {name_of(one)} at {at} for {GROUPS[0]}"
+
+    # The servers around the frontends
+
+    def tick(self, name: str, _dice: Dice) -> Lines:
+        """Send the fences that are due."""
+        yield f"{name} fences"
+
+    def refresh(self, name: str, dice: Dice) -> Lines:
+        """Refresh and recover: in one callback, or as two independent tasks."""
+        if dice.one_in(2):
+            yield f"{name} refreshes"
+        else:
+            yield from (f"{name} refreshes its view", dice.below(12), f"{name} recovers")
+
+    def restart(self, name: str, _dice: Dice) -> Lines:
+        """Restart a frontend."""
+        yield f"{name} restarts"
+
+    def clock(self, name: str, dice: Dice) -> Lines:
+        """Let a frontend's clock jump."""
+        yield f"the clock of {name} jumps by {dice.pick((-2 * WINDOW, WINDOW, 10 * WINDOW))}"
+
+    # Operators
+
+    def split(self, name: str, dice: Dice) -> Lines:
+        """Split a range that has more than one position."""
+        blocks = self.listed.ranges
+        wide = [each for each in self.active if blocks[each].key_end - blocks[each].key_start > 1]
+        if wide and (one := dice.pick(wide)).seq < RANGES:
+            yield f"{name} splits {name_of(one)}"
+
+    def merge(self, name: str, dice: Dice) -> Lines:
+        """Merge two ranges, mostly buddies."""
+        blocks, is_careless = self.listed.ranges, dice.one_in(8)
+        pairs = [
+            f"{name_of(one)} and {name_of(other)}"
+            for one, other in combinations(self.active, 2)
+            if one.topic == other.topic and other.seq < RANGES
+            if is_careless or are_buddies(blocks[one], blocks[other])
+        ]
+        if pairs:
+            yield f"{name} merges {dice.pick(pairs)}"
+
+    def configure(self, name: str, dice: Dice) -> Lines:
+        """Change racks or policies, or create a topic that exists."""
+        topic = dice.pick(self.cluster.setup.topics)
+        racks = dice.pick(("a a a a", "a b a b", RACKS, RACKS))
+        policy = dice.pick((*sorted(POLICIES), "x", "nothing"))
+        lines = (f"hears that the racks are {racks}", f"binds {topic} to {policy}")
+        yield f"{name} {dice.pick((*lines, f'creates {topic} in vain'))}"
+
+    def inspect(self, name: str, _dice: Dice) -> Lines:
+        """Let a dashboard ask what a frontend knows."""
+        yield from (f"{name} is inspected", f"{name} is asked")
+
+    def move(self, name: str, dice: Dice) -> Lines:
+        """Move a replica of a segment, or leave the segment without any for a while."""
+        listed = sorted(pair for pair in self.listed.segments.items() if pair[1].replica_set)
+        if not listed:
+            return
+        segment_id, segment = dice.pick([*listed, *listed[-1:] * len(listed)])
+        replicas, where = segment.replica_set, place(segment_id)
+        spare = [each for each in self.cluster.live if each not in replicas]
+        if dice.one_in(4):
+            self.emptied[segment_id] = replicas
+            yield from (f"{name} tries to move {where} to nobody", dice.below(150))
+            yield from self.restore(name)
+        elif spare and segment.state is State.SEALED:
+            yield f"{name} replaces {dice.pick(replicas)} by {spare[0]} in {where}"
+        elif spare and len(replicas) > 1:
+            yield f"{name} tries to move {where} to {' '.join((*replicas[:-1], spare[0]))}"
+
+    def restore(self, name: str) -> Iterator[str]:
+        """Give back the replicas that segments were left without."""
+        for each, replicas in list(self.emptied.items()):
+            if (segment := self.listed.segments.get(each)) and not segment.replica_set:
+                yield f"{name} tries to move {place(each)} to {' '.join(replicas)}"
+
+    def migrate(self, _name: str, dice: Dice) -> Lines:
+        """Hold a topic for a move to another vnode, and call that off."""
+        topic = dice.pick(self.cluster.setup.topics)
+        yield f"{topic} is held by its vnode"
+        yield from (dice.below(80), f"{topic} is released by its vnode")
+
+    # Coordinators and brokers
+
+    def sweep(self, name: str, dice: Dice) -> Lines:
+        """[HEA-24] Roll the segments that are too old."""
+        age, topic = dice.pick((0, 50)), dice.pick(self.cluster.setup.topics)
+        yield f"{name} sweeps what is {age} old in {topic}"
+        yield from (1 + dice.below(12), f"{name} fences")
+
+    def expire(self, name: str, dice: Dice) -> Lines:
+        """[HEA-23] Remove what has expired."""
+        limit = dice.pick(("older than 100", "older than 400", "more than 5 records"))
+        yield f"{name} expires what is {limit}"
+
+    def heal(self, name: str, dice: Dice) -> Lines:
+        """[HEA-29] Do one round of the coordinator."""
+        is_any_down = bool(self.cluster.surroundings.down)
+        yield from (f"{name} fails over", 15) if is_any_down else ()
+        yield f"{name} looks for orphaned fences"
+        yield from (f"{name} heals",) if is_any_down else ()
+        if dice.one_in(3):
+            yield f"{name} cuts overruns"
+
+    def stop(self, name: str, dice: Dice) -> Lines:
+        """Stop a broker, mostly a primary. It may lose its followers first, and comes back."""
+        primaries = dict(coordinating.orphaned_fence_candidates(self.listed, BROKERS))
+        broker = dice.pick([*BROKERS, *list(primaries) * len(BROKERS)])
+        is_told, is_healed, alone = dice.one_in(3), dice.one_in(2), dice.pick((0, 30, 100))
+        if broker in self._troubled or len(self._troubled) > 1:
+            return
+        self._troubled.add(broker)
+        if alone:
+            yield from (f"{broker} is cut off from its followers", alone)
+        yield f"{broker} stops"
+        yield from self._news(dice) if is_told else ()
+        yield from self.heal(name, dice) if is_healed else ()
+        yield from (5 + dice.below(400), f"{broker} comes back")
+        self._troubled.remove(broker)
+        yield from self._news(dice) if is_told else ()
+
+    def _news(self, dice: Dice) -> Lines:
+        for name in self.cluster.setup.frontends:
+            yield dice.below(6)
+            yield f"{name} hears that the brokers are {' '.join(self.cluster.live)}"
+
+
+ACTIONS: Mapping[str, Callable[[Actions, str, Dice], Lines]] = {
+    name: getattr(Actions, name) for name in (*WORK, *OF_NODES)
+}

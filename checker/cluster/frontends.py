@@ -1,0 +1,253 @@
+"""Makes the calls of a simulated cluster on its implementations, and judges each call."""
+
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from malachi_model.checker.cluster.members import Crashed, Made, Member
+from malachi_model.checker.cluster.trace import Called, Departure, Exchanged, Harm, Run, Snapshot
+from malachi_model.checker.conform.oracles import BLANK
+from malachi_model.checker.conform.outcomes import brief, clause_of_call, clause_of_state
+from malachi_model.checker.conform.steps import EPOCH
+from malachi_model.checker.conform.ways import Ahead, planned_after
+from malachi_model.checker.differences import differences
+from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
+from malachi_model.checker.judge.logs.calls import Mismatch, Observed, judge_call, reply_term
+from malachi_model.checker.protocol.calls import CALLS, Answered, Arguments, Kind
+from malachi_model.checker.protocol.environment import (
+    Coming,
+    CommandAnswer,
+    CommandEffect,
+    Effect,
+    Exchange,
+    Installed,
+    ReadEffect,
+    ReplicateEffect,
+    Settled,
+    World,
+    world_of,
+)
+from malachi_model.checker.protocol.events import Functions
+from malachi_model.checker.protocol.values import blanked
+from malachi_model.checker.system.cluster import TIMEOUT
+from malachi_model.checker.system.state import POLICIES
+from malachi_model.reference import commanding, vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import CommandReply, Sealed
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Count, Dispatch, Offset, RangeId
+
+STATES = 256
+"""A frontend that does not show its state is followed in up to so many possible ones."""
+OF_OPTIONS = frozenset({"open", "set_brokers", "set_broker_attributes"})
+"""The calls that change a frontend's options, which no implementation shows."""
+
+
+class AbortedError(Exception):
+    """A call crashed, or the implementation does not have it. Its act ends."""
+
+
+class Host(Protocol):
+    """What a frontend needs of the simulation."""
+
+    run: Run
+    time: int
+    world: World
+    indexes: dict[Any, int]
+
+    def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
+        """Send a command to the control plane."""
+
+    def write_down(self, *, is_in_call: bool) -> list[Happening]:
+        """Add what has happened to the run's steps, and return it."""
+
+
+@dataclass(slots=True)
+class Node:
+    """One frontend."""
+
+    name: str
+    member: Member
+    incarnation: int = 0
+    planned: frozenset[RangeId] = frozenset()
+    shown: Frontend | None = None
+    """Its state, if the implementation shows all of it."""
+    allowed: list[Frontend] = field(default_factory=list)
+    """The states of the reference that fit its calls. Empty once a call was not allowed."""
+    given: Frontend | None = None
+    """The value that stands for it in the cluster's state."""
+
+    def call(
+        self,
+        host: Host,
+        op: str,
+        front: Frontend,
+        args: Arguments,
+        functions: Functions,
+        read: Snapshot | None = None,
+    ) -> Answered:
+        """Make and judge a call. `read` is the read of the control plane among its arguments."""
+        member, run, log = self.member, host.run, None
+        if op not in member.ops:
+            said = f"{member.name} does not have {op}: actions that need it were left out"
+            run.unjudged.add(said)
+            raise AbortedError
+        if read is not None and member.takes_logs:
+            log = blanked(read.world.authority, read.world.logged, args.get("unreachable", ()))[1]
+        if front is not self.given and self.shown is self.given is not None:
+            self.shown, self.allowed = front, [front] * bool(self.allowed)  # a caller changed it
+        host.write_down(is_in_call=False)
+        is_pure = op not in member.own and not CALLS[op].effects
+        at, effects = (
+            len(run.steps),
+            NO_EFFECTS if is_pure else Surroundings(host, front.view, functions),
+        )
+        before = run.blank if op == "open" else self.shown
+        made = member.call(self.name, op, run.blank if op == "open" else front, args, effects, log)
+        is_crashed = isinstance(made.reply, Crashed)
+        self.shown = before if is_crashed else made.front
+        called = Called(
+            *(host.time, self.name, self.incarnation, op, args, effects.made),
+            *(made.reply, before, self.shown, read),
+        )
+        run.steps.insert(at, called)
+        run.calls += 1
+        allowed = self.allowed
+        if found := self._judge(run, called, made):
+            run.departure = Departure(at, self.name, op, found)
+        elif member.own and allowed and self.allowed:
+            self.planned = planned_after(op, args, allowed[0], self.allowed[0], self.planned)
+        if is_crashed:
+            said = f"{op} crashes {self.name}: {made.reply.text}"
+            run.harm.append(Harm("crash", clause_of_call(op), said))
+            raise AbortedError
+        self.given = self._standing_in(host, op, front, args, made)
+        return self.given, made.reply
+
+    def _standing_in(
+        self, host: Host, op: str, front: Frontend, args: Arguments, made: Made
+    ) -> Frontend:
+        """Return a value with the view and the options that the implementation has now."""
+        if CALLS[op].is_query:
+            return front
+        if made.front is not None and self.member.is_local:
+            return made.front
+        options = front.options
+        if op in OF_OPTIONS:
+            options = CALLS[op].run(front, args, Functions({}))[0].options
+        if made.front is not None:
+            return replace(made.front, options=options)
+        if len({each.view for each in self.allowed}) == 1:
+            return self.allowed[0]
+        asked = Surroundings(host, front.view, Functions({}))
+        listed = self.member.call(self.name, "metadata", front, {}, asked, None).reply
+        if isinstance(listed, Crashed):
+            return front
+        return Frontend(options, replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: listed})))
+
+    def _judge(self, run: Run, called: Called, made: Made) -> Mismatch | None:
+        op, comparison, mode = called.op, self.member.comparison, run.begun.mode
+        fronts, self.allowed = [run.blank] if op == "open" else self.allowed, []
+        if not fronts or run.departure:
+            return None
+        if op not in self.member.own and made.front and fronts[0] is called.before:
+            self.allowed = [made.front]  # the reference itself has made the call
+            return None
+        state = made.state or (made.front and comparison.shown(made.front))
+
+        def check(front: Frontend) -> Mismatch | None:
+            for path, allowed, shown in differences(comparison.shown(front), state, "state"):
+                clause = clause_of_state(op, path, mode)
+                return Mismatch(path, brief(allowed), brief(shown), clause)
+            return None
+
+        effects = [(each.effect, each.answer) for each in called.effects]
+        reply = written_reply(called)
+        seen = Observed(op, called.args, effects, reply, mode, POLICIES, self.planned)
+        outcome = judge_call(fronts, seen, check if state else None, is_whole=bool(made.front))
+        if isinstance(outcome, Mismatch):
+            return outcome
+        if len(outcome) > STATES:
+            run.unjudged.add(f"{self.name} may be in too many states: let it show its own (L3)")
+        else:
+            is_shown = made.front is not None and made.front in outcome
+            self.allowed = [made.front] if made.front and is_shown else outcome
+        return None
+
+
+def written_reply(called: Called) -> Any:  # noqa: ANN401 # a term
+    """Return the reply of a call as an event writes it."""
+    reply = called.reply
+    return {"raise": reply.text} if isinstance(reply, Crashed) else reply_term(called.op, reply)
+
+
+class NoEffects(Ahead):
+    """The environment of a call of the reference that has no effects."""
+
+    made: tuple[Exchanged, ...] = ()
+
+
+NO_EFFECTS = NoEffects(world_of("raft"))
+
+
+class Surroundings(Ahead):
+    """Passes the effects of one call on to the cluster. They take no time."""
+
+    def __init__(self, host: Host, view: View, functions: Functions) -> None:
+        super().__init__(host.world, (), EPOCH)
+        self._host, self._view, self._functions = host, view, functions
+        self.made: list[Exchanged] = []
+
+    def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
+        """Let an effect happen. One that the act does not provide for times out."""
+        host, made = self._host, Exchanged(effect, TIMEOUT, False)
+        if isinstance(effect, CommandEffect):
+            # An adapter does not send its view along.
+            view, reply = host.tell(self._view if view is BLANK.view else view, effect.command)
+            self._view, happened = view, host.write_down(is_in_call=True)
+            (replied,) = (each for each in happened if isinstance(each, Replied))
+            is_done = any(isinstance(each, Applied) for each in happened)
+            topic = vnodes.topic_of(effect.command) if replied.is_answered else None
+            vnode = None if topic is None else vnodes.route(host.world.authority, topic)
+            answer = CommandAnswer(reply, self._coming(replied))
+            made = Exchanged(effect, answer, is_done, host.indexes.get(vnode))
+        elif isinstance(effect, ReplicateEffect) and self._functions.has(kind):
+            got = self._functions.replicate(dispatch_of(effect))
+            stored = [each for each in host.write_down(is_in_call=True) if isinstance(each, Copied)]
+            is_done = bool(stored) and not isinstance(stored[0].reply, Sealed)
+            made = Exchanged(
+                effect, got, is_done, None, stored[0].reached if stored else frozenset()
+            )
+        elif isinstance(effect, ReadEffect) and self._functions.has(kind):
+            got = self._functions.read(effect.primary, effect.segment, effect.offset, effect.max)
+            made = Exchanged(effect, got)
+        self.made.append(made)
+        self.world = host.world
+        self.exchanges.append(Exchange(effect, made.answer, self.world))
+        return Settled(self.world, made.answer, view)
+
+    def _coming(self, replied: Replied) -> Coming:
+        """Return what becomes of the caller's view, as protocol 1 says it."""
+        if not replied.is_answered:
+            return "keep"
+        own = commanding.raft_view(replied.held, replied.command, EPOCH)
+        is_own = self.world.mode == "raft" and replied.came == own
+        return "apply" if is_own else Installed(replied.came)
+
+
+def dispatch_of(batch: ReplicateEffect) -> Dispatch:
+    """Return the dispatch of a batch. Stores do not look at the offsets that were planned."""
+    count, base = len(batch.records), batch.base_offset
+    return Dispatch(
+        range_id=batch.segment.range_id,
+        primary=batch.primary,
+        segment_id=batch.segment,
+        replica_set=batch.replica_set,
+        base_offset=base,
+        records=batch.records,
+        first=base,
+        last=Offset(base + count - 1),
+        count=Count(count),
+    )

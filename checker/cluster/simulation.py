@@ -1,0 +1,313 @@
+"""Runs the one cluster in simulated time: messages get delays, and faults are drawn."""
+
+import heapq
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import count
+from typing import NamedTuple
+
+from malachi_model.checker.cluster.clients import Clients
+from malachi_model.checker.cluster.coverage import Coverage
+from malachi_model.checker.cluster.frontends import AbortedError, Node
+from malachi_model.checker.cluster.members import BROKERS, Member
+from malachi_model.checker.cluster.schedule import Dice, Schedule
+from malachi_model.checker.cluster.trace import Entry, Harm, Note, Run, Snapshot, Stored
+from malachi_model.checker.conform.oracles import BLANK
+from malachi_model.checker.invariants.happenings import Applied, Copied, Happening
+from malachi_model.checker.invariants.harm import INVARIANTS, broken_by
+from malachi_model.checker.invariants.observer import History, observe
+from malachi_model.checker.protocol.calls import Answered, Arguments, Call
+from malachi_model.checker.protocol.environment import commanded, world_of
+from malachi_model.checker.protocol.events import Functions, routed
+from malachi_model.checker.protocol.rules import RAFT, REFERENCE
+from malachi_model.checker.system import producing
+from malachi_model.checker.system.cluster import Cluster
+from malachi_model.checker.system.scripts import task_of
+from malachi_model.checker.system.settings import UNRELIABLE
+from malachi_model.checker.system.state import OTHER, POLICIES, TOPIC, Setup, Task, racks_named
+from malachi_model.checker.system.stepping import configuration_of, first_parts
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.premises import clause_cited
+from malachi_model.spec.replies import Appended
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import ByteSize, Millis, VnodeId
+
+WINDOW = Millis(60)
+"""How many milliseconds a fence is awaited before it is sent again."""
+RINGS = 6
+"""A produce that is still held after so many windows waits until things settle."""
+RACKS = "a b c a"
+CHANCES: Mapping[str, tuple[str, float]] = {
+    **dict.fromkeys(("batches", "fences", "commands", "replies"), ("lose", 0.35)),
+    "followers": ("lose", 0.6),
+    "vnodes": ("lose", 0.6),
+    "recoveries": ("lose", 1),
+    "reads": ("lose", 0.2),
+    "late commands": ("delay", 0.2),
+    "duplicates": ("duplicate", 0.35),
+}
+"""For each kind of fault of a message, its name in `--faults`, and how likely it is."""
+KINDS: Mapping[str, str] = {
+    "no_acknowledged_record_is_lost": "lost",
+    "no_acknowledged_record_is_hidden": "lost",
+    "no_consumer_is_caught_up_while_records_are_stored": "lost",
+    "no_record_is_delivered_twice": "duplicated",
+    "the_records_of_a_key_are_delivered_in_order": "reordered",
+    "a_consumer_gets_only_what_was_produced_for_its_keys": "phantom",
+    "nothing_that_was_confirmed_is_forgotten": "position",
+    "a_consumer_is_never_stuck": "stuck",
+    "no_consumer_gets_more_than_it_asked_for": "oversized",
+    "no_request_fails_without_a_cause": "unwritable",
+    "no_record_outlives_its_retention": "unsettled",
+    "no_loss_is_told_that_did_not_happen": "false skip",
+    "every_loss_is_told": "no skip",
+}
+"""The short word for the harm that breaks an invariant."""
+SHOWN = frozenset({"stop", "isolate", "come_back", "restart", "jump", "hold_topic"})
+"""The acts that a story names. The others show in their calls."""
+
+
+class Due(NamedTuple):
+    """Something that happens at a time."""
+
+    time: int
+    number: int
+    what: Task | Callable[[], object]
+    dice: Dice
+    action: int
+    """The seed of the action that it belongs to; 0 for none."""
+
+
+def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
+    """Return the cluster of a schedule, which hashes and ranks as `blank` does."""
+    settings, shape = schedule.settings, schedule.shape
+    topics, position = (TOPIC, OTHER)[: settings.topics], BLANK.options.position_fun
+    ring = [(VnodeId(f"v{at}"), position(each.encode(), 1 << 32)) for at, each in enumerate(topics)]
+    is_sharded = len(topics) > 1 and blank.options.position_fun is position
+    options = replace(
+        blank.options,
+        brokers=BROKERS,
+        replication_factor=settings.replicas,
+        segment_max_bytes=ByteSize(settings.segment_bytes),
+        spread_by="rack" if settings.has_racks else None,
+        broker_attributes=racks_named(RACKS if settings.has_racks else ""),
+        min_domains=min(2, settings.replicas) if settings.has_racks else None,
+        placement_policy="hard",
+    )
+    return Setup(
+        frontends=tuple(f"f{number}" for number in range(1, shape.frontends + 1)),
+        options=options,
+        ring=tuple(ring) if is_sharded else ((vnodes.DEFAULT_VNODE, 0),),
+        unreliable=frozenset(UNRELIABLE) & CHANCES.keys(),
+        topics=topics,
+        window=WINDOW,
+        first_offset=shape.first_offset,
+        most_pages=100 + 8 * shape.actions,
+    )
+
+
+class Simulation(Cluster):
+    """One run while it is played."""
+
+    def __init__(
+        self, schedule: Schedule, members: Sequence[Member], coverage: Coverage | None = None
+    ) -> None:
+        blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
+        setup, mode = setup_of(schedule, blank), schedule.shape.mode
+        *parts, history = first_parts(setup)
+        super().__init__(setup, routed(RAFT if mode == "raft" else REFERENCE, self._make), parts)
+        self.history: History = history
+        self._configuration = configuration_of(setup)
+        self.world = world_of(mode, setup.ring, POLICIES)
+        """The control plane with the commands that led to it."""
+        self.control = self.world.authority
+        self.run = Run(schedule, self.world, blank)
+        self.nodes = {
+            name: Node(name, one) for name, one in zip(setup.frontends, members, strict=True)
+        }
+        self.time = 0
+        self.indexes = dict.fromkeys(sorted(self.control.vnodes), 0)
+        """By vnode, how many entries its log has."""
+        self.clients = Clients(self.run)
+        self._dice, self._coverage = Dice(0), coverage
+        self._queue: list[Due] = []
+        self._numbers, self._timers = count(), set[str]()
+        self._reads: dict[int, tuple[View, Snapshot]] = {}
+        for member in members:
+            member.begin()
+
+    def close_down(self) -> None:
+        """Drop what refers back to the simulation, so that no garbage collection has to."""
+        self.rules, self._queue = REFERENCE, []
+
+    # Time
+
+    def schedule(
+        self, delay: int, what: Task | Callable[[], object], dice: Dice, action: int = 0
+    ) -> None:
+        """Let a task be done, or a function be called, after so many milliseconds."""
+        heapq.heappush(self._queue, Due(self.time + delay, next(self._numbers), what, dice, action))
+
+    def advance(self, until: int | None = None) -> None:
+        """Do what is due up to a time, or until nothing is left."""
+        while self._queue and (until is None or self._queue[0].time <= until):
+            self.time, _, what, dice, action = heapq.heappop(self._queue)
+            if isinstance(what, Task):
+                self.step(what, dice, action)
+            else:
+                what()
+        self.time = max(self.time, until or 0)
+
+    def do(self, *lines: str) -> None:
+        """Do some acts one after the other, each with all its messages and without faults."""
+        for line in lines:
+            self.step(task_of(line, is_whole=True), Dice(0))
+
+    def step(self, task: Task, dice: Dice, action: int = 0) -> None:
+        """Do a task, judge what clients saw of it, and schedule its messages."""
+        self._dice, self.is_whole, self.has_failed, self.possible = dice, task.is_whole, False, []
+        if self.time != self.surroundings.now:
+            self.surround(now=Millis(self.time))
+        if task.name in SHOWN:
+            self.note(task.words)
+        pending = [task]
+        while pending:
+            self.following = []
+            with suppress(AbortedError):
+                self._perform(pending.pop())
+            pending += self.following[::-1] if task.is_whole else ()
+        self.write_down(is_in_call=False)
+        self.time = self.surroundings.now
+        for each in () if task.is_whole else self.following:
+            own = dice.fork()
+            self.schedule(self._delay(own), each, own, action)
+        for each in self.late:
+            self.schedule(1 + dice.below(200), each, Dice(0))
+        self.late = []
+        self._set_timers()
+        self.judge(task.words, action, is_wrong=task.is_wrong)
+
+    def _perform(self, task: Task) -> None:
+        earlier = len(self.run.steps)
+        self.perform(task)
+        is_heard = (
+            task.name == producing.batch_is_answered.__name__ and len(self.run.steps) > earlier
+        )
+        if is_heard and isinstance(reply := task.given[2], Appended):
+            self.run.acknowledged.append(
+                (task.given[1].segment_id, reply.last, task.given[1].records)
+            )
+
+    def _delay(self, dice: Dice) -> int:
+        """Draw how long a message takes. Different delays are what reorders messages."""
+        short, long = dice.below(6), dice.below(250)
+        if not dice.hits("delay", 2):
+            return 1 + short
+        self.disturb()
+        return 1 + long
+
+    def _set_timers(self, rung: int = 0) -> None:
+        """[ROL-42] Look at held produces again when the window has passed, a few times."""
+        for name in sorted({each[0] for each in self.callers.held} - self._timers):
+            self._timers.add(name)
+            self.schedule(WINDOW, partial(self._ring, name, rung + 1), Dice(0))
+
+    def _ring(self, name: str, rung: int) -> None:
+        self.step(Task(producing.release.__name__, name, ()), Dice(0))
+        self._timers.remove(name)
+        if rung < RINGS:
+            self._set_timers(rung)
+
+    # Faults
+
+    def chooses(self, kind: str) -> bool:
+        """Draw whether a fault happens, and note it for the story."""
+        if not self._dice.hits(*CHANCES[kind]):
+            return False
+        self.write_down(is_in_call=self._is_in_call)
+        self.note(f"at {self.name}, {self.possible[-1]}")
+        return True
+
+    # What is written down
+
+    _is_in_call = False
+
+    def note(self, text: str) -> None:
+        """Add a line to the story."""
+        self.run.steps.append(Note(self.time, text))
+
+    def was_read(self, view: View) -> View:
+        """Note a read of the control plane, and return a view by which it is recognised later."""
+        self.write_down(is_in_call=False)
+        own, read = (
+            replace(view),
+            Snapshot(self.time, next(self._numbers), self.world, {**self.indexes}),
+        )
+        self._reads[id(own)] = own, read
+        self.run.steps.append(read)
+        return own
+
+    def write_down(self, *, is_in_call: bool) -> list[Happening]:
+        """Add what has happened since last time to the run's steps, and return it."""
+        if not self.happenings:
+            return []
+        happened, self.happenings = self.happenings, []
+        for each in happened:
+            if isinstance(each, Applied):
+                self._enter(each)
+            elif isinstance(each, Copied):
+                self.run.steps += self._stored(each, is_in_call=is_in_call)
+        return happened
+
+    def _enter(self, applied: Applied) -> None:
+        command = applied.command
+        self.world = commanded(self.world, applied.after, command, Millis(self.time))
+        topic = getattr(command, "topic", None) or vnodes.topic_of(command)
+        vnode = None if topic is None else vnodes.route(applied.after, topic)
+        if vnode is not None:
+            self.indexes[vnode] += 1
+            entry = (self.indexes[vnode], command, applied.reply, applied.caller)
+            self.run.steps.append(Entry(self.time, vnode, *entry))
+
+    def _stored(self, change: Copied, *, is_in_call: bool) -> list[Stored]:
+        """Return what a store logs of a change. A copy that is made or cut is also fenced."""
+        action, log, sent = change.action, change.log, change.dispatch
+        step = Stored(self.time, change.broker, action, change.segment_id, log, change.reply)
+        if sent is not None:
+            planned = sent if action == "append" and not is_in_call else None
+            return [step._replace(records=sent.records, dispatch=planned, reached=change.reached)]
+        is_closed = action != "fence" and log is not None and log.fenced
+        return [step, step._replace(name="fence")] if is_closed else [step]
+
+    def _make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
+        node, read = self.nodes[self.name], self._reads.pop(id(args.get("view")), (None, None))[1]
+        node.incarnation, self._is_in_call = self.incarnation, True
+        if self._coverage is not None:
+            self._coverage.calling()
+        try:
+            return node.call(self, call.name, front, args, functions, read)
+        finally:
+            self._is_in_call = False
+            if self._coverage is not None:
+                self._coverage.called(node.name, call.name)
+
+    def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
+        """Give the facts of a step to the observer, and note each invariant that breaks."""
+        facts, self.facts = self.facts, []
+        if len(facts) <= 1:  # only who acts
+            return
+        self.clients.take(facts, self.time, action)
+        configuration = self._configuration
+        self.history, answers, phrases = observe(
+            configuration, self.history, facts, is_wrong=is_wrong
+        )
+        known = {each.invariant for each in self.run.harm}
+        broken = broken_by(answers) - known
+        for name in filter(broken.__contains__, INVARIANTS if broken else ()):
+            text = ": ".join(filter(None, (words, "; ".join(phrases))))
+            harm = Harm(KINDS.get(name, "wrong answer"), clause_cited(INVARIANTS[name]), text, name)
+            self.run.harm.append(harm)
+            self.note(f"this breaks {name}")

@@ -1,0 +1,1 @@
+"""Connects the invariants of `spec.laws` to runs, whoever produced them."""

@@ -1,0 +1,443 @@
+"""The cluster while one task changes it, and how acts and messages are declared."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
+
+from malachi_model.checker.invariants import facts
+from malachi_model.checker.invariants.facts import Fact
+from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
+from malachi_model.checker.protocol.rules import NOW, Copies, Rules
+from malachi_model.checker.system.state import (
+    SHARED,
+    Callers,
+    Disks,
+    Request,
+    Setup,
+    Surroundings,
+    Task,
+    place,
+)
+from malachi_model.reference import calling, vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View
+from malachi_model.spec import commands
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import CommandReply, Failed, Ok, Refusal, Unexpected
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    Millis,
+    Offset,
+    Record,
+    Segment,
+    SegmentId,
+)
+
+Given = ParamSpec("Given")
+Function = TypeVar("Function", bound=Callable[..., None])
+
+TIMEOUT = Failed("timeout")
+TASKS: dict[str, Callable[..., None]] = {}
+"""Every act and message, by the name of its function."""
+PHRASES: dict[str, str] = {}
+"""For each act, the pattern of the lines that name it."""
+ARRIVING: set[str] = set()
+"""The messages that go to a store or to the control plane, and so outlive their frontend."""
+CONTROL, DISKS, SURROUNDINGS, CALLERS = range(-len(SHARED), 0)
+NO_COPIES: Copies = Map()
+
+
+def act(phrase: str) -> Callable[[Function], Function]:
+    """Declare an act. It is given the groups of its phrase, in which `F` is a frontend."""
+
+    def keep(function: Function) -> Function:
+        PHRASES[function.__name__] = re.sub(r"\bF\b", r"(?P<front>f\\d+)", phrase)
+        return message(function)
+
+    return keep
+
+
+def message(function: Function) -> Function:
+    """Declare a later step of an act. It is dropped if its frontend has restarted meanwhile."""
+    assert function.__name__ not in TASKS, "each task has a name of its own"
+    TASKS[function.__name__] = function
+    return function
+
+
+def arrival(function: Function) -> Function:
+    """Declare a message that arrives even if its frontend has restarted."""
+    ARRIVING.add(function.__name__)
+    return message(function)
+
+
+class Cluster:
+    """The parts of a state while a task changes them. It notes which parts the task reads."""
+
+    def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
+        self.setup, self.rules = setup, rules
+        self.parts: list[Any] = list(parts)
+        """The frontends, then `SHARED`."""
+        self.read: dict[int, None] = {}
+        """The places of the parts that were read, in the order of their first use."""
+        self.name, self._own = "", 0
+        """The frontend that acts."""
+        self.is_whole = False
+        """Whether the act is one step with all its messages."""
+        self.is_stale = False
+        """Whether the task's frontend has restarted since it sent this message."""
+        self.fault_at: int | None = None
+        """Which chance of a fault is taken, from 1."""
+        self.scripted: list[str] = []
+        """The faults that a script asks for, until they have happened."""
+        self.chances = 0
+        self.possible: list[str] = []
+        self.has_failed = False
+        self._has_lost = False
+        """Whether some copy has lost a record in this task."""
+        self.following: list[Task] = []
+        self.late: list[Task] = []
+        """Messages that nobody waits for: late commands and duplicates."""
+        self.facts: list[Fact] = []
+        self.happenings: list[Happening] = []
+
+    def perform(self, task: Task) -> None:
+        """Do a task."""
+        self.turn_to(task.front)
+        self.is_stale = task.incarnation is not None and not calling.is_heard(
+            task.incarnation, self.incarnation
+        )
+        if self.is_stale:
+            self.disturb()
+        if not self.is_stale or task.name in ARRIVING:
+            TASKS[task.name](self, *task.given)
+            if self._has_lost:
+                self.count_copies()
+            return
+        self.detail(f"{self.name} has restarted, and waits for nothing")
+        for request in task.given[:1]:
+            if isinstance(request, Request):
+                self.report(facts.Refused(request.records, "restarted", is_excused=True))
+
+    def turn_to(self, name: str) -> None:
+        """Let a frontend act."""
+        self.name, self._own = name, self.setup.frontends.index(name)
+        self.report(facts.Acting(name))
+
+    # The parts
+
+    def _part(self, at: int) -> Any:  # noqa: ANN401 - of any part
+        self.read[at] = None
+        return self.parts[at]
+
+    def _change(self, at: int, value: Hashable) -> None:
+        self.read[at] = None
+        self.parts[at] = value
+
+    @property
+    def front(self) -> Frontend:
+        """The frontend that acts."""
+        front: Frontend = self._part(self._own)
+        return front
+
+    @front.setter
+    def front(self, front: Frontend) -> None:
+        self._change(self._own, front)
+
+    @property
+    def control(self) -> View:
+        """The control plane."""
+        view: View = self._part(CONTROL)
+        return view
+
+    @control.setter
+    def control(self, view: View) -> None:
+        self._change(CONTROL, view)
+
+    @property
+    def disks(self) -> Disks:
+        """Every copy of every segment."""
+        disks: Disks = self._part(DISKS)
+        return disks
+
+    @property
+    def surroundings(self) -> Surroundings:
+        """The clocks, and what is wrong with the nodes."""
+        surroundings: Surroundings = self._part(SURROUNDINGS)
+        return surroundings
+
+    @property
+    def callers(self) -> Callers:
+        """What servers and consumers keep."""
+        callers: Callers = self._part(CALLERS)
+        return callers
+
+    def surround(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+        """Change the surroundings."""
+        self._change(SURROUNDINGS, replace(self.surroundings, **changes))
+
+    def remember(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+        """Change what servers and consumers keep."""
+        self._change(CALLERS, replace(self.callers, **changes))
+
+    @property
+    def now(self) -> Millis:
+        """What the clock of the acting frontend shows."""
+        around = self.surroundings
+        return Millis(max(0, around.now + around.skews.get(self.name, 0)))
+
+    @property
+    def incarnation(self) -> int:
+        """How often the acting frontend has restarted."""
+        return self.surroundings.incarnations.get(self.name, 0)
+
+    # Messages, faults and reports
+
+    def then(
+        self,
+        task: Callable[Concatenate["Cluster", Given], None],
+        *given: Given.args,
+        **_: Given.kwargs,
+    ) -> None:
+        """Let the act go on with a message. Other acts may come in between."""
+        incarnation = -1 if self.is_stale else self.incarnation
+        self.following.append(Task(task.__name__, self.name, given, incarnation=incarnation))
+
+    def later(
+        self,
+        task: Callable[Concatenate["Cluster", Given], None],
+        *given: Given.args,
+        **_: Given.kwargs,
+    ) -> None:
+        """Send a message that the act does not wait for."""
+        incarnation = None if task.__name__ in ARRIVING else self.incarnation
+        self.late.append(Task(task.__name__, self.name, given, incarnation=incarnation))
+
+    def goes_wrong(self, kind: str, phrase: str) -> bool:
+        """Whether a fault happens here. A search runs the task again for each place that asks."""
+        self.possible.append(phrase)
+        if phrase in self.scripted:
+            self.scripted.remove(phrase)
+        elif kind in self.setup.unreliable and self.chooses(kind):
+            self.say(phrase)
+        else:
+            return False
+        self.has_failed = True
+        self.report(facts.Faulted())
+        return True
+
+    def chooses(self, _kind: str) -> bool:
+        """Whether this chance of a fault is the one that is taken."""
+        self.chances += 1
+        return self.chances == self.fault_at
+
+    def report(self, fact: Fact) -> None:
+        """Report to the observer."""
+        self.facts.append(fact)
+
+    def disturb(self) -> None:
+        """Report that a fault has left something behind."""
+        self.report(facts.Disturbed())
+
+    def say(self, phrase: str) -> None:
+        """Tell the reader of a trace what came of the step."""
+        self.report(phrase)
+
+    def detail(self, phrase: str) -> None:
+        """Tell the reader about a message, unless the whole act is one step."""
+        if not self.is_whole:
+            self.say(phrase)
+
+    def respond(self, reply: object, *, is_excused: bool = False, what: str = "it") -> bool:
+        """Answer a client's request, and return whether it succeeded."""
+        error = error_of(reply)
+        self.report(facts.Responded(what, error, is_excused))
+        if error:
+            self.say(f"{what} fails with {error}")
+        return not error
+
+    # The control plane
+
+    def was_read(self, view: View) -> View:
+        """Return a view that was just read. The simulator notes the moment."""
+        return view
+
+    def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
+        """Send a command to the control plane: the `command_fun` of the acting frontend."""
+        tag, failure = command.tag, None
+        if self.goes_wrong("commands", f"{tag} is lost"):
+            failure = Failed("lost")
+        elif self.goes_wrong("replies", f"{tag} gets no answer"):
+            failure = Failed("unanswered")
+            self.apply(command, self.name)
+        elif self.goes_wrong("replies", f"{tag} gets a garbled answer"):
+            self.disturb()
+            self.happenings.append(Replied(command, Unexpected("garbled"), held, held, False))
+            return held, Unexpected("garbled")
+        elif self.goes_wrong("late commands", f"{tag} is late"):
+            failure = TIMEOUT
+            self.later(command_lands, command)
+        if failure is not None:
+            self.disturb()
+            self.happenings.append(Replied(command, failure, held, held, False))
+            return held, failure
+        reply = self.apply(command, self.name)
+        if self.goes_wrong("duplicates", f"{tag} is duplicated"):
+            self.later(command_lands, command)
+        came = self.rules.bring(self.control, held, command, reply)
+        self.happenings.append(Replied(command, reply, held, came, True))
+        return came, reply
+
+    def apply(self, command: Command, caller: str = "") -> CommandReply:
+        """Let the control plane judge a command, and report what that changes."""
+        before = self.control
+        after, reply = self.rules.command(before, command)
+        if after is not before and isinstance(command, commands.RegisterSegment):
+            after = dated(after, command.segment_id, self.surroundings.now)
+        self.control = after
+        self.happenings.append(Applied(command, reply, caller, before, after))
+        if after is not before and not isinstance(command, commands.CommitOffset):
+            self.report(facts.Changed(is_known=bool(caller)))
+            self._follow(command, before)
+        return reply
+
+    def _follow(self, command: Command, before: View) -> None:
+        """Report what a command did. A topic takes the copies of its segments with it."""
+        match command:
+            case commands.RegisterSegment(_, segment_id):
+                self.report(facts.Opened(segment_id, self.surroundings.now))
+            case commands.SetSegmentReplicas(segment_id):
+                self.report(facts.Moved(segment_id))
+            case commands.DeleteSegment(segment_id):
+                self.report(facts.Expired(segment_id, self.records_of(segment_id, before)))
+            case commands.DeleteTopic(topic):
+                self.report(facts.TopicDeleted(topic))
+                for segment_id in sorted(self.disks):
+                    if segment_id.range_id.topic == topic:
+                        self.remove(segment_id, sorted(self.copies(segment_id)))
+            case _:
+                pass
+
+    # The stores
+
+    def copies(self, segment_id: SegmentId) -> Copies:
+        """Return the copies of a segment."""
+        return self.disks.get(segment_id, NO_COPIES)
+
+    def records_of(self, segment_id: SegmentId, view: View) -> tuple[Record, ...]:
+        """Return what any copy of a segment holds, below the edge that a view lists."""
+        segment = listed_in(view, segment_id)
+        edge = None if segment is None else edge_of(segment)
+        held = (each for _, log in sorted(self.copies(segment_id).items()) for each in log.records)
+        return tuple(dict.fromkeys(each for each in held if edge is None or each.offset < edge))  # type: ignore[operator]
+
+    def keep(self, change: Copied) -> None:
+        """Change or remove one copy."""
+        self.happenings.append(change)
+        copies = self.copies(change.segment_id)
+        if change.log is not None:
+            copies = copies.set(change.broker, change.log)
+        elif change.broker in copies:
+            copies = copies.delete(change.broker)
+        if copies:
+            self._change(DISKS, self.disks.set(change.segment_id, copies))
+        elif change.segment_id in self.disks:
+            self._change(DISKS, self.disks.delete(change.segment_id))
+        old, new = (() if each is None else each.records for each in (change.before, change.log))
+        self._has_lost |= new[: len(old)] != old
+
+    def put(
+        self,
+        action: Literal["copy", "fence", "drop"],
+        segment_id: SegmentId,
+        broker: Broker,
+        log: Log | None,
+    ) -> None:
+        """Replace the copy of one broker."""
+        self.keep(Copied(action, broker, segment_id, self.copies(segment_id).get(broker), log))
+
+    def remove(self, segment_id: SegmentId, brokers: Iterable[Broker]) -> None:
+        """Let brokers delete their copies of a segment."""
+        for broker in brokers:
+            held = self.copies(segment_id).get(broker)
+            if (left := self.rules.remove(held)) != held:
+                self.put("drop", segment_id, broker, left)
+
+    def count_copies(self) -> None:
+        """Report how many copies hold each record: when one is acknowledged, or may be lost."""
+        self._has_lost = False
+        held = Counter(
+            value
+            for copies in self.disks.values()
+            for log in copies.values()
+            for value in {each.value for each in log.records}
+        )
+        self.report(facts.OnDisks(Map(held)))
+
+    def is_up(self, broker: Broker) -> bool:
+        """Whether a broker answers."""
+        return broker not in self.surroundings.down
+
+    @property
+    def live(self) -> tuple[Broker, ...]:
+        """The brokers that are up."""
+        return tuple(filter(self.is_up, self.setup.options.brokers))
+
+    def close(
+        self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
+    ) -> tuple[Offset, ByteSize]:
+        """Fence one copy, and return its end and its bytes."""
+        log, end, size = self.rules.fence(self.copies(segment_id).get(broker, Log(start)))
+        self.put("fence", segment_id, broker, log)
+        self.report(facts.Fenced(who, segment_id))
+        if (segment_id, broker) in self.surroundings.damaged:
+            end, size = start, ByteSize(0)
+        self.detail(f"{who}'s fence closes {place(segment_id)} at {broker}, where it ends at {end}")
+        return end, size
+
+
+@arrival
+def command_lands(cluster: Cluster, command: Command) -> None:
+    """Apply a command that nobody waits for. For a policy it counts as one more request."""
+    reply = cluster.apply(command)
+    cluster.disturb()
+    cluster.say(f"a late {command.tag} is {'refused' if error_of(reply) else 'applied'}")
+    if isinstance(command, commands.BindTopicPolicy) and isinstance(reply, Ok):
+        bound = (((command.topic, "policy"), command.policy),)
+        cluster.report(facts.Set(bound, is_confirmed=False))
+
+
+def listed_in(view: View, segment_id: SegmentId) -> Segment | None:
+    """Return a segment as a view lists it."""
+    return vnodes.metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
+
+
+def dated(view: View, segment_id: SegmentId, now: Millis) -> View:
+    """Give a new segment its opening time: the rules date it with 0."""
+    vnode, segment = vnodes.route(view, segment_id.range_id.topic), listed_in(view, segment_id)
+    if vnode is None or segment is None or segment.opened_at != NOW:
+        return view
+    metadata = view.vnodes[vnode]
+    segments = metadata.segments.set(segment_id, replace(segment, opened_at=now))
+    return replace(view, vnodes=view.vnodes.set(vnode, replace(metadata, segments=segments)))
+
+
+def error_of(reply: object) -> str:
+    """Return the error that a client is told for a reply; empty for a success."""
+    match reply:
+        case Failed(reason) | Unexpected(reason):
+            return reason
+        case Refusal():
+            return reply.name
+        case _:
+            return ""
+
+
+def values_of(records: Iterable[Record]) -> str:
+    """Return the names of records."""
+    return " ".join(each.value.decode(errors="replace") for each in records) or "nothing"

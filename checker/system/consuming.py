@@ -1,0 +1,189 @@
+"""The acts of consumers: each way to read a topic, page by page."""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import islice
+
+from malachi_model.checker.invariants import facts
+from malachi_model.checker.system.cluster import Cluster, act, error_of, listed_in, values_of
+from malachi_model.checker.system.rolling import RANGE
+from malachi_model.checker.system.state import TOPIC, range_named
+from malachi_model.reference import ranges, reading
+from malachi_model.reference.controlplane import segments_of
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec.replies import Failed, ReadReply, Records, Refusal
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    DONE,
+    START,
+    Broker,
+    ConsumeCursor,
+    Count,
+    HistoryCursor,
+    Offset,
+    Page,
+    RangeId,
+    SegmentId,
+    TopicName,
+)
+
+PAGE = Count(2)
+CONSUMER = "the consumer"
+
+Answers = Iterator[Page | Refusal]
+"""The answers to a consumer that asks until it is told that nothing is left."""
+Paging = Callable[[RangeId, ConsumeCursor], Answers]
+
+
+@act(
+    rf"({CONSUMER}|consumer \d) reads( a page)?(?:(?: in pages)? of (\d+))?(?: in (\w))? through F"
+)
+def consume(
+    cluster: Cluster, consumer: str, is_once: str | None, budget: str | None, topic: str | None
+) -> None:
+    """Go on from the consumer's cursors. In a range that took over it begins at the start."""
+    most = Count(int(budget or 1))
+    asked = facts.Consuming(consumer, TopicName(topic or TOPIC), (), most, is_once=bool(is_once))
+    _read(cluster, asked, partial(_pages, cluster, most))
+
+
+@act(r"a new consumer reads(?: (\w))?(?: in pages of (\d+))? through F")
+def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> None:
+    """Read every range from its start."""
+    most = Count(int(budget or PAGE))
+    asked = facts.Consuming("", TopicName(topic or TOPIC), (), most)
+    _read(cluster, asked, partial(_pages, cluster, most))
+
+
+@act(r"the history(?: of (\w))? is read through F")
+def page_history(cluster: Cluster, topic: str | None) -> None:
+    """Page through the history of every range."""
+
+    def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+        cursor: HistoryCursor = START
+        while True:
+            serve = partial(_serve, cluster)
+            page = cluster.rules.stream_history(cluster.front, range_id, cursor, PAGE, serve)
+            yield page if isinstance(page, Refusal) else Page(page.records, START)
+            if isinstance(page, Refusal) or (cursor == page.cursor == DONE):
+                return
+            cursor = page.cursor
+
+    _read(cluster, facts.Consuming("", TopicName(topic or TOPIC), (), PAGE, has_skips=False), pages)
+
+
+@act("the whole history is read through F")
+def read_history(cluster: Cluster) -> None:
+    """Ask for the history of every range in one list."""
+
+    def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+        reads = iter(range(cluster.setup.most_pages))
+
+        def serve(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
+            if next(reads, None) is None:
+                return Failed("endless")
+            return _serve(cluster, broker, segment_id, offset, most)
+
+        reply = cluster.rules.read_history(cluster.front, range_id, serve)
+        yield reply if isinstance(reply, Refusal) else Page(reply.records, START)
+
+    # One list holds all of a history, however long that is.
+    budget = max(reading.HISTORY_PAGE, cluster.setup.most_pages)
+    _read(cluster, facts.Consuming("", TOPIC, (), budget, has_skips=False), pages)
+
+
+@act("each offset is read through F")
+def read_offsets(cluster: Cluster) -> None:
+    """Read what each active range holds itself, without its ancestors."""
+
+    def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
+        offset, serve = Offset(0), partial(_serve, cluster)
+        while isinstance(
+            reply := cluster.rules.read(cluster.front, range_id, offset, PAGE, serve), Records
+        ):
+            yield Page(reply.records, START)
+            offset = Offset(max(((each.offset or 0) + 1 for each in reply.records), default=offset))
+        if isinstance(reply, Refusal):
+            yield reply
+
+    _read(
+        cluster, facts.Consuming("", TOPIC, (), PAGE, has_skips=False, has_ancestors=False), pages
+    )
+
+
+@act(rf"{RANGE} is read at (\d+) in a page of (\d+) through F")
+def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
+    """Read once at an offset."""
+    range_id, at, most = range_named(name), Offset(int(offset)), Count(int(budget))
+    reply = cluster.rules.read(cluster.front, range_id, at, most, partial(_serve, cluster))
+    records = reply.records if isinstance(reply, Records) else ()
+    cluster.report(facts.Fetched(range_id, at, records))
+    cluster.say(f"it gives {values_of(records)}")
+
+
+@act(rf"{RANGE} is read in pages of (\d) through F")
+def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
+    """Ask each call for its first page, to see whether the request is taken."""
+    rules, asked = cluster.rules, (cluster.front, range_named(name))
+    most, serve = Count(int(budget)), partial(_serve, cluster)
+    cluster.respond(rules.read_consume(*asked, START, most, serve), what="the page")
+    cluster.respond(rules.stream_history(*asked, START, most, serve), what="the history")
+    if most < 1:
+        cluster.respond(rules.read(*asked, Offset(0), most, serve), what="the read")
+
+
+def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCursor) -> Answers:
+    rules = cluster.rules
+    while True:
+        page = rules.read_consume(cluster.front, range_id, cursor, budget, partial(_serve, cluster))
+        if rules.after_page is not None:
+            cluster.front = rules.after_page(cluster.front, range_id, page)
+        yield page
+        if isinstance(page, Refusal) or not page.records:
+            return
+        cursor = page.cursor
+
+
+def _serve(
+    cluster: Cluster, broker: Broker, segment_id: SegmentId, offset: Offset, most: Count
+) -> ReadReply:
+    """Return what a broker answers to a read."""
+    if not cluster.is_up(broker) or cluster.goes_wrong("reads", "a read fails"):
+        return Failed("unavailable")
+    copies, listed = cluster.copies(segment_id), listed_in(cluster.front.view, segment_id)
+    if (segment_id, broker) in cluster.surroundings.damaged and broker in copies:
+        copies = copies.set(broker, replace(copies[broker], records=()))
+    replicas = (broker,) if listed is None else listed.replica_set
+    return cluster.rules.serve(copies, replicas, broker, offset, most)
+
+
+def _read(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
+    """Read each range that the frontend calls active, move the cursors, and report the pages."""
+    found, most = [], cluster.setup.most_pages
+    for range_id in ranges.active_range_ids(cluster.front, asked.topic):
+        key = (asked.consumer, range_id)
+        cursor = cluster.callers.cursors.get(key, START) if asked.consumer else START
+        answers = list(islice(paging(range_id, cursor), 1 if asked.is_once else most))
+        pages = tuple(each for each in answers if isinstance(each, Page))
+        if pages and asked.consumer:
+            cluster.remember(cursors=cluster.callers.cursors.set(key, pages[-1].cursor))
+        metadata = metadata_of(cluster.front.view, asked.topic)
+        block = metadata.ranges[range_id]
+        sources = (*(each for each in block.parents if segments_of(metadata, each)), range_id)
+        keys, error = range(block.key_start, block.key_end), "".join(map(error_of, answers[-1:]))
+        found.append(
+            facts.Pages(range_id, keys, sources, cursor, pages, error, len(answers) == most)
+        )
+        cluster.say(_in_words(found[-1]))
+    cluster.report(replace(asked, ranges=tuple(found)))
+
+
+def _in_words(got: facts.Pages) -> str:
+    records = values_of(each for page in got.pages for each in page.records)
+    skips = "".join(
+        f", skips {each.offsets or 'some'} of r{each.source_range_id.seq}"
+        for page in got.pages
+        for each in page.skips
+    )
+    end = ", and never ends" if got.is_endless else got.error and f", then {got.error}"
+    return f"r{got.range_id.seq} gives {records}{skips}{end}"

@@ -1,0 +1,165 @@
+"""The acts by which a frontend catches up: refreshes, recoveries and restarts."""
+
+from collections.abc import Collection
+from itertools import count
+
+from malachi_model.checker.invariants import facts
+from malachi_model.checker.system.cluster import Cluster, act, message
+from malachi_model.checker.system.state import OTHER, TOPIC, Refresh
+from malachi_model.reference import calling, ranges, vnodes
+from malachi_model.reference.calling import Ends, PendingRead
+from malachi_model.reference.frontend import without
+from malachi_model.reference.store import Log
+from malachi_model.spec.commands import Command
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Offset, Sequence
+
+AT_ONCE = -1
+"""The number of a recovery that is answered in the step in which it begins."""
+
+
+@act("F refreshes")
+def refresh(cluster: Cluster) -> None:
+    """Read the control plane; later install the read and recover, with nothing between."""
+    cluster.then(install, begin_read(cluster), True)
+
+
+@act("F refreshes its view")
+def refresh_view(cluster: Cluster) -> None:
+    """Read the control plane, and later install the read. Pages are served before a recovery."""
+    cluster.then(install, begin_read(cluster), False)
+
+
+def begin_read(cluster: Cluster) -> int:
+    """Read the control plane, and return the number of the read."""
+    view, refreshes = cluster.control, cluster.callers.refreshes
+    unread = frozenset(
+        each for _, each in view.ring if cluster.goes_wrong("vnodes", f"{each} does not answer")
+    )
+    topics = None
+    if unread:
+        view = replace(view, vnodes=view.vnodes.update(dict.fromkeys(unread, vnodes.NOTHING)))
+        topics = frozenset(each for each in (TOPIC, OTHER) if vnodes.route(view, each) in unread)
+    own = refreshes.get(cluster.name, ())
+    number = _free({each.number for each in own})
+    read = PendingRead(cluster.was_read(view), unread)
+    begun = Refresh(number, read, len(cluster.front.journal or ()))
+    cluster.remember(refreshes=refreshes.set(cluster.name, (*own, begun)))
+    cluster.report(facts.ReadBegan(number, topics))
+    cluster.detail("it reads the control plane")
+    return number
+
+
+@message
+def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
+    """[RFR-3, RFR-4] Install a read, unless a later one was installed."""
+    rules, name, refreshes = cluster.rules, cluster.name, cluster.callers.refreshes
+    journal = cluster.front.journal or ()
+    (own,) = (each for each in refreshes[name] if each.number == number)
+    others = [each for each in refreshes[name] if each is not own]
+    if own.read is None:
+        cluster.detail(f"{name} gives up an older read")
+    else:
+        cluster.detail(f"{name} installs what it read{', and recovers' if is_recovering else ''}")
+        begun = tuple(each.read for each in refreshes[name] if each.read is not None)
+        place = next(at for at, each in enumerate(begun) if each is own.read)
+        kept = rules.still_to_install(begun, place)
+        others = [
+            Refresh(each.number, _with_journal(each, journal) if is_kept else None)
+            for each in others
+            for is_kept in [any(each.read is one for one in kept)]
+        ]
+        tell = (cluster.tell,) if rules.is_told_again else ()
+        cluster.front = rules.install(cluster.front, _with_journal(own, journal), *tell)
+    left = refreshes.set(name, tuple(others)) if others else refreshes.delete(name)
+    cluster.remember(refreshes=left)
+    cluster.report(facts.ReadEnded(number, is_installed=own.read is not None))
+    if is_recovering and own.read is not None:
+        _recover_at_once(cluster)
+
+
+def _with_journal(refresh: Refresh, journal: tuple[Command, ...]) -> PendingRead:
+    """Return a read with the commands that were journaled since it began."""
+    assert refresh.read is not None, "it may still be installed"
+    return replace(refresh.read, since=refresh.read.since + journal[refresh.journaled :])
+
+
+@act("F recovers")
+def recover(cluster: Cluster) -> None:
+    """Ask the primaries where the ranges end. Their answers may be old when they come."""
+    under_way = cluster.callers.recoveries
+    number = _free({number for name, number in under_way if name == cluster.name})
+    cluster.remember(recoveries=under_way | {(cluster.name, number)})
+    cluster.report(facts.RecoveryBegan(number))
+    cluster.then(ends_are_answered, number, _ends(cluster))
+
+
+@message
+def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
+    """Take the answers of the primaries. A range that listed no segment is seeded with 0."""
+    cluster.detail(f"{cluster.name} hears where its ranges ended")
+    cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
+    _seed(cluster, number, ends)
+    for range_id in ranges.active_range_ids(cluster.front, TOPIC):
+        if all(each.range_id != range_id for each, _ in ends):
+            seed = cluster.rules.seed_range_state
+            cluster.front = seed(cluster.front, range_id, Offset(0), Sequence(0))
+
+
+@act("F restarts")
+def restart(cluster: Cluster) -> None:
+    """[RFR-28] Forget all but the options, fail what was held, read and recover."""
+    name, callers = cluster.name, cluster.callers
+    for who, _, request in callers.held:
+        if who == name:
+            cluster.report(facts.Refused(request.records, "restarted", is_excused=True))
+    cluster.remember(
+        held=tuple(each for each in callers.held if each[0] != name),
+        refreshes=without(callers.refreshes, name),
+        recoveries=frozenset(each for each in callers.recoveries if each[0] != name),
+    )
+    incarnations = cluster.surroundings.incarnations
+    cluster.surround(incarnations=incarnations.set(name, cluster.incarnation + 1))
+    start(cluster)
+
+
+def start(cluster: Cluster) -> None:
+    """Open the frontend on a fresh read, and recover."""
+    cluster.front = cluster.rules.restart(cluster.front, cluster.was_read(cluster.control))
+    cluster.report(facts.Restarted())
+    _recover_at_once(cluster)
+
+
+def _free(numbers: Collection[int]) -> int:
+    return next(each for each in count() if each not in numbers)
+
+
+def _recover_at_once(cluster: Cluster) -> None:
+    cluster.report(facts.RecoveryBegan(AT_ONCE))
+    _seed(cluster, AT_ONCE, _ends(cluster))
+
+
+def _ends(cluster: Cluster) -> Ends:
+    """[RFR-29] Return where each range ends: at its last listed edge, or as its primary says."""
+    found = []
+    for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
+        end = edge_of(segment)
+        for primary in filter(cluster.is_up, segment.replica_set[:1] if end is None else ()):
+            mute = f"the primary of r{segment_id.range_id.seq} is mute"
+            if not cluster.goes_wrong("recoveries", mute):
+                end = cluster.copies(segment_id).get(primary, Log(segment.start_offset)).end
+        found.append((segment_id, end))
+    return tuple(found)
+
+
+def _seed(cluster: Cluster, number: int, ends: Ends) -> None:
+    rules = cluster.rules
+    if rules.is_recovering(cluster.front):
+        cluster.front = rules.recover(cluster.front, ends)
+    mute = [each.range_id for each, end in ends if end is None]
+    answered = frozenset(each.range_id for each, end in ends if end is not None)
+    cluster.report(facts.RecoveryEnded(number, answered, frozenset(mute)))
+    for range_id in mute:
+        if range_id in cluster.front.unrecovered:
+            cluster.say(f"r{range_id.seq} is unrecovered")

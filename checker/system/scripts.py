@@ -1,0 +1,106 @@
+"""Reads the lines that name acts. A line that would not do what it says is refused."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from difflib import get_close_matches
+from functools import cache, lru_cache
+from itertools import chain
+
+from malachi_model.checker.system import consuming, coordinating, rolling  # noqa: F401 - their acts
+from malachi_model.checker.system.cluster import PHRASES
+from malachi_model.checker.system.settings import Script
+from malachi_model.checker.system.state import Task
+
+LINE = re.compile(r"(?P<act>.+?)(?P<whole> at once)?(?P<wrong> in vain)?(?:, but (?P<fault>.+))?")
+"""An act may be one step, may have to be refused, and may meet a fault, named by its phrase."""
+
+Tasks = tuple[Task, ...]
+
+
+def audit(frontends: Sequence[str]) -> tuple[str, ...]:
+    """Return what `the audit` stands for: at rest, each frontend takes and serves every record."""
+    first, last = frontends[0], frontends[-1]
+    lines = ["things settle", f"the consumer reads through {last}"]
+    lines.append(f"{first} produces x0 x_ and waits")
+    for number, name in enumerate(frontends[1:], 1):
+        letters = "y" * number
+        lines += [f"{name} refreshes", f"{name} produces {letters}0 {letters}_ and waits"]
+    return (*lines, f"the consumer reads through {last}", f"a new consumer reads through {first}")
+
+
+@cache
+def _patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
+    return tuple((name, re.compile(phrase)) for name, phrase in PHRASES.items())
+
+
+@lru_cache(1 << 14)
+def task_of(line: str, *, is_whole: bool) -> Task:
+    """Return the task that a line names. Raises a ValueError if it names no act."""
+    said = LINE.fullmatch(" ".join(line.split()))
+    for name, pattern in _patterns():
+        if said and (found := pattern.fullmatch(said["act"])):
+            at = pattern.groupindex.get("front")
+            given = tuple(each for place, each in enumerate(found.groups(), 1) if place != at)
+            return Task(
+                name,
+                "f1" if at is None else found[at],
+                given,
+                said[0].replace(" at once", ""),
+                is_whole or said["act"] != said[0],
+                said["fault"] or "",
+                bool(said["wrong"]),
+            )
+    raise ValueError(f"{line!r} is no act of a script: {_hint(line)}docs/clients.md lists the acts")
+
+
+def _hint(line: str) -> str:
+    """Return the first word that no act has, with the nearest one that some act has."""
+    known = re.findall("[a-z]{2,}", " ".join([*PHRASES.values(), LINE.pattern, "audit"]))
+    for word in line.partition(", but")[0].split():
+        if word not in known and (near := get_close_matches(word.lower(), known, 1, 0.75)):
+            return f"did you mean {near[0]!r} for {word!r}? "
+    return ""
+
+
+def _spelled_out(line: str, script: Script) -> tuple[str, ...]:
+    return audit(script.setup.frontends) if line.split() == ["the", "audit"] else (line,)
+
+
+def actors_of(script: Script) -> Mapping[str, Tasks]:
+    """Return the tasks of each list of a script, by the name of the part that holds them."""
+    together = {f"actor {number}": lines for number, lines in enumerate(script.together, 1)}
+    return {
+        name: tuple(
+            task_of(line, is_whole=name not in together)
+            for said in lines
+            for line in _spelled_out(said, script)
+        )
+        for name, lines in {"first": script.first, **together, "last": script.last}.items()
+        if lines
+    }
+
+
+def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
+    """Yield each wrong line with the reason."""
+    produced: dict[str, str] = {}
+    frontends = script.setup.frontends
+    for line in chain(script.first, *script.together, script.last):
+        try:
+            tasks = [task_of(each, is_whole=True) for each in _spelled_out(line, script)]
+        except ValueError as error:
+            yield line, str(error)
+            continue
+        produces = [each for each in tasks if each.name.startswith("produce")]
+        for record in (name for each in produces for name in each.given[0].split()):
+            if record in produced:  # the invariants know a record by its name
+                said = f"{produced[record]!r} and {line!r} both produce {record}"
+                yield line, f"{said}: give each record a name of its own"
+            produced[record] = line
+        brokers = re.findall(r"\bb\d\b", "" if produces else line)
+        for setting, named, known in (
+            ("frontends", [each.front for each in tasks], frontends),
+            ("brokers", brokers, script.broker_names),
+        ):
+            for name in (each for each in named if each not in known):
+                said = f"{line!r} names {name}, and there is only {', '.join(known)}"
+                yield line, f"{said}: set more `{setting}`"

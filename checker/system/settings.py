@@ -1,0 +1,78 @@
+"""A script: the settings of a small cluster, and the acts that happen in it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from malachi_model.checker.system.state import (
+    RECORD_SIZE,
+    Setup,
+    position_of,
+    racks_named,
+    rank_of,
+)
+from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, Options
+from malachi_model.spec.vocabulary import Broker, ByteSize, VnodeId
+
+UNRELIABLE = (
+    *("batches", "followers", "fences", "commands", "replies", "vnodes", "recoveries", "reads"),
+    *("stray answers", "late commands", "duplicates"),
+)
+"""The kinds of faults that a message can meet."""
+RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
+"""The topic `u` lives on v1. `t` hashes above both tokens, and so goes round to v2."""
+
+
+@dataclass(frozen=True, slots=True)
+class Script:
+    """What clients, operators and timers do, and in which cluster."""
+
+    first: tuple[str, ...] = ()
+    together: tuple[tuple[str, ...], ...] = ()
+    """Lists of acts, whose messages come in every order."""
+    last: tuple[str, ...] = ("the audit",)
+    unreliable: tuple[str, ...] = ()
+    """The kinds of `UNRELIABLE` that may happen in `together`."""
+    brokers: int = 1
+    replicas: int = 1
+    roll_at: int = 0
+    """How many records of one frontend fill a segment; 0 where size rolls nothing."""
+    vnodes: int = 1
+    racks: str = ""
+    """The rack of each broker, as `a a b`. The replicas of a segment then need different racks."""
+    is_hard: bool = True
+    """Whether a segment is refused if its replicas cannot have different racks."""
+    frontends: int = 2
+
+    @property
+    def broker_names(self) -> tuple[Broker, ...]:
+        """b1, b2 and so on."""
+        return tuple(Broker(f"b{number}") for number in range(1, self.brokers + 1))
+
+    @property
+    def setup(self) -> Setup:
+        """The cluster that the script runs in."""
+        options = Options(
+            brokers=self.broker_names,
+            replication_factor=self.replicas,
+            segment_max_bytes=ByteSize(self.roll_at * RECORD_SIZE or DEFAULT_SEGMENT_MAX_BYTES),
+            spread_by="rack" if self.racks else None,
+            broker_attributes=racks_named(self.racks),
+            min_domains=self.replicas if self.racks else None,
+            placement_policy="hard" if self.is_hard else "soft",
+            position_fun=position_of,
+            rank_fun=rank_of,
+        )
+        names = tuple(f"f{number}" for number in range(1, self.frontends + 1))
+        return Setup(names, options, RING[-self.vnodes :], frozenset(self.unreliable))
+
+    def in_words(self, faults: int) -> Mapping[str, str]:
+        """Return the bounds, for the report."""
+        size = f"at {self.roll_at} record{'' if self.roll_at == 1 else 's'}"
+        return {
+            "first": "; ".join(self.first) or "none",
+            "together": " | ".join(map("; ".join, self.together)) or "none",
+            "last": "; ".join(self.last) or "none",
+            "replicas": f"{self.replicas}, on {', '.join(self.broker_names)}",
+            "size roll": size if self.roll_at else "none",
+            "faults": f"at most {faults}, of {', '.join(self.unreliable)}" if faults else "none",
+        }

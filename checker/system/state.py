@@ -1,0 +1,177 @@
+"""The values that make up a state of the cluster, and the settings that it begins with."""
+
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from malachi_model.checker.protocol.rules import WINDOW
+from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.frontend import Options
+from malachi_model.reference.store import Log
+from malachi_model.spec.maps import Map
+from malachi_model.spec.vocabulary import (
+    Attributes,
+    Broker,
+    ConsumeCursor,
+    Group,
+    Millis,
+    PolicyName,
+    Position,
+    RangeId,
+    Record,
+    SegmentId,
+    Sequence,
+    TopicName,
+    TopicPolicy,
+    VnodeId,
+)
+
+TOPIC, OTHER = TopicName("t"), TopicName("u")
+GROUPS = (Group("g"), Group("h"))
+BITS = 2
+"""A topic has four positions, so a range can be split twice in a row."""
+BEGINNING = Millis(10)
+"""The clock does not start at 0, where a time and an age are the same."""
+POLICIES = Map(
+    {PolicyName("anywhere"): TopicPolicy(None), PolicyName("zones"): TopicPolicy("zone")}
+)
+"""The policies that are defined. No broker has a zone."""
+RECORD_SIZE = 52
+"""The bytes of a record such as `a0` (PRD-1)."""
+SHARED = ("control", "disks", "surroundings", "callers")
+"""The parts of a state that follow the frontends. The observer's `history` follows them."""
+
+Disks = Map[SegmentId, Map[Broker, Log]]
+"""Every copy of every segment."""
+
+
+def position_of(key: bytes | None, size: int) -> Position:
+    """Return where a key falls: at the number that it spells; if empty at 0, if None at the end."""
+    return Position(size - 1 if key is None else int(key or 0) % size)
+
+
+def rank_of(_segment_id: SegmentId, broker: Broker) -> int:
+    """Rank the broker with the lowest number first, so that a script can name the primary."""
+    return -int(broker[1:])
+
+
+def record_named(name: str) -> Record:
+    """Return the record `a0`: letters, then the key. `_` is no key, and `-` the empty one.
+
+    Clocks of producers mean nothing, so a later letter has an earlier timestamp.
+    """
+    key = {"_": None, "-": b""}.get(name[-1], name[-1].encode())
+    return Record(key, name.encode(), ((b"h", b"v"),), Millis(ord("z") - ord(name[0])))
+
+
+def range_named(name: str) -> RangeId:
+    """Return the range `r1`, or `r0 of u`."""
+    number, _, topic = name.partition(" of ")
+    return RangeId(TopicName(topic or TOPIC), Sequence(int(number[1:])))
+
+
+def name_of(range_id: RangeId) -> str:
+    """Return the name of a range: `r1`, or `r0 of u`."""
+    return f"r{range_id.seq}" + ("" if range_id.topic == TOPIC else f" of {range_id.topic}")
+
+
+def place(segment_id: SegmentId) -> str:
+    """Return the name of a segment: `r0.s1`, or `r0.s1 of u`."""
+    (topic, seq), number = segment_id
+    return f"r{seq}.s{number}" + ("" if topic == TOPIC else f" of {topic}")
+
+
+def racks_named(names: str) -> Map[Broker, Attributes]:
+    """Return each broker's rack from `a a b`. One with `?` has none, one with `-` is unknown."""
+    return Map(
+        (Broker(f"b{number}"), Map({"shelf" if each == "?" else "rack": each}))
+        for number, each in enumerate(names.split(), 1)
+        if each != "-"
+    )
+
+
+class Task(NamedTuple):
+    """An act that is about to begin, or a message of one."""
+
+    name: str
+    """The name of the function that does it."""
+    front: str
+    given: tuple[Any, ...]
+    words: str = ""
+    """The line that names the act; empty for a message."""
+    is_whole: bool = False
+    """Whether the act is one step with all its messages."""
+    fault: str = ""
+    """The faults that the line asks for."""
+    is_wrong: bool = False
+    """Whether the request has to be refused."""
+    incarnation: int | None = None
+    """For a message, how often its frontend had restarted when it was sent."""
+
+
+class Request(NamedTuple):
+    """A produce that has no answer yet."""
+
+    topic: TopicName
+    records: tuple[Record, ...]
+    is_again: bool = False
+
+
+class Refresh(NamedTuple):
+    """A read of the control plane that is under way."""
+
+    number: int
+    read: PendingRead | None
+    """None once a later read was installed."""
+    journaled: int = 0
+    """How many commands of the journal are older than the read."""
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """The clocks, and what is wrong with the nodes."""
+
+    now: Millis = BEGINNING
+    down: frozenset[Broker] = frozenset()
+    isolated: frozenset[Broker] = frozenset()
+    """Brokers that frontends reach, and that reach no follower."""
+    damaged: frozenset[tuple[SegmentId, Broker]] = frozenset()
+    """Copies that answer as if they were empty."""
+    skews: Map[str, int] = Map()
+    """By how much the clock of a frontend is ahead."""
+    incarnations: Map[str, int] = Map()
+    """How often each frontend has restarted."""
+
+
+@dataclass(frozen=True, slots=True)
+class Callers:
+    """What the servers around the frontends, and the consumers, keep."""
+
+    held: tuple[tuple[str, SegmentId, Request], ...] = ()
+    """Produces that wait for their frontend's own fence."""
+    refreshes: Map[str, tuple[Refresh, ...]] = Map()
+    recoveries: frozenset[tuple[str, int]] = frozenset()
+    """The recoveries under way, by frontend and number."""
+    cursors: Map[tuple[str, RangeId], ConsumeCursor] = Map()
+    """By consumer and range."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """What a cluster is made of."""
+
+    frontends: tuple[str, ...]
+    options: Options
+    ring: tuple[tuple[VnodeId, int], ...]
+    unreliable: frozenset[str] = frozenset()
+    """The kinds of messages that may meet a fault."""
+    topics: tuple[TopicName, ...] = (TOPIC,)
+    window: Millis = WINDOW
+    """How long a fence is awaited."""
+    first_offset: int = 0
+    most_pages: int = 40
+    """A consumer that needs more pages than this is taken to read for ever."""
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of the parts of a state."""
+        return (*self.frontends, *SHARED, "history")
