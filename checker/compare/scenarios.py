@@ -183,8 +183,8 @@ class Suites:
                 suite.play(again, again.steps, suite.broker())
             calls.append(made)
         cause = cause_of(self.pair, calls[0], calls[1], Cause("the control plane or a store"))
-        case = case_of(self.suites[1].version, scenarios[1], scenarios[1].steps)
-        return Result([difference("replaced", cause, name, (own[0], own[1]), case)])
+        cases = cases_of(self.pair, self.suites[1].version, scenarios[1], scenarios[1].steps)
+        return Result([difference("replaced", cause, name, (own[0], own[1]), cases)])
 
     def _told(self, side: int, scenario: Any, steps: Steps, kind: Kind) -> Difference:  # noqa: ANN401
         suite, brokers = self.suites[side], [Watched(each) for each in self.suites]
@@ -193,8 +193,8 @@ class Suites:
         clauses = tuple(x.finding.clause for x in (old, new) if x.finding and x.finding.clause)
         before, after = (each.calls.get(last["id"], []) for each in brokers)
         cause = cause_of(self.pair, before, after, Cause(last.get("op", "state"), "", clauses[:1]))
-        case = case_of(suite.version, scenario, steps)
-        return difference(kind, cause, scenario.id, (old, new), case)
+        cases = cases_of(self.pair, suite.version, scenario, steps)
+        return difference(kind, cause, scenario.id, (old, new), cases)
 
     def shortened(self, found: Difference) -> Difference:
         """A difference between brokers, without the steps that it does not need."""
@@ -238,7 +238,7 @@ def narrated(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
 
 
 def difference(
-    kind: Kind, cause: Cause, name: str, both: tuple[Played, Played], case: str | None
+    kind: Kind, cause: Cause, name: str, both: tuple[Played, Played], cases: Sequence[str | None]
 ) -> Difference:
     """Where two conversations part."""
     found = parting(*both)
@@ -251,8 +251,8 @@ def difference(
         sides = zip((old, new), both, strict=True)
         said = (in_brief(x) if x or not it.finding else it.finding.text for x, it in sides)
         values = (Change("next message", *said),)
-    ending = Ending(last, (), case)
-    return Difference(kind, cause, tuple(run), ending, ending, values, scenarios=(name,))
+    before, after = (Ending(last, (), each) for each in cases)
+    return Difference(kind, cause, tuple(run), before, after, values, scenarios=(name,))
 
 
 def plain(term: object) -> Any:  # noqa: ANN401, PLR0911 - any term, and a case for each form
@@ -282,9 +282,23 @@ def changes(old: Message, new: Message) -> Iterator[Change]:
         yield Change(path.replace("[", ".").replace("]", ""), in_brief(before), in_brief(after))
 
 
-def case_of(version: Version, scenario: object, steps: Steps) -> str | None:
-    """The text of a case of calls, if the format can express these steps."""
+def cases_of(pair: Pair, writer: Version, scenario: object, steps: Steps) -> list[str | None]:
+    """Return for each version the text of a case of calls, if the format can express the steps."""
     try:
-        return str(version["written"](version["case_of"](scenario, steps)))
-    except version["UnwritableError"]:
-        return None
+        case = writer["case_of"](scenario, steps)
+    except writer["UnwritableError"]:
+        return [None, None]
+    text = str(writer["written"](case))
+    return [text if each.overlay else with_reply(each, text) for each in pair]
+
+
+def with_reply(version: Version, text: str) -> str:
+    """Return a case whose last step expects the reply that a version gives to it."""
+    try:
+        case = version["parse"](text)
+        run = version["begun"](case)
+        run.result()
+        last = replace(case.steps[-1], expected={"reply": run.caller.called[-1].shown})
+        return str(version["written"](replace(case, steps=(*case.steps[:-1], last))))
+    except Exception:  # noqa: BLE001 - that version cannot run it, so it expects nothing
+        return text

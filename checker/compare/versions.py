@@ -49,6 +49,8 @@ MODULES = {
     "walk of_text": "conform.scenarios conform.walks conform.suite",
     "PROFILES": "protocol.calls conform.operations",
     "case_of UnwritableError": "conform.scenarios conform.writing",
+    "parse": "cases.files cases.parsing",
+    "begun": "cases.calls",
     "written": "cases.files cases.writing",
 }
 """All that a version is asked for, and the modules of `checker` that have had it since the first
@@ -136,7 +138,12 @@ class Version:
 
         def answered(step: Step, before: Parts, after: Parts) -> Parts:
             found, counts = {}, Counter[str]()
-            for each in owner_of(step.rule).answers(step, before, after):
+            rule = owner_of(step.rule)
+            if hasattr(rule, "judged"):
+                answers = [one for way in rule.judged(step, before, after) for one in way.answers]
+            else:  # as in 9734c5a
+                answers = rule.answers(step, before, after)
+            for each in answers:
                 kind = type(each).__name__.lower()
                 counts[kind] += 1
                 found[f"{kind} {counts[kind]}"] = each
