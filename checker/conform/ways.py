@@ -178,6 +178,8 @@ def calls_of(finding: Finding) -> Iterator[tuple[Function, Remedied]]:
     remedy = finding.remedy
     if remedy is None or unobserved_clauses().keys() >= {*remedy.amends}:
         return
+    if "command" in remedy.functions:  # it needs the control plane too, so no frontend closes it
+        return
     rules = {name: rule for name, rule in remedy.functions.items() if callable(rule)}
     own = {op: rules[name] for op in OPERATIONS if (name := ALIKE.get(op, op)) in rules}
     is_of_views = False
