@@ -193,6 +193,7 @@ FENCE = "```"
 """Between two of these stands code, whose comments are no headings."""
 HEADING = re.compile(r"### ([A-Z]{3}-\d+) .*\n")
 PART = re.compile(r"## (.*)\n")
+SECTION = re.compile(r"### (.*)\n")
 BREAKS = re.compile(r"(?<=\w_)(?=\w)|(?<=[/,:=])(?=[^\W\d])")
 """Where long names may go on in the next line."""
 LINK = re.compile(r"(?<!!)\[([^\]]+)\]\((?!\w+:)([^)#\s]*)(#[^)\s]+)?\)")
@@ -223,11 +224,13 @@ class Piece:
     why: Markup = EMPTY
     part: str = ""
     """The heading of a part of the chapter."""
+    section: str = ""
+    """The heading of a section within a part."""
 
     @property
     def anchor(self) -> str:
         """Where a heading is linked to."""
-        return re.sub(r"[^\w\- ]", "", self.part.lower()).replace(" ", "-")
+        return re.sub(r"[^\w\- ]", "", (self.part or self.section).lower()).replace(" ", "-")
 
     @property
     def tests(self) -> tuple[Place, ...]:
@@ -330,7 +333,8 @@ class Site:
             elif part is not None:
                 yield Piece(self.html(section[part.end() :]), part=part[1])
             else:
-                yield Piece(self.html(section))
+                below = SECTION.match(section)
+                yield Piece(self.html(section), section=below[1] if below else "")
 
 
 def sections(text: str) -> Iterator[str]:
