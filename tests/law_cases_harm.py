@@ -69,7 +69,7 @@ TABLE = {
     ),
     harm.no_loss_is_told_that_did_not_happen: (
         [after_a_loss((0, 1)), after_a_loss((0, None)), read(skips=None)],
-        [after_a_loss((0, 2)), after_a_loss((0, 1), (0, 1))],
+        [after_a_loss((0, 2)), after_a_loss((1, 1)), after_a_loss((0, 1), (0, 1))],
     ),
     harm.no_consumer_gets_more_than_it_asked_for: ([read()], [replace(read(), longest_page=3)]),
     harm.no_request_fails_without_a_cause: (

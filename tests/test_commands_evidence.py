@@ -67,8 +67,10 @@ def test_a_check_of_no_scope_does_not_pass(more, monkeypatch):
     assert run(["check", *more]) == Exit.NOTHING
 
 
-def test_a_world_without_any_batch_is_no_scope():
-    assert run(["check", "roll:batches=0+0"]) == Exit.USAGE
+@pytest.mark.parametrize("command", ["check", "simulate"])
+def test_a_world_without_any_batch_is_no_scope(command, capsys):
+    assert run([command, "roll:batches=0+0"]) == Exit.USAGE
+    assert "no frontend would send a batch" in capsys.readouterr().err
 
 
 def test_defects_count_though_a_scope_had_to_be_searched_a_second_time(monkeypatch, capsys):

@@ -265,7 +265,7 @@ def test_a_file_without_an_end_is_refused(
 
     told = capsys.readouterr().err
     assert code == Exit.USAGE
-    refusals = ("longer than", "not a regular file", "looks like a binary file")
+    refusals = ("longer than", "not a regular file", "it is binary")
     assert any(each in told for each in refusals)
 
 

@@ -237,6 +237,18 @@ def test_what_cannot_be_judged_is_a_usage_error_before_anything_runs(
     assert said in ended.stderr.str().partition("ERROR: conform: ")[2]
 
 
+def test_a_run_of_known_failures_alone_does_not_pass(pytester: pytest.Pytester) -> None:
+    entry = {"id": ONE, "signature": "fail/state record_seal state.offsets", "until": "2999-01-01"}
+    (pytester.path / "known.toml").write_text(KNOWN.format(**entry))
+    configured(pytester, WRONG, ONE, more='known = "known.toml"')
+
+    found = asked(pytester, CONFIG)
+
+    assert found.parseoutcomes() == {"xfailed": 1}
+    assert found.ret == pytest.ExitCode.NO_TESTS_COLLECTED
+    assert "conform: 0 of 1 selected scenario passed, so nothing is shown" in found.outlines
+
+
 def test_nothing_left_to_run_ends_as_pytest_ends_it(pytester: pytest.Pytester) -> None:
     configured(pytester, SERVE, ONE)
 

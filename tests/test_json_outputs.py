@@ -36,6 +36,7 @@ ELSEWHERE = {
     "defects": "tests/test_released.py",
     "findings": "tests/test_released.py",
     "cluster": "tests/test_cluster.py",
+    "conform history": "tests/test_history_kinds.py",
     "judge": "tests/test_judge_input.py",
     "mutants": "tests/test_mutants.py",
 }

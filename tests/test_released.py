@@ -6,6 +6,7 @@ An intended difference is listed in `differences.toml`, with its reason and its 
 import importlib
 import inspect
 import json
+import re
 import subprocess
 import sys
 import tarfile
@@ -39,7 +40,7 @@ from tests.releases import (
 from tests.schemas import validator
 
 FIRST, SECOND = RELEASES
-KEYS = {"reason", "gone", "now", "as_in_9734c5a"}
+KEYS = {"reason", "gone", "now", "as_in_9734c5a", "wrong"}
 each_release = pytest.mark.parametrize("release", RELEASES)
 
 
@@ -260,16 +261,26 @@ def files(tmp_path_factory):
     return folder
 
 
-@pytest.mark.parametrize("commit", ["b3ba119", "64bebea"])
+@pytest.mark.parametrize("commit", ["b3ba119", "64bebea", "9734c5a"])
 def test_every_wording_of_an_outcome_that_a_version_wrote_is_played(commit, tmp_path, capsys):
     """That commit wrote these walks, chosen so that each wording that it came to occurs in one.
 
-    Those of 64bebea are of splits and merges, which it worded otherwise.
+    Those of 64bebea are of splits and merges, which it worded otherwise. Those of 9734c5a are of
+    scripts, which showed an empty copy at a follower that a batch had missed.
     """
-    for number, text in enumerate(released("", "walks")[commit]):
+    walks = released("", "walks")[commit]
+    for number, text in enumerate(walks):
         (tmp_path / f"{number}.toml").write_text(text, "utf-8")
+    listed = {name: step for each in DIFFERENCES for name, step in each.get("wrong", {}).items()}
+    wrong = {name: step for name, step in listed.items() if name.startswith(f"walks/{commit}/")}
 
-    assert run(["run", str(tmp_path)]) == Exit.OK, capsys.readouterr().out
+    code = run(["run", str(tmp_path)])
+
+    said = capsys.readouterr().out
+    departing = re.findall(r"(\d+)\.toml: departs.*\n  step (\d+)", said)
+    assert {f"walks/{commit}/{number}": int(step) for number, step in departing} == wrong, said
+    assert said.count(".toml: as expected") == len(walks) - len(wrong)
+    assert code == (Exit.BROKEN if wrong else Exit.OK)
 
 
 def test_every_module_of_the_checker_is_found_under_its_released_name():

@@ -12,7 +12,7 @@ import pytest
 
 from malachi_model.checker.search import judging
 from malachi_model.checker.search.cache import FOLDER_VARIABLE
-from malachi_model.checker.search.compiled import compiling, kernels, machinecode
+from malachi_model.checker.search.compiled import kernels, machinecode
 from malachi_model.checker.search.compiled import search as compiled_search
 from malachi_model.checker.search.compiled.memory import Block
 from malachi_model.checker.search.compiled.partitions import Partition
@@ -255,7 +255,7 @@ def test_machine_code_is_compiled_once_and_read_from_then_on(
         compiled_for.append(constants["WORDS"])
         return b"code"
 
-    monkeypatch.setattr(compiling, "machine_code", compile_it)
+    monkeypatch.setattr(machinecode, "machine_code", compile_it)
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
 
     codes = [machinecode.stored_or_compiled(words) for words in (1, 1, 2, 1)]
@@ -280,7 +280,7 @@ def test_a_search_says_once_why_its_machine_code_is_not_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "file").write_text("", "utf-8")
-    monkeypatch.setattr(compiling, "machine_code", lambda *_: b"code")
+    monkeypatch.setattr(machinecode, "machine_code", lambda *_: b"code")
     monkeypatch.setattr(machinecode, "_said", set())
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path / "file" / "below"))
     said: list[str] = []

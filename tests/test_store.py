@@ -175,13 +175,22 @@ def test_a_fenced_follower_takes_no_copy() -> None:
     assert after == copies.set(P, log_of(0, "a"))
 
 
-def test_a_follower_that_parted_from_the_primary_takes_no_copy() -> None:
-    """[ROL-32] It holds records that the primary does not have; healing cuts it first."""
+def test_a_follower_that_is_ahead_stores_nothing_and_counts() -> None:
+    """[ROL-32] It answers with its own end, and nobody compares records."""
     copies = Map({Q: log_of(0, "z", "y")})
 
     after, answer = append_with_quorum(copies, (P, Q), Offset(0), batch("a"), ALL)
 
-    assert (after[Q], answer) == (log_of(0, "z", "y"), NO_QUORUM)
+    assert (after[Q], answer) == (log_of(0, "z", "y"), Appended(Offset(0)))
+
+
+def test_a_follower_keeps_its_own_records_and_takes_those_beyond_its_end() -> None:
+    """[ROL-32] So two copies can differ below the end that they share."""
+    copies = Map({P: log_of(0, "a"), Q: log_of(0, "z")})
+
+    after, answer = append_with_quorum(copies, (P, Q), Offset(0), batch("b"), ALL)
+
+    assert (after[Q], answer) == (log_of(0, "z", "b"), Appended(Offset(1)))
 
 
 def test_what_was_read_once_is_read_again_whatever_comes_behind_it() -> None:

@@ -1,4 +1,4 @@
-"""Other wordings of outcomes that saved cases quote, and that are therefore still read."""
+"""Other wordings of outcomes and values that saved cases quote, and that are still read."""
 
 import re
 
@@ -8,6 +8,7 @@ REWORDED = (
     (r"(\S+) cannot send \S+: \w+", r"\1 cannot open a segment: its registration is refused"),
     (r"(\S+) answered (fence of \S+ is lost)", r"the answer to \1 \2"),
     (r"\S+ hears that r\S+ is sealed at \d+", r"\g<0>, and fails {subject}"),
+    (r"(.+ and ends at \d+; b\d) is ahead", r"\1 refuses it"),
 )
 """Today's label, and the other wording. The subject is the first word of the step's name."""
 
@@ -19,3 +20,9 @@ def wordings(step: str, label: str) -> set[str]:
         for pattern, other in REWORDED
         if (found := re.fullmatch(pattern, label))
     }
+
+
+def is_same_value(path: str, expected: str, got: str) -> bool:
+    """Return whether a place has the value that a case expects. No copy is an empty, open copy."""
+    is_missing = path.startswith("disks[") and got == "nothing"
+    return expected == got or (is_missing and bool(re.fullmatch(r"no record from \d+", expected)))

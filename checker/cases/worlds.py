@@ -17,7 +17,7 @@ from malachi_model.checker.cases.kinds import (
     WorldCase,
     WorldStep,
 )
-from malachi_model.checker.cases.labels import wordings
+from malachi_model.checker.cases.labels import is_same_value, wordings
 from malachi_model.checker.cases.places import expected_text, said_at
 from malachi_model.checker.differences import changes, differences, shown
 from malachi_model.checker.protocol.terms import MalformedError, Term
@@ -267,7 +267,7 @@ class Run:
                 got, expected = said_at(shown, path), expected_text(value)
             except MalformedError as error:
                 raise StepError(number, str(error)) from None
-            if got != expected:
+            if not is_same_value(path, expected, got):
                 said = self.moves[-1].label
                 self.departures.append(Departure(number, said, path, expected, got))
 

@@ -65,7 +65,10 @@ class Row(tuple[Record, ...]):
                 elif first < ends:
                     found.append(_part_of(record, min(ends, behind or ends) - max(begins, first)))
             begins = ends
-        return tuple(found)
+        return Row(found)
+
+    def __radd__(self, earlier: tuple[Record, ...]) -> "Row":
+        return Row((*earlier, *self))
 
 
 def _part_of(record: Record, count: int) -> Record:

@@ -30,6 +30,10 @@ class JudgedRule:
         self.ways = ways
         self._last: tuple[Sequence[Hashable], Sequence[Way]] = ((), ())
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Pickle it without its memo, which changes no answer. The audit compares pickles."""
+        return JudgedRule, (self.ways,)
+
     def __call__(self, *values: Hashable) -> list[Outcome]:
         """Return the outcomes."""
         self._last = values, told_apart(self.ways(*values))
@@ -64,6 +68,9 @@ class _Judge:
         self._rules = rules
         self._after: Parts | None = None
         self._judged: list[Judged] = []
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return _Judge, (self._rules,)
 
     def judged(self, step: Step, before: Parts, after: Parts) -> list[Judged]:
         if after is not self._after:

@@ -106,6 +106,10 @@ class Stepper:
         self._judged: dict[Hashable, Judged] = {}
         STEPPERS.add(self)
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Pickle it without its memos, whose keys are identities in this process."""
+        return Stepper, (self.setup, self.rules)
+
     def forget(self) -> None:
         """Forget every step."""
         self._values, self._alive, self._performed, self._judged = {}, [], {}, {}

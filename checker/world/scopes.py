@@ -171,6 +171,8 @@ def no_such_scope(name: str) -> str:
     base, colon, _ = name.partition(":")
     if not colon or scope_named(base) is None:
         return unknown("scope", base, [each.name for each in SCOPES], "malachi-model scopes")
+    if re.search(r"[:,]batches=0(\+0)+(,|$)", name):
+        return f"there is no scope {name!r}: no frontend would send a batch; give one at least 1"
     settings = settings_of(base)
     if not settings:
         return f"there is no scope {name!r}: {base} has one size, and nothing stands behind a colon"

@@ -115,11 +115,12 @@ def no_loss_is_told_that_did_not_happen(consumed: Consumed) -> bool:
     """[RDG-20] A skip counts expired records alone, and each of them once. (S17)"""
     expired = {(each.range_id, each.offset) for each in consumed.expired}
     for stream in consumed.streams:
-        if sum(skip.offsets or 0 for skip in stream.skips or ()) > len(expired):
+        skips = stream.skips or ()
+        if sum(skip.offsets or 0 for skip in skips) > len(expired):
             return False
         told = [
             (skip.source_range_id, skip.from_offset + place)
-            for skip in stream.skips or ()
+            for skip in skips
             for place in range(skip.offsets or 0)
         ]
         if len(expired.intersection(told)) != len(told):

@@ -146,22 +146,32 @@ class _Append:
             values = (answered, *(copies.get(broker) for broker in self.world.brokers))
             is_new = all(values != each.values for each in found)
             if ups[sent.primary] and is_new and not (is_short and isinstance(reply, Sealed)):
-                refusing = [each for each in reached if copies.get(each) == held.get(each)]
-                label = self._phrase((sent.primary, *reached), refusing, reply)
+                same = [each for each in reached if copies.get(each) == held.get(each)]
+                ahead = [each for each in same if each in held and not held[each].fenced]
+                label = self._phrase((sent.primary, *reached), same, ahead, reply)
                 found.append(Outcome(label, values))
         return found
 
     def _phrase(
-        self, reached: tuple[Broker, ...], refusing: list[Broker], reply: ReplicateReply
+        self,
+        reached: tuple[Broker, ...],
+        unchanged: list[Broker],
+        ahead: list[Broker],
+        reply: ReplicateReply,
     ) -> str:
         match reply:
             case Sealed(end):
                 return f"{reached[0]} is fenced at {end} and refuses {self.slot}"
             case Appended(last):
-                taking = " and ".join(each for each in reached if each not in refusing)
+                taking = " and ".join(each for each in reached if each not in unchanged)
                 said = f"{self.slot} reaches {self.place} at {taking} and ends at {last}"
-                verb = "refuses" if len(refusing) == 1 else "refuse"
-                return f"{said}; {' and '.join(refusing)} {verb} it" if refusing else said
+                for names, one, several in (
+                    ([each for each in unchanged if each not in ahead], "refuses it", "refuse it"),
+                    (ahead, "is ahead", "are ahead"),
+                ):
+                    if names:
+                        said += f"; {' and '.join(names)} {several if names[1:] else one}"
+                return said
             case _:
                 where = " and ".join(reached)
                 return f"{self.slot} reaches {self.place} at {where}, where no majority takes it"
