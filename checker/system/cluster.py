@@ -379,6 +379,14 @@ class Cluster:
         )
         self.report(facts.OnDisks(Map(held)))
 
+    def is_in_fenced_copy(self, record: Record) -> bool:
+        """Whether a fenced copy holds a record."""
+        return any(
+            log.fenced and any(each.value == record.value for each in log.records)
+            for copies in self.disks.values()
+            for log in copies.values()
+        )
+
     def is_up(self, broker: Broker) -> bool:
         """Whether a broker answers."""
         return broker not in self.surroundings.down

@@ -62,7 +62,7 @@ def page_history(cluster: Cluster, topic: str | None) -> None:
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         cursor: HistoryCursor = START
         while True:
-            serve = partial(_serve, cluster)
+            serve = partial(read_copy, cluster)
             page = cluster.rules.stream_history(cluster.front, range_id, cursor, PAGE, serve)
             yield page if isinstance(page, Refusal) else Page(page.records, START)
             if isinstance(page, Refusal) or (cursor == page.cursor == DONE):
@@ -82,7 +82,7 @@ def read_history(cluster: Cluster) -> None:
         def serve(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
             if next(reads, None) is None:
                 return Failed("endless")
-            return _serve(cluster, broker, segment_id, offset, most)
+            return read_copy(cluster, broker, segment_id, offset, most)
 
         reply = cluster.rules.read_history(cluster.front, range_id, serve)
         yield reply if isinstance(reply, Refusal) else Page(reply.records, START)
@@ -97,7 +97,7 @@ def read_offsets(cluster: Cluster) -> None:
     """Read what each active range holds itself, without its ancestors."""
 
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
-        offset, serve = Offset(0), partial(_serve, cluster)
+        offset, serve = Offset(0), partial(read_copy, cluster)
         while isinstance(
             reply := cluster.rules.read(cluster.front, range_id, offset, PAGE, serve), Records
         ):
@@ -115,7 +115,7 @@ def read_offsets(cluster: Cluster) -> None:
 def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
     """Read once at an offset."""
     range_id, at, most = range_named(name), Offset(int(offset)), Count(int(budget))
-    reply = cluster.rules.read(cluster.front, range_id, at, most, partial(_serve, cluster))
+    reply = cluster.rules.read(cluster.front, range_id, at, most, partial(read_copy, cluster))
     records = reply.records if isinstance(reply, Records) else ()
     cluster.report(facts.Fetched(range_id, at, records))
     cluster.say(f"it gives {values_of(records)}")
@@ -125,7 +125,7 @@ def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
 def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
     """Ask each call for its first page, to see whether the request is taken."""
     rules, asked = cluster.rules, (cluster.front, range_named(name))
-    most, serve = Count(int(budget)), partial(_serve, cluster)
+    most, serve = Count(int(budget)), partial(read_copy, cluster)
     cluster.respond(rules.read_consume(*asked, START, most, serve), what="the page")
     cluster.respond(rules.stream_history(*asked, START, most, serve), what="the history")
     if most < 1:
@@ -135,7 +135,9 @@ def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
 def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCursor) -> Answers:
     rules = cluster.rules
     while True:
-        page = rules.read_consume(cluster.front, range_id, cursor, budget, partial(_serve, cluster))
+        page = rules.read_consume(
+            cluster.front, range_id, cursor, budget, partial(read_copy, cluster)
+        )
         if rules.after_page is not None:
             cluster.front = rules.after_page(cluster.front, range_id, page)
         yield page
@@ -144,7 +146,7 @@ def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCu
         cursor = page.cursor
 
 
-def _serve(
+def read_copy(
     cluster: Cluster, broker: Broker, segment_id: SegmentId, offset: Offset, most: Count
 ) -> ReadReply:
     """Return what a broker answers to a read."""

@@ -238,13 +238,8 @@ def _count(cluster: Cluster, sent: Dispatch) -> None:
 def _acknowledge(
     cluster: Cluster, records: tuple[Record, ...], placements: tuple[Placement, ...]
 ) -> None:
-    is_closed = any(
-        log.fenced and any(each.value == records[0].value for each in log.records)
-        for copies in cluster.disks.values()
-        for log in copies.values()
-    )
     cluster.say(f"{cluster.name} acknowledges {values_of(records)}")
-    cluster.report(facts.Acknowledged(records, placements, is_closed))
+    cluster.report(facts.Acknowledged(records, placements, cluster.is_in_fenced_copy(records[0])))
     cluster.count_copies()
 
 
