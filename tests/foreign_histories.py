@@ -108,18 +108,18 @@ PLACE = {"topic": "t", "partition": 0}
 
 
 def producer_log(told: Story) -> str:
-    """As Kafka's VerifiableProducer prints it."""
+    """As Kafka's VerifiableProducer prints it. Its last send ends at the time 500."""
     lines: list[Line] = [{"timestamp": 0, "name": "startup_complete"}]
     for value, outcome, offset in told.sent:
-        event = {"timestamp": 1, "key": None, "value": value, "topic": "t"}
+        event = {"timestamp": 500, "key": None, "value": value, "topic": "t"}
         if outcome == "ok":
             event |= {"name": "producer_send_success", "partition": 0, "offset": offset}
         else:
             error = "class org.apache.kafka.common.errors.TimeoutException"
             event |= {"name": "producer_send_error", "exception": error, "message": "Expiring"}
         lines.append(event)
-    lines.append({"timestamp": 2, "name": "shutdown_complete"})
-    lines.append({"timestamp": 2, "name": "tool_data", "sent": len(told.sent), "acked": 1})
+    lines.append({"timestamp": 501, "name": "shutdown_complete"})
+    lines.append({"timestamp": 501, "name": "tool_data", "sent": len(told.sent), "acked": 1})
     return written(lines)
 
 

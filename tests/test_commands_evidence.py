@@ -103,6 +103,19 @@ def test_an_invariant_that_judged_no_step_is_not_proved(monkeypatch, capsys):
     assert "UNKNOWN a_sealed_length_is_what_closing_answered: no step" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize("verdict", ["refuted", "unknown"])
+def test_an_invariant_is_not_proved_while_one_that_it_assumes_is_not(monkeypatch, capsys, verdict):
+    asked = "a_sealed_length_is_what_closing_answered"
+    assumed = "an_answered_fence_tells_the_latch_of_its_primary"
+    law = {"clause": "ROL-3", "paths": 1, "seconds": 0, "unknown": None, "refuted": None}
+    laws = [law | {"law": asked, "verdict": "proved"}, law | {"law": assumed, "verdict": verdict}]
+    result = {"step": "it", "shapes": 1, "drawing": 0, "unknown": None, "laws": laws}
+    monkeypatch.setattr(proving, "worked", lambda *_, **__: [result])
+
+    assert run(["prove", asked]) == Exit.UNDETERMINED
+    assert f"{assumed} is {verdict}" in capsys.readouterr().out
+
+
 def test_an_invariant_cannot_be_asked_for_and_left_out():
     name = next(iter(TAKEN_OUT)).__name__
 

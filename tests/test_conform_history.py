@@ -494,7 +494,8 @@ def test_a_file_that_is_no_history_is_refused_in_one_line(
     ("content", "said"),
     [
         (b"\xff\n", ":1: not UTF-8 at byte 0"),
-        (b"{\n", ":1: not JSON"),
+        (b"{1}\n", ":1: not JSON"),
+        (b"{\n", "was cut off: line 1 ends in the middle"),
         (b"[1\n", ":1: not JSON"),
         (b"[" * 100_000 + b"\n", ":1: nested more than 64 deep"),
         (b'{"ok": ' + b"1" * 5_000 + b"}\n", ":1: a number has too many digits"),

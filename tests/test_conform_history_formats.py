@@ -224,7 +224,7 @@ def test_what_a_tool_logs_between_its_events_is_passed_over(
     [
         ([SENT], "the logs of producers alone do not say what was delivered"),
         ([consumer_log(ALL, [2], 0)], "the logs of consumers alone do not say what was ack"),
-        ([SENT, '{"type": "ok", "process": 1}'], "1.log is a whole history, and is judged alone"),
+        ([SENT, '{"type": "ok", "process": 1}'], "any other history is judged alone"),
         ([SENT.replace('"offset": 2', '"offset": "2"')], 'offset is "2", and no integer'),
         ([SENT.replace('"topic": "t", ', "")], "line 2: "),
         ([SENT.replace("3}", "3")], "0.log, line 5: it is no JSON"),

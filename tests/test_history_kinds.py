@@ -113,6 +113,7 @@ def test_another_spelling_has_the_same_verdict(judge, name):
     spellings = [
         json.dumps(lines),
         json.dumps(lines, indent=1),
+        "\n".join(json.dumps(line, indent=2) for line in lines),
         *(list(without_cursors(lines, way)) for way in ("first", "null", "missing")),
         [header, *notes, *events, footer],
         [header, *events, *notes, {"footer": {"events": len(events) + 3}}],
@@ -170,6 +171,71 @@ def test_a_blind_process_of_jepsen_is_named_in_any_order(judge, pairs):
         code, report = judge(THREE + one + other)
 
         assert (code, kinds(report), readers(report)) == (1, {"lost"}, {("process 2", "n2")})
+
+
+CLOSED = '{"name": "partitions_revoked", "partitions": [{"topic": "t", "partition": 0}]}\n'
+REFUSED = '{"name": "offsets_committed", "offsets": [], "success": false}\n'
+
+
+def before_shutdown(log, line):
+    *lines, last = log.splitlines(keepends=True)
+    return "".join([*lines, line, last])
+
+
+@pytest.mark.parametrize(
+    ("consumer", "right"),
+    [
+        (lambda at: consumer_log(ALL[:2], [2], at), 1),
+        (lambda at: consumer_log(ALL[1:3], [2], at), 1),
+        (lambda at: before_shutdown(consumer_log(ALL[:2], [2], at), CLOSED), 1),
+        (lambda at: before_shutdown(consumer_log(ALL[:2], [2], at), REFUSED), 3),
+        (lambda at: consumer_log(ALL[:2], [2], at).rsplit("{", 1)[0], 3),
+        (lambda at: consumer_log([], [2], at), 3),
+        (lambda at: consumer_log(ALL[2:], [2], at), 0),
+    ],
+    ids=["short", "middle", "revoked", "refused commit", "killed", "blind", "the rest"],
+)
+def test_a_kafka_consumer_beside_a_complete_one_has_one_verdict_in_any_order(
+    judge, consumer, right
+):
+    for time in (0, 100, 200):
+        for logs in permutations([consumer(time), consumer_log(ALL, [2], 100)]):
+            for files in (logs, ["".join(logs)]):
+                code, report = judge("--complete", SENT, *files)
+
+                assert (code, len(readers(report))) == (right, right == 1)
+                assert bool(report["undecided"]) == (right == 3)
+                assert judge(SENT, *files)[0] == 0
+
+
+def test_a_kafka_consumer_that_stops_before_the_last_acknowledgement_is_no_final_reader(judge):
+    acknowledged = producer(*(stored(value, at, timestamp=50) for at, value in ALL))
+
+    for some in (ALL[:2], []):
+        logs = consumer_log(some, [2], 0), consumer_log(ALL, [2], 100)
+        assert judge("--complete", acknowledged, *logs)[0] == 0
+
+
+def test_a_producer_log_that_ends_within_a_line_does_not_pass(judge):
+    code, report = judge(SENT[: SENT.index('"value": "3"')], consumer_log(ALL[:3], [2], 0))
+
+    assert code == 3
+    assert "ends in the middle of line 5" in report["undecided"][0]
+
+
+def test_a_log_without_events_beside_kafka_logs_is_not_called_a_history(judge):
+    code, error = judge(SENT, consumer_log(ALL, [2], 0), "[main] ERROR no broker\n")
+
+    assert code == 2
+    assert "2.log is no log of Kafka's verifiable tools" in error
+
+
+def test_judge_names_the_command_for_a_history_of_another_tool(tmp_path, capsys):
+    (tmp_path / "history.edn").write_text(TEXTS["dead.edn"])
+    log = Path(__file__).parent / "data" / "logs" / "real-broker-names.jsonl"
+
+    assert run(["judge", str(log), "--history", str(tmp_path / "history.edn")]) == 2
+    assert "judge it with `malachi-model conform history`" in capsys.readouterr().err
 
 
 def test_final_readers_that_differ_in_an_unacknowledged_record_decide_nothing(judge):

@@ -10,14 +10,14 @@ import click
 from malachi_model.checker.commands.options import FILE, Format, format_option
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.exits import CommandError, Exit, worst
-from malachi_model.checker.judge import history, verdict
 from malachi_model.checker.judge.anomalies import Anomaly
+from malachi_model.checker.judge.formats import judge_native
 from malachi_model.checker.judge.logs.judging import WAITING, Judge, judge_events
 from malachi_model.checker.judge.logs.lines import STANDARD_INPUT, events_of
 from malachi_model.checker.judge.logs.mapping import PACKAGE, read_mapping
 from malachi_model.checker.judge.logs.report import KEPT, LAWS, Report, Violation
 from malachi_model.checker.judge.logs.tracing import Traced, Tracer
-from malachi_model.checker.judge.sources import HistoryError
+from malachi_model.checker.judge.sources import HistoryError, opened
 from malachi_model.checker.output import say, write_json
 from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import shortened
@@ -115,7 +115,8 @@ def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:
     if path is None:
         return []
     try:
-        found = verdict.judge(history.events(path))
+        with opened([path]) as (source,):
+            found = judge_native(source)
     except HistoryError as error:
         raise CommandError(str(error)) from None
     if found.cut:

@@ -77,6 +77,17 @@ class Outcome:
             elif law["verdict"] == "unknown" and result["unknown"] is None:
                 self.unknown.append((f"{law['law']}, {result['step']}", law["unknown"]))
 
+    def assume(self, everything: "Outcome") -> None:
+        """Leave a law unknown while another one, which its proof may assume, is not proved."""
+        others = sorted(everything.rows.keys() - self.rows.keys() - LAW_NAMES)
+        failed = [everything.rows[law] for law in others]
+        failed = [row for row in failed if row.verdict != "proved"]
+        for row in self.rows.values():
+            if failed and row.verdict == "proved":
+                row.verdicts.add("unknown")
+                said = ", ".join(f"{each.law} is {each.verdict}" for each in failed)
+                self.unknown.append((row.law, f"its proof assumes the other laws, and {said}"))
+
     @property
     def exit(self) -> Exit:
         """What it means for the exit code."""
@@ -287,7 +298,7 @@ def prove(
     cores the first time, and one second as long as nothing changed.
 
     If a step can break an invariant, you see a state with numbers in which it does. What the solver
-    cannot decide is reported as unknown.
+    cannot decide is reported as unknown. So is a LAW whose proof assumes one that is not proved.
     """
     if is_listed:
         list_laws(names, form)
@@ -300,6 +311,7 @@ def prove(
     results = worked(asked, changed, jobs or min(2, cores()), is_fresh=fresh or scripts is not None)
     wanted = sorted({*(laws or law_names())} - asked.without)
     outcome = Outcome([limited(result, laws) for result in results], wanted)
+    outcome.assume(Outcome(results))
     if outcome.refuted:
         broken = {str(law["law"]) for _, law in outcome.refuted} - LAW_NAMES
         outcome.reach = reach(rules_of(changed), broken, segments, max_states)

@@ -208,6 +208,8 @@ class Verdict:
     """Why the end of the file is missing, if it is."""
     unfinished: str = ""
     """Why the judge gave up, if it did."""
+    unclear: list[str] = field(default_factory=list)
+    """Sentences about parts of the input that may show an anomaly, or may not."""
 
     @property
     def is_empty(self) -> bool:
@@ -218,6 +220,7 @@ class Verdict:
         """Yield the reasons why a history without an anomaly does not pass."""
         if self.unfinished:
             yield self.unfinished
+        yield from self.unclear
         if self.unread:
             them = "it" if self.unread == 1 else "them"
             records = counted(self.unread, "record")

@@ -29,6 +29,8 @@ OPERATIONS = re.compile(r"(?:\s|;.*\n)*+[\[(]?(?:\s|;.*\n)*+(?:#[\w./-]+\s*)?\{\
 """How a history begins in EDN, behind comments."""
 ARRAY = re.compile(r"\s*\[\s*\{")
 """How objects begin that are all in one array, however it is printed."""
+INDENTED = re.compile(r"\s*\{[ \r]*\n")
+"""How objects begin that take several lines each, as jq prints them."""
 PACKED: Mapping[bytes, str] = {
     b"\x1f\x8b": "a gzip archive: unpack it first",
     b"\x28\xb5\x2f\xfd": "a Zstandard archive: unpack it first",
@@ -126,9 +128,10 @@ def kind_of_object(source: Source, found: dict[str, Any]) -> Kind:
 
 def kind_of_start(source: Source, text: str) -> Kind:
     """The format of a file whose first value goes on behind what was looked at, or is broken."""
-    if ARRAY.match(text) and FORMAT in text.replace("\\/", "/"):
+    is_json = ARRAY.match(text) or INDENTED.match(text)
+    if is_json and FORMAT in text.replace("\\/", "/"):
         return Kind.NATIVE
-    if ARRAY.match(text) and re.search(r'"type"\s*:\s*":?(invoke|info)"', text):
+    if is_json and re.search(r'"type"\s*:\s*":?(invoke|info)"', text):
         return Kind.JEPSEN_JSON
     if '"#meta"' in text or re.search(r'"vars"\s*:', text):
         raise unread(source, "an ITF trace, as Apalache and Quint write it")
@@ -162,6 +165,16 @@ def unread(source: Source, looks: str) -> HistoryError:
     )
 
 
+def judge_native(source: Source) -> Verdict:
+    """Judge a history that has to be in our own format. Raises HistoryError."""
+    if kind_of(source) is not Kind.NATIVE:
+        raise HistoryError(
+            f"{source.name} is a history of another tool, and only {FORMAT} can be traced to "
+            "events: judge it with `malachi-model conform history`"
+        )
+    return judge(events(source))
+
+
 def judge_files(sources: Sequence[Source], *, is_complete: bool = False) -> Verdict:
     """Judge a history in any format that is read. Raises HistoryError."""
     kinds = [kind_of(source) for source in sources]
@@ -170,10 +183,10 @@ def judge_files(sources: Sequence[Source], *, is_complete: bool = False) -> Verd
     pairs = zip(sources, kinds, strict=True)
     source, kind = next(each for each in pairs if each[1] is not Kind.VERIFIABLE)
     if len(sources) > 1:
-        said = "is a whole history, and is judged alone" if source.head().strip() else "is empty"
+        said = "is no log" if source.head().strip() else "is empty, and no log"
         raise HistoryError(
-            f"{source.name} {said}: "
-            "several files are read together where all are logs of Kafka's verifiable tools"
+            f"{source.name} {said} of Kafka's verifiable tools: "
+            "only their logs are read together, and any other history is judged alone"
         )
     if kind is Kind.NATIVE:
         if is_complete:

@@ -9,8 +9,7 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from itertools import accumulate
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -56,6 +55,10 @@ def read(logs: "Logs", source: Source) -> None:
         found = event_in(source, number, line)
         if found is None:
             skipped += 1
+            is_cut = b"{" in line and not line.rstrip().endswith(b"}") and not line.endswith(b"\n")
+            if is_cut and any(each.is_sending for each in tools.values()):
+                said = f"{source.name} ends in the middle of line {number}"
+                logs.verdict.unclear.append(f"{said}, which may acknowledge a record")
             continue
         container, event = found
         if container not in tools:
@@ -96,13 +99,14 @@ def event_in(source: Source, number: int, line: bytes) -> tuple[str, dict[str, A
     return (container[1] or container[2]).decode("utf-8", "replace") if container else "", found
 
 
-@dataclass(slots=True)
-class Reading:
-    """A run of one consumer, and when its first and last records came."""
+class Stop(NamedTuple):
+    """The end of a consumer, with its run in a partition that it still had."""
 
     run: Run
-    began: int
-    ended: int
+    spot: Spot
+    time: int
+    is_orderly: bool
+    """Whether it shut down and its last commit did not fail, so that its group goes on there."""
 
 
 @dataclass(slots=True)
@@ -112,9 +116,10 @@ class Logs:
     sent: defaultdict[Partition, list[Sent]] = field(default_factory=lambda: defaultdict(list))
     uncertain: defaultdict[str, list[Sent]] = field(default_factory=lambda: defaultdict(list))
     """For each topic the sends that ended with an error: nobody knows their partition."""
-    readings: defaultdict[Partition, list[Reading]] = field(
-        default_factory=lambda: defaultdict(list)
-    )
+    runs: defaultdict[Partition, list[Run]] = field(default_factory=lambda: defaultdict(list))
+    stops: defaultdict[Partition, list[Stop]] = field(default_factory=lambda: defaultdict(list))
+    acknowledged: dict[Partition, int] = field(default_factory=dict)
+    """The time of the last acknowledgement in each partition that has one."""
     verdict: Verdict = field(default_factory=Verdict)
     sessions: int = 0
     producers: set[int] = field(default_factory=set)
@@ -138,13 +143,20 @@ class Logs:
             )
         self._place_uncertain()
         logs, verdict = [], self.verdict
+        unclear: list[str] = []
         unlogged = bool(self.open_producers), len(self.producers) > 1
-        for partition in sorted(self.sent.keys() | self.readings.keys()):
-            readings = self.readings[partition]
-            if is_complete:
-                mark_end(readings)
+        for partition in sorted(self.sent.keys() | self.runs.keys()):
             name = f"{partition[0]}-{partition[1]}"
-            logs.append(Log(name, self.sent[partition], [each.run for each in readings], *unlogged))
+            logs.append(Log(name, self.sent[partition], self.runs[partition], *unlogged))
+            if is_complete and partition in self.acknowledged:
+                stops = self.stops[partition]
+                unclear += judge_stops(logs[-1], stops, self.acknowledged[partition])
+        if unclear:
+            more = f" (and {len(unclear) - 1:,} more)" if len(unclear) > 1 else ""
+            verdict.unclear.append(
+                f"{min(unclear)}{more}: if it had a group of its own, judge it without the other "
+                "consumers; if not, leave out --complete"
+            )
         logs += (Log(topic, left) for topic, left in self.uncertain.items())
         partitions.judge(logs, verdict, self.consumers if is_complete else [])
         if is_complete:
@@ -169,8 +181,8 @@ class Logs:
             (partition, each.offset) for partition, found in self.sent.items() for each in found
         }
         seen: defaultdict[tuple[str, str], set[tuple[Partition, int]]] = defaultdict(set)
-        for partition, readings in self.readings.items():
-            for offset, value in (cell for each in readings for cell in each.run.cells()):
+        for partition, runs in self.runs.items():
+            for offset, value in (cell for run in runs for cell in run.cells()):
                 if (partition, offset) not in known:
                     seen[partition[0], value].add((partition, offset))
         firsts = {
@@ -194,22 +206,31 @@ class Logs:
             self.uncertain[topic] = left
 
 
-def mark_end(readings: list[Reading]) -> None:
-    """Mark the run that shows a partition to have become shorter, if there is one.
+def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
+    """Mark the runs that reach the end of a partition, and return why others are undecided.
 
-    Consumers then began again at or before the beginning of an earlier reading, and none of them
-    got as far.
+    Each stop is compared with all runs, whenever they were, so their order does not matter.
+    `acknowledged` is when the last record of the partition was.
     """
-    later = sorted(readings, key=lambda each: each.began)
-    begins = [each.began for each in later]
-    runs = [(each.run.last, at) for at, each in enumerate(later)]
-    furthest = list(accumulate(reversed(runs), max))[::-1]
-    first = list(accumulate((each.run.first for each in reversed(later)), min))[::-1]
-    for each in readings:
-        at = bisect_right(begins, each.ended)
-        if at < len(later) and first[at] <= each.run.first and furthest[at][0] < each.run.last:
-            run = later[furthest[at][1]].run
-            run.end = run.pages[-1].spot
+    firsts = sorted(run.first for run in log.runs)
+    delivered = sorted({offset for run in log.runs for offset, _ in run.cells()})
+    highest = max((each.offset for each in log.sent if each.offset is not None), default=-1)
+    unclear = []
+    for run, spot, when, is_orderly in stops:
+        beyond = bisect_right(delivered, run.last)
+        if when < acknowledged or beyond == len(delivered):
+            continue
+        later = bisect_right(firsts, run.first)
+        if later < len(firsts) and firsts[later] <= delivered[beyond]:
+            continue  # another member of its group went on from there
+        if run.pages and is_orderly and run.last < highest:
+            run.end = spot
+        else:
+            got = f"stops after offset {run.last}" if run.pages else "gets no record"
+            unclear.append(
+                f"{run.reader} {got} of {brief(log.name)}, and another consumer got more"
+            )
+    return unclear
 
 
 class OneLog:
@@ -219,7 +240,10 @@ class OneLog:
         self._logs, self._source = logs, source
         file = source.label or source.name
         self._client = Client(f"{container} in {file}" if container else file)
-        self._runs: dict[Partition, Reading] = {}
+        self._runs: dict[Partition, Run] = {}
+        self._revoked: dict[Partition, Run] = {}
+        """Runs that ended since the last assignment: a consumer also revokes when it shuts down."""
+        self._is_assigned = self._is_commit_refused = False
         self._unsummed: Counter[Partition] = Counter()
         """Records of each partition since the last summary."""
         self._sends: Counter[str] = Counter()
@@ -229,10 +253,10 @@ class OneLog:
         self._hole: HistoryError | None = None
         """The first summary that does not fit the lines before it."""
         self._is_consumer = False
-        self._is_sending = False
+        self.is_sending = False
         """Whether a producer has sent something, and has not ended yet."""
         self._is_ended = False
-        self._session = self._line = 0
+        self._session = self._line = self._time = 0
         self._begin()
 
     def _begin(self) -> None:
@@ -242,6 +266,8 @@ class OneLog:
         """Take an event. Raises AttributeError, KeyError, TypeError or HistoryError."""
         name, self._line = found["name"], line
         self._logs.verdict.events += 1
+        if name != "startup_complete" and type(found.get("timestamp")) is int:
+            self._time = found["timestamp"]
         self._is_consumer |= name in CONSUMER
         if name == SHARED:
             said = "it is the log of a share group, whose consumers are promised no order"
@@ -255,8 +281,10 @@ class OneLog:
         elif name == "tool_data":
             self._totalled(line, found)
         elif name in {"partitions_assigned", "partitions_revoked"}:
-            for each in found["partitions"]:
-                self._runs.pop(partition_of(each), None)
+            moved = [partition_of(each) for each in found["partitions"]]
+            self._rebalanced(moved, is_assigned=name == "partitions_assigned")
+        elif name == "offsets_committed":
+            self._is_commit_refused = found.get("success") is False
         elif name in {"startup_complete", "shutdown_complete"}:
             self._turn(line, is_end=name == "shutdown_complete")
 
@@ -272,8 +300,27 @@ class OneLog:
             raise self._hole
         if self._is_consumer:
             logs.consumers.append(Sighting(Spot(self._line, source.label), self._client, ""))
-        if self._is_sending:
+        if self.is_sending:
             logs.open_producers.add(source.name)
+        self._stop(is_orderly=False)
+
+    def _rebalanced(self, moved: list[Partition], *, is_assigned: bool) -> None:
+        """End the runs of partitions that a consumer loses or is given."""
+        self._revoked |= {each: self._runs.pop(each) for each in moved if each in self._runs}
+        if is_assigned:
+            self._revoked.clear()
+            if not self._is_assigned:  # a partition that comes later may have been read by then
+                self._runs |= {each: Run(self._client) for each in moved}
+            self._is_assigned = True
+
+    def _stop(self, *, is_orderly: bool) -> None:
+        """Note where the consumer is in each of its partitions when its session ends."""
+        spot = Spot(self._line, self._source.label)
+        is_orderly = is_orderly and not self._is_commit_refused
+        for partition, run in (self._revoked | self._runs).items():
+            self._logs.stops[partition].append(Stop(run, spot, self._time, is_orderly))
+        self._runs, self._revoked = {}, {}
+        self._is_assigned = self._is_commit_refused = False
 
     def _turn(self, line: int, *, is_end: bool) -> None:
         """A session begins or ends. One that was killed has no end."""
@@ -281,18 +328,18 @@ class OneLog:
             said = "a second tool ends where one had begun: give the log of each by itself"
             raise self._source.error(line, said)
         if not is_end:
-            if self._is_sending:
+            if self.is_sending:
                 self._logs.open_producers.add(self._source.name)
             self._sends.clear()
-        self._is_ended, self._is_sending = is_end, False
+        self._is_ended, self.is_sending = is_end, False
         self._begin()
-        self._runs.clear()
+        self._stop(is_orderly=is_end)
         self._unsummed.clear()
 
     def _sent(self, line: int, found: dict[str, Any]) -> None:
         """A send that ended, well or with an error after which the record may be stored."""
         logs, spot = self._logs, Spot(line, self._source.label)
-        self._is_sending = True
+        self.is_sending = True
         self._sends[found["name"]] += 1
         logs.producers.add(self._session)
         sent = Sent(PRODUCING, content(found["value"]), spot, clock=self._session, answered=spot)
@@ -301,7 +348,9 @@ class OneLog:
             logs.uncertain[topic_of(found)].append(sent)
         else:
             sent.outcome, sent.offset, sent.began, sent.ended = "ok", found["offset"], line, line
-            logs.sent[partition_of(found)].append(sent)
+            partition = partition_of(found)
+            logs.sent[partition].append(sent)
+            logs.acknowledged[partition] = max(self._time, logs.acknowledged.get(partition, 0))
         logs.verdict.calls["produce"][sent.outcome] += 1
 
     def _totalled(self, line: int, found: dict[str, Any]) -> None:
@@ -318,15 +367,11 @@ class OneLog:
         """A record that the consumer was given."""
         self._is_verbose = True
         partition, offset = partition_of(found), whole(found, "offset")
-        when = found.get("timestamp")
-        when = when if type(when) is int else 0
-        reading = self._runs.get(partition)
-        if reading is None:
-            reading = self._runs[partition] = Reading(Run(self._client), when, when)
-            self._logs.readings[partition].append(reading)
-        cell = offset, content(found["value"])
-        reading.run.pages.append(Page(Spot(line, self._source.label), [cell]))
-        reading.ended = when
+        run = self._runs.get(partition)
+        if run is None or not run.pages:
+            run = self._runs[partition] = Run(self._client)
+            self._logs.runs[partition].append(run)
+        run.pages.append(Page(Spot(line, self._source.label), [(offset, content(found["value"]))]))
         self._unsummed[partition] += 1
 
     def _summed(self, line: int, found: dict[str, Any]) -> None:

@@ -19,6 +19,7 @@ from malachi_model.checker.inputs import (
     rereadable,
     values_in,
 )
+from malachi_model.checker.judge.logs.documents import one_a_line
 
 WHOLE_BYTES = 256 << 20
 """The longest line that is read: a whole history may be on one."""
@@ -74,7 +75,8 @@ class Source:
             if ARRAY.match(first[1]):
                 yield from entries(joined(chain([first], lines)))
             else:
-                for number, value, _ in values_in(short(chain([first], lines))):
+                batches = one_a_line([each] for each in short(chain([first], lines)))
+                for number, value, _ in values_in(chain.from_iterable(batches)):
                     yield number, value
         except UnreadableError as error:
             if error.is_cut_off:
@@ -150,7 +152,7 @@ def opened(paths: Sequence[Path]) -> Iterator[list[Source]]:
     for at, path in enumerate(paths):
         if any(path.exists() and path.samefile(each) for each in paths[:at] if each.exists()):
             raise HistoryError(f"{path} is given twice: name each file once")
-    labels = [path.name for path in paths]
+    labels = [str(path) if path.is_fifo() else path.name for path in paths]
     if len(set(labels)) < len(labels):
         labels = list(map(str, paths))
     with ExitStack() as stack:
