@@ -65,7 +65,8 @@ def judge(
     are merged by time. What the log says too little about is listed, and ends with exit code 3.
     """
     if recorder:
-        say((files(PACKAGE) / "recorder.ex").read_text("utf-8"), nl=False)
+        parts = (files(PACKAGE) / name for name in ("recorder.ex", "events.ex"))
+        say("\n".join(each.read_text("utf-8") for each in parts), nl=False)
         return Exit.OK
     if not paths or len(set(paths)) < len(paths):
         raise CommandError("name each log once: a file, or - for standard input")

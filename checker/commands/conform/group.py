@@ -1,4 +1,4 @@
-"""The commands of `malachi-model conform`, besides `run` and `history`."""
+"""The commands of `malachi-model conform`, besides those that have a module of their own."""
 
 import sys
 from dataclasses import replace
@@ -8,6 +8,7 @@ import click
 
 from malachi_model.checker.commands.conform.history import history
 from malachi_model.checker.commands.conform.run import limit, misspoken, run, today, unstarted
+from malachi_model.checker.commands.conform.trace import trace
 from malachi_model.checker.commands.options import Once
 from malachi_model.checker.commands.runs import replay
 from malachi_model.checker.conform.channel import ChannelError
@@ -50,6 +51,7 @@ def conform() -> None:
 
 conform.add_command(run)
 conform.add_command(history)
+conform.add_command(trace)
 conform.add_command(replay)
 
 

@@ -101,6 +101,7 @@ defmodule Malachi.Broker do
   defdelegate produce(broker, topic, records, replicate), to: Producing
   defdelegate produce_plan(broker, topic, records), to: Producing
   defdelegate adopt_offsets(broker, range, segment, last), to: Producing
+  defdelegate stream_segment(broker, range), to: Producing
   defdelegate active_roll(broker, range), to: Rolling
   defdelegate due_rolls(broker), to: Rolling
   defdelegate request_rolls(broker, segments), to: Rolling
@@ -123,6 +124,8 @@ defmodule Malachi.Broker do
   defdelegate apply_heal_reply(broker, commands), to: Healing
   defdelegate read(broker, range, offset, max, read), to: Reading
   defdelegate read_consume(broker, range, cursor, max, read), to: Reading
+  defdelegate consume_view(broker, range), to: Reading
+  defdelegate read_consume_positioned(view, range, cursor, max, read), to: Reading
   defdelegate stream_history(broker, range, cursor, max, read), to: Reading
   defdelegate read_history(broker, range, read), to: Reading
 end

@@ -27,6 +27,12 @@ defmodule Malachi.Broker.Producing do
     end
   end
 
+  @doc "Open a range's head, as today's Malachi does for a stream. The specification has no such call."
+  def stream_segment(broker, range) do
+    {:ok, opened} = with_head(broker, range)
+    {opened, {:ok, opened.segments[range].id, hd(opened.segments[range].replica_set)}}
+  end
+
   @doc "[PRD-23..PRD-25] Take the primary's word, if it speaks of the head."
   def adopt_offsets(broker, range, segment, last) do
     case broker.segments do

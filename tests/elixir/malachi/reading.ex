@@ -13,6 +13,28 @@ defmodule Malachi.Broker.Reading do
       else: part(broker, range, offset, %{wanted: max, page: max}, read)
   end
 
+  @doc "A snapshot to read from in another process, with the fields that today's Malachi gives it."
+  def consume_view(broker, {topic, _} = range) do
+    metadata = Control.view(broker, topic)
+    sources = [range | metadata.ranges[range].parents]
+
+    %{
+      broker: broker,
+      ranges: Map.take(metadata.ranges, [range]),
+      segments: Map.new(sources, &{&1, Metadata.segments_of(metadata, &1)}),
+      ends: Map.take(broker.offsets, sources),
+      unrecovered: MapSet.new(),
+      horizon_pending: MapSet.new()
+    }
+  end
+
+  @doc "A page of a snapshot. Each record comes with a position."
+  def read_consume_positioned(view, range, cursor, max, read) do
+    with {:ok, records, {source, _} = next, skips} <-
+           read_consume(view.broker, range, cursor, max, read),
+         do: {:ok, Enum.map(records, &{{source, &1.offset}, &1}), next, skips}
+  end
+
   # What is still wanted of a page, from one segment.
   defp part(broker, {topic, _} = range, offset, asked, read) do
     known = Map.get(broker.offsets, range, 0)

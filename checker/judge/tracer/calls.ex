@@ -1,0 +1,310 @@
+defmodule MalachiModel.Tracer.Calls do
+  @moduledoc "Chooses the functions to trace, and turns their trace messages into events."
+
+  alias Malachi.Broker
+  alias Malachi.Cluster.{DSRSM, MetadataMachine, ReplicatedMetadata, ReplicationServer}
+  alias MalachiModel.Tracer.{Call, Stamp, Term}
+
+  @frontend_kinds ~w(produce read seal roll refresh recover)
+
+  # These read from a snapshot of the frontend, in any process. They are logged as `read_consume`.
+  @readers [:read_consume_view, :read_consume_positioned]
+
+  # These open segments and have no event. When one changes a frontend, a new incarnation begins.
+  @openers [:stream_segment, :produce_primaries]
+
+  # The functions that a frontend is given for its effects end in these.
+  @effects [
+    {ReplicationServer, [:replicate, :append, :read]},
+    {ReplicatedMetadata, [:apply_command]},
+    {DSRSM, [:command]}
+  ]
+
+  @returns [{:exception_trace}]
+  @always [{:_, [], @returns}]
+
+  @doc "Sets the trace patterns. Returns the kinds of which every event will be seen."
+  def attach(session, broker) do
+    frontend = {Broker, Call.functions() ++ @readers ++ @openers}
+
+    for {module, names} <- [frontend, {MetadataMachine, [:apply]} | @effects],
+        Code.ensure_loaded?(module),
+        {name, arity} <- module.module_info(:exports),
+        name in names,
+        do: :trace.function(session, {module, name, arity}, @always, [:global])
+
+    # A control plane that the frontend holds in its memory has no replicated log.
+    replicated? =
+      broker.command_fun != (&DSRSM.command/3) and Code.ensure_loaded?(MetadataMachine)
+
+    commands = if replicated?, do: ["command"], else: []
+    stores = if Code.ensure_loaded?(ReplicationServer), do: attach_store(session), else: []
+    @frontend_kinds ++ commands ++ stores
+  end
+
+  defp attach_store(session) do
+    has? = &Keyword.has_key?(ReplicationServer.module_info(:exports), &1)
+    trace = &:trace.function(session, {ReplicationServer, &1, &2}, &3, [:local])
+
+    # A store that pipelines its appends answers them out of order with its fences.
+    appends? = not has?.(:replicate_async)
+    append = if appends?, do: [{:replicate, :_, :_, :_, :_, :_}], else: []
+    requests = for request <- [{:delete, :_} | append], do: {[request, :_, :_], [], @returns}
+    trace.(:handle_call, 3, requests)
+    fences? = trace.(:seal_segment, :_, @always) > 0 or not has?.(:seal)
+    for {kind, true} <- [{"append", appends?}, {"fence", fences?}], do: kind
+  end
+
+  @doc "Returns the header of the log, and the state that `take` needs."
+  def begin(broker, kinds, options) do
+    since = System.system_time(:millisecond)
+
+    header = %{
+      format: "malachi-events/1",
+      kinds: kinds,
+      since: since,
+      skew_ms: options.skew_ms,
+      vnodes: for({token, name} <- ring(broker), do: [name, token])
+    }
+
+    state = %{stacks: %{}, names: %{}, lives: %{}, indexes: %{}, incarnations: 0}
+    {header, Map.merge(state, %{options: options, since: since, ring: ring(broker)})}
+  end
+
+  defp ring(broker), do: with(%{sorted: sorted} <- broker.dsrsm.ring, do: sorted)
+
+  @doc "Returns the events that a trace message completes, and the next state."
+  def take(state, {:trace_ts, pid, :call, {module, function, args}, at}) do
+    call = %{module: module, function: function, args: args, time: ms(at), effects: []}
+    {[], stacked(state, pid, [call | state.stacks[pid] || []])}
+  end
+
+  def take(state, {:trace_ts, pid, how, _function, result, at}) do
+    case {state.stacks[pid], how} do
+      {[call], :return_from} ->
+        returned(stacked(state, pid, []), pid, Map.put(call, :until, ms(at)), result)
+
+      {[call, outer | more], :return_from} ->
+        outer = %{outer | effects: effects(call, result) ++ call.effects ++ outer.effects}
+        {[], stacked(state, pid, [outer | more])}
+
+      {[_call | outer], :exception_from} ->
+        {[], stacked(state, pid, outer)}
+    end
+  end
+
+  defp stacked(state, pid, []), do: %{state | stacks: Map.delete(state.stacks, pid)}
+  defp stacked(state, pid, stack), do: put_in(state.stacks[pid], stack)
+
+  defp ms(at), do: div(at, 1_000_000) + System.time_offset(:millisecond)
+
+  defp effects(%{module: ReplicationServer, function: :read, args: args}, reply) do
+    request = Map.new(Enum.zip([:primary, :segment, :offset, :max], args))
+    [%{kind: :read, request: request, reply: reply}]
+  end
+
+  defp effects(%{module: ReplicationServer, args: args}, reply) do
+    request = Map.new(Enum.zip([:primary, :segment, :replica_set, :base_offset, :records], args))
+    [%{kind: :replicate, request: request, reply: reply}]
+  end
+
+  defp effects(%{module: module, args: [_, _, command]}, {_view, reply})
+       when module in [DSRSM, ReplicatedMetadata],
+       do: [%{kind: :command, request: command, reply: reply}]
+
+  defp effects(_call, _result), do: []
+
+  defp returned(state, pid, %{module: Broker, function: function} = call, result) do
+    cond do
+      function in @readers -> read(state, call, result)
+      function in @openers -> opened(state, pid, call, result)
+      true -> called(state, pid, call, result)
+    end
+  end
+
+  defp returned(state, pid, %{module: MetadataMachine} = call, result) do
+    {[%{index: index}, command, view], reply} = {call.args, elem(result, 1)}
+    {name, state} = name(state, pid)
+    {applied, logged} = state.indexes[name] || {nil, nil}
+
+    # Indexes are missing at the beginning, after an election, and after a restart of the replica.
+    # The first state has not changed since the tracing began.
+    {snapshots, previous} =
+      if applied == index - 1 do
+        {[], logged}
+      else
+        time = if applied, do: call.time, else: state.since
+        {[%{event: :snapshot, time: time, index: index - 1, state: Stamp.whole(view)}], index - 1}
+      end
+
+    entry = %{event: :command, time: call.time, index: index, previous: previous}
+    known? = known?(command, state.options) and known_reply?(reply, state.options)
+    entries = if known?, do: [Map.merge(entry, %{command: command, reply: reply})], else: []
+    events = for each <- snapshots ++ entries, do: Map.put(each, :vnode, vnode(state, name))
+    state = put_in(state.indexes[name], {index, if(known?, do: index, else: previous)})
+    numbered(state, Term.of(events, []), {:log, labelled(name)}, pid)
+  end
+
+  defp returned(state, pid, %{module: ReplicationServer, function: function} = call, result)
+       when function in [:handle_call, :seal_segment] do
+    {name, state} = name(state, pid)
+    times = Map.take(call, [:time, :until])
+    events = for each <- stored(call.args, result), do: Term.of(Map.merge(each, times), [])
+    numbered(state, events, {:store, if(name, do: [name, node()], else: pid)}, pid)
+  end
+
+  defp returned(state, _pid, _effect_outside_a_call, _result), do: {[], state}
+
+  defp stored([{:replicate, id, _, _, records, _} | _], {:reply, reply, _}),
+    do: [%{event: :append, segment: id, count: length(records), reply: reply}]
+
+  defp stored([{:delete, id} | _], _result), do: [%{event: :drop, segment: id}]
+
+  defp stored([_state, id | _], {{:error, _} = error, _}),
+    do: [%{event: :fence, segment: id, reply: error}]
+
+  defp stored([_state, id | _], {answer, _}) do
+    [:ok, end_offset, size | dropped] = Tuple.to_list(answer)
+    bytes = with %{logical: bytes} <- size, do: bytes
+    cut = for count <- dropped, count > 0, do: %{event: :drop, segment: id}
+    cut ++ [%{event: :fence, segment: id, reply: {:ok, end_offset, bytes}}]
+  end
+
+  defp vnode(%{ring: [{_, only}]}, _name), do: only
+
+  defp vnode(state, name),
+    do: if(List.keymember?(state.ring, name, 1), do: name, else: throw({:ended, :resharded, ""}))
+
+  # Later versions have commands and refusals that the specification lacks. They are left out.
+  defp known?(command, options), do: is_tuple(command) and elem(command, 0) in options.commands
+
+  defp known_reply?({:error, {word, _}}, options), do: word in options.refusals
+  defp known_reply?({:error, word}, options), do: word in options.refusals
+  defp known_reply?(_reply, _options), do: true
+
+  defp called(state, pid, %{args: [before | args]} = call, result) do
+    {later, reply} =
+      case result do
+        %Broker{} -> {result, :ok}
+        {%Broker{} = later, reply} -> {later, reply}
+        {reply, %Broker{} = later} -> {later, reply}
+        reply -> {before, reply}
+      end
+
+    if ring(later) != state.ring, do: throw({:ended, :resharded, ""})
+    {name, state} = name(state, pid)
+    states = %{before: held(before, state.options), after: held(later, state.options)}
+    data = call |> Map.merge(states) |> Map.merge(%{args: args, reply: reply})
+    numbered(state, [event(data, state.options)], {:frontend, labelled(name)}, pid)
+  end
+
+  defp opened(state, pid, %{args: [before | _]}, result) do
+    {name, state} = name(state, pid)
+    changed = if match?({^before, _}, result), do: [], else: [{:frontend, labelled(name)}]
+    {[], %{state | lives: Map.drop(state.lives, changed)}}
+  end
+
+  # A snapshot has the ends of the ranges, but no heads. Each read is an incarnation of its own.
+  defp read(state, %{args: [view | args]} = call, result) do
+    reply =
+      with {:ok, page, cursor, skips} <- result,
+           do: {:ok, Enum.map(page, &with({_position, record} <- &1, do: record)), cursor, skips}
+
+    listed = %{
+      ranges: view.ranges,
+      segments: for({_, some} <- view.segments, one <- some, into: %{}, do: {one.id, one}),
+      topics: Map.new(view.ranges, fn {{topic, _}, one} -> {topic, one} end),
+      committed_offsets: %{},
+      migrating: []
+    }
+
+    held =
+      Map.merge(blank(), %{
+        view: listed,
+        offsets: view.ends,
+        horizon_pending: view.horizon_pending,
+        unrecovered?: &(&1 in view.unrecovered)
+      })
+
+    data = %{function: :read_consume, args: args, reply: reply, before: held, after: held}
+    event = event(Map.merge(call, data), state.options)
+    # Of a topic, a snapshot shows only the size of its keyspace, which each range has too.
+    event = Map.replace_lazy(event, :before, &Map.delete(&1, :topics))
+    numbered(state, [event], {:frontend, labelled("readers")}, make_ref())
+  end
+
+  # What a frontend holds where its version lacks a field.
+  defp blank do
+    maps = [:segments, :segment_seq, :rolling, :fencing, :horizon_pending]
+    maps |> Map.new(&{&1, %{}}) |> Map.merge(%{journal: nil, brokers: []})
+  end
+
+  defp held(broker, options) do
+    recovers? = function_exported?(Broker, :unrecovered?, 2)
+
+    blank()
+    |> Map.merge(Map.from_struct(broker))
+    |> Map.update!(:journal, &(&1 && journaled(&1, options)))
+    |> Map.put(:view, Broker.metadata(broker))
+    |> Map.put(:unrecovered?, &(recovers? and Broker.unrecovered?(broker, &1)))
+  end
+
+  defp journaled(commands, options), do: Enum.filter(commands, &known?(&1, options))
+
+  defp event(data, options) do
+    data = specified(%{data | effects: Enum.reverse(data.effects)}, options)
+    event = Call.event(data, values: options.values)
+    if unspecified?(data), do: Map.drop(event, [:before, :after]), else: event
+  end
+
+  # Returns a call with the signature that the specification has.
+  defp specified(%{function: :read_consume, reply: {:ok, records, cursor}} = data, _options),
+    do: %{data | reply: {:ok, records, cursor, []}}
+
+  defp specified(%{function: :put_cache, args: [view]} = data, _options),
+    do: %{data | args: [view, []]}
+
+  defp specified(%{function: :take_journal} = data, options),
+    do: %{data | reply: journaled(data.reply, options)}
+
+  defp specified(%{function: :replay_journal, args: [commands]} = data, options),
+    do: %{data | args: [journaled(commands, options)], effects: []}
+
+  defp specified(data, _options), do: data
+
+  # The specification has no purges and no horizons. Without stamps such a read is not judged.
+  defp unspecified?(%{function: :read_consume, reply: {:ok, _, _, skips}}),
+    do: Enum.any?(skips, &match?(%{cause: :purged}, &1))
+
+  defp unspecified?(%{function: :read_consume, args: [range | _], before: before}),
+    do: Enum.any?(before.horizon_pending, &(&1 in [range, {range, true}]))
+
+  defp unspecified?(_data), do: false
+
+  defp name(state, pid) do
+    case state.names[pid] || Process.info(pid, :registered_name) do
+      {:registered_name, name} = found when is_atom(name) ->
+        {name, put_in(state.names[pid], found)}
+
+      _unregistered ->
+        {nil, state}
+    end
+  end
+
+  defp labelled(name), do: "#{node()}/#{String.trim_leading("#{name || :unnamed}", "Elixir.")}"
+
+  # An incarnation lasts as long as the events of a name and a role come from the same process.
+  defp numbered(state, events, {_role, name} = key, process) do
+    {incarnation, last, state} =
+      case state.lives[key] do
+        {^process, incarnation, last} -> {incarnation, last, state}
+        _ -> {"#{state.since}.#{state.incarnations}", 0, update_in(state.incarnations, &(&1 + 1))}
+      end
+
+    events =
+      for {event, n} <- Enum.with_index(events, last + 1),
+          do: Map.merge(event, %{node: name, incarnation: incarnation, n: n})
+
+    {events, put_in(state.lives[key], {process, incarnation, last + length(events)})}
+  end
+end
