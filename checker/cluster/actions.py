@@ -15,11 +15,13 @@ from malachi_model.checker.system.state import GROUPS, POLICIES, name_of, place
 from malachi_model.reference import coordinating, vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.keyspace import are_buddies
-from malachi_model.spec.vocabulary import Broker, Cursor, RangeId, SegmentId, State
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.vocabulary import Broker, Cursor, RangeId, Segment, SegmentId, State
 
 Lines = Iterator[str | int]
 KEYS = "01234_"
 CONSUMERS = ("consumer 1", "consumer 2")
+SLOW = "consumer 3"
 RANGES = 12
 """A topic is split and merged until it has had so many ranges."""
 
@@ -30,6 +32,7 @@ class Actions:
     def __init__(self, cluster: Simulation) -> None:
         self.cluster = cluster
         self._records = 0
+        self._listed = cluster.control, vnodes.merged(cluster.control)
         self._troubled: set[Broker] = set()
         self.emptied: dict[SegmentId, tuple[Broker, ...]] = {}
         """The replicas that an operator took from segments."""
@@ -37,7 +40,9 @@ class Actions:
     @property
     def listed(self) -> Metadata:
         """All that the control plane lists."""
-        return vnodes.merged(self.cluster.control)
+        if (control := self.cluster.control) is not self._listed[0]:
+            self._listed = control, vnodes.merged(control)
+        return self._listed[1]
 
     @property
     def active(self) -> list[RangeId]:
@@ -60,6 +65,10 @@ class Actions:
         keys = [dice.pick(KEYS) for _ in range(dice.pick((1, 1, 2, 3)))]
         return f"{name} produces {self.records(keys)} to {dice.pick(self.cluster.setup.topics)}"
 
+    def _reads_at(self, name: str, segment: Segment, dice: Dice) -> str:
+        at, most = max(0, segment.start_offset + dice.pick((-1, 0, 0, 1))), dice.pick((1, 2, 8))
+        return f"{name_of(segment.range_id)} is read at {at} in a page of {most} through {name}"
+
     # Clients
 
     def write(self, name: str, dice: Dice) -> Lines:
@@ -79,14 +88,14 @@ class Actions:
         """Read at a few offsets near the starts of segments."""
         listed = sorted(self.listed.segments.items())
         for _, segment in [dice.pick(listed) for _ in listed[:3]]:
-            at, most = max(0, segment.start_offset + dice.pick((-1, 0, 0, 1))), dice.pick((1, 2, 8))
-            yield f"{name_of(segment.range_id)} is read at {at} in a page of {most} through {name}"
+            yield self._reads_at(name, segment, dice)
 
     def history(self, name: str, dice: Dice) -> Lines:
         """Read the history of a topic."""
         topic = dice.pick(self.cluster.setup.topics)
         what = "the whole history" if dice.one_in(3) else f"the history of {topic}"
-        yield f"{what} is read through {name}"
+        if self.cluster.is_turn_of("histories"):
+            yield f"{what} is read through {name}"
 
     def commit(self, name: str, dice: Dice) -> Lines:
         """Let the first consumer ask where its group is, read a page, and commit its cursor."""
@@ -121,11 +130,16 @@ class Actions:
     # Operators
 
     def split(self, name: str, dice: Dice) -> Lines:
-        """Split a range that has more than one position."""
+        """Split a range that has more than one position. A write may race it, a merge undo it."""
         blocks = self.listed.ranges
         wide = [each for each in self.active if blocks[each].key_end - blocks[each].key_start > 1]
         if wide and (one := dice.pick(wide)).seq < RANGES:
             yield f"{name} splits {name_of(one)}"
+            if dice.one_in(3):
+                yield from (3 + dice.below(6), self._produces(name, dice))
+            if dice.one_in(4):
+                yield 40
+                yield from self.merge(name, dice)
 
     def merge(self, name: str, dice: Dice) -> Lines:
         """Merge two ranges, mostly buddies."""
@@ -189,9 +203,18 @@ class Actions:
         yield from (1 + dice.below(12), f"{name} fences")
 
     def expire(self, name: str, dice: Dice) -> Lines:
-        """[HEA-23] Remove what has expired."""
+        """[HEA-23] Remove what has expired. Somebody may then read where it was."""
         limit = dice.pick(("older than 100", "older than 400", "more than 5 records"))
+        before = self.listed.segments
         yield f"{name} expires what is {limit}"
+        if gone := [before[each] for each in sorted(before) if each not in self.listed.segments]:
+            yield self._reads_at(name, dice.pick(gone), dice)
+        active = self.active
+        retired = sorted(each for each in self.listed.segments if each.range_id not in active)
+        if retired and "restart" in self.cluster.run.schedule.shape.faults and dice.one_in(6):
+            # A consumer is inside an ancestor that expires, and its frontend forgets the end.
+            reads = f"{SLOW} reads a page of 1 in {retired[0].range_id.topic} through {name}"
+            yield from (reads, f"{name} expires what is older than 0", f"{name} restarts", reads)
 
     def heal(self, name: str, dice: Dice) -> Lines:
         """[HEA-29] Do one round of the coordinator."""
@@ -210,14 +233,34 @@ class Actions:
         if broker in self._troubled or len(self._troubled) > 1:
             return
         self._troubled.add(broker)
+        led = [each for each, _ in primaries.get(broker, ())]
         if alone:
-            yield from (f"{broker} is cut off from its followers", alone)
+            yield f"{broker} is cut off from its followers"
+            yield from (self._produces(name, dice), alone)
         yield f"{broker} stops"
         yield from self._news(dice) if is_told else ()
-        yield from self.heal(name, dice) if is_healed else ()
-        yield from (5 + dice.below(400), f"{broker} comes back")
+        if is_healed:
+            yield from self.heal(name, dice)
+        elif alone:  # the broker stays a replica, with what it took alone
+            yield f"{name} fails over"
+        yield from (20 + dice.below(400), f"{broker} comes back")
         self._troubled.remove(broker)
         yield from self._news(dice) if is_told else ()
+        for each in led if alone else ():
+            yield from self._reinstate(name, broker, each, dice)
+
+    def _reinstate(self, name: str, broker: Broker, segment_id: SegmentId, dice: Dice) -> Lines:
+        """Put an old primary first again if it holds more than the sealed segment, and read it."""
+        segment, log = (
+            self.listed.segments.get(segment_id),
+            self.cluster.copies(segment_id).get(broker),
+        )
+        if segment is None or log is None or broker not in segment.replica_set:
+            return
+        if (edge := edge_of(segment)) is not None and log.start < edge < log.end:
+            others = (each for each in segment.replica_set if each != broker)
+            yield f"{name} tries to move {place(segment_id)} to {' '.join((broker, *others))}"
+            yield self._reads_at(name, segment, dice)
 
     def _news(self, dice: Dice) -> Lines:
         for name in self.cluster.setup.frontends:

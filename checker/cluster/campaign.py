@@ -5,11 +5,13 @@ is what the same schedule does not show with the reference in every place. Harm 
 is a hole of the documented protocol.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any
 
+from malachi_model.checker.cluster.clients import Clients
 from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.members import Local, Member
 from malachi_model.checker.cluster.runs import play
@@ -94,10 +96,11 @@ def harm_of(run: Run, controls: int = 0) -> Harm | None:
         kinds -= OF_RECORDS
     if kinds:
         return next(each for each in run.harm if each.kind in kinds)
+    served = Clients(twin).served
     pairs = [
         (one, other)
-        for key, one in run.served.items()
-        if (other := twin.served.get(key)) and (is_worse(one, other) or is_worse(other, one))
+        for key, one in Clients(run).served.items()
+        if (other := served.get(key)) and (is_worse(one, other) or is_worse(other, one))
     ]
     if not pairs or run.departure is None:
         return None
@@ -160,6 +163,8 @@ class Campaign:
     """The seed that is played or shrunk just now."""
     runs: int = 0
     calls: int = 0
+    judged: Counter[str] = field(default_factory=Counter)
+    """The sum of `Run.judged`."""
     departures: dict[tuple[str, str], Failure] = field(default_factory=dict)
     holes: dict[str, Failure] = field(default_factory=dict)
     """By the kind of harm."""
@@ -200,6 +205,7 @@ class Campaign:
     def _note(self, run: Run) -> None:
         self.runs += 1
         self.calls += run.calls
+        self.judged.update(run.judged)
         self.unjudged |= run.unjudged
         if cause := cause_of(run):
             known = self.departures.setdefault(cause, Failure(run, None, 0))

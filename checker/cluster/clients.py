@@ -41,22 +41,24 @@ def shown(records: Iterable[Record]) -> list[dict[str, str | None]]:
 
 
 class Clients:
-    """Takes the facts of a run's steps."""
+    """What the clients of a run saw."""
 
     def __init__(self, run: Run) -> None:
-        self._run = run
+        self.history: list[dict[str, Any]] = []
+        """The events of malachi-history/1."""
+        self.served: dict[tuple[int, str], Served] = {}
+        """By the seed of an action and a request of it, how the request ended."""
+        self.notes: dict[int, list[Note]] = {}
+        """How produces ended, by the number of the run's steps before that."""
         self._producing: dict[bytes, Producing] = {}
-        self._name, self._time, self._action = "", 0, 0
-        self.is_final = False
-        """Whether the faults and the writes have ended."""
+        self._name = ""
+        for each in run.seen:
+            happened, self._time, self._action, self._steps, self._is_final = each
+            self._take(happened)
 
-    def take(self, happened: Iterable[Fact], time: int, action: int) -> None:  # noqa: C901
-        """Take the facts of one step, which belongs to the action with this seed."""
-        self._time, self._action = time, action
+    def _take(self, happened: Iterable[Fact]) -> None:  # noqa: C901
         for fact in happened:
             match fact:
-                case str():
-                    pass
                 case facts.Acting(name):
                     self._name = name
                 case facts.Requested(topic, records):
@@ -83,19 +85,19 @@ class Clients:
                     pass
 
     def _invoke(self, client: str, op: str, topic: str, **fields: object) -> int:
-        number = len(self._run.history)
+        number = len(self.history)
         line = {"invoke": number, "client": client, "op": op, "topic": topic, "time": self._time}
-        self._run.history.append(line | fields)
+        self.history.append(line | fields)
         return number
 
     def _end(self, number: int, outcome: str, **fields: object) -> None:
-        self._run.history.append({outcome: number, "time": self._time, **fields})
+        self.history.append({outcome: number, "time": self._time, **fields})
 
     def _serve(self, request: str, outcome: str, *rank: float) -> None:
         """Note how a request ended. Only those of the schedule are compared between runs."""
         if self._action:
             request = f"{request} at {self._name}"
-            self._run.served[self._action, request] = Served(self._time, request, outcome, rank)
+            self.served[self._action, request] = Served(self._time, request, outcome, rank)
 
     def _produce(self, client: str, topic: TopicName, records: tuple[Record, ...]) -> int:
         return self._invoke(client, "produce", topic, records=shown(records))
@@ -110,13 +112,14 @@ class Clients:
                 self._end(request.number, "ok" if request.is_ok else "lost")
                 what = f"the write of {values_of(request.records)}"
                 outcome = "is acknowledged" if request.is_ok else "fails"
-                self._run.steps.append(Note(self._time, f"{what} at {self._name} {outcome}"))
+                note = Note(self._time, f"{what} at {self._name} {outcome}")
+                self.notes.setdefault(self._steps, []).append(note)
                 self._serve(what, outcome, request.is_ok)
 
     def _consume(self, fact: facts.Consuming, got: facts.Pages) -> None:
-        client = fact.consumer or f"new consumer {len(self._run.history)} at {self._name}"
+        client = fact.consumer or f"new consumer {len(self.history)} at {self._name}"
         stream, cursor = key_text(got.range_id), got.asked
-        final = {"frontend": self._name, **({"final": True} if self.is_final else {})}
+        final = {"frontend": self._name, **({"final": True} if self._is_final else {})}
         answers: list[Page | None] = [*got.pages, *([None] if got.error else [])]
         for page in answers if fact.has_skips else ():
             asked: dict[str, Any] = {"stream": stream, "from": cursor_of(cursor), **final}

@@ -11,11 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
 from importlib import import_module
-from itertools import product
 from types import CodeType, FunctionType
 from typing import NamedTuple
-
-from malachi_model.checker.protocol.calls import CALLS
 
 CHAPTERS = (
     *("frontend", "ranges", "placing", "producing", "rolling", "refreshing", "healing", "reading"),
@@ -99,12 +96,19 @@ class Coverage:
     def __init__(self) -> None:
         self.branches = instrumented()[0]
         self.reached: set[int] = set()
-        self.pairs: set[tuple[str, str]] = set()
-        """A clause of a call that can change a frontend, and a clause of that frontend's next."""
+        self.pairs = 0
+        """In how many ways a clause of a call that can change a frontend was followed by a clause
+        of that frontend's next call."""
+        cited = sorted({one for branch in self.branches for one in branch.clauses})
+        self._bits = {clause: 1 << at for at, clause in enumerate(cited)}
+        """A set of clauses is an integer with these bits."""
         self._hit: set[int] = set()
-        self._paths: dict[frozenset[int], frozenset[str]] = {}
-        self._last: dict[str, frozenset[str]] = {}
-        self._steps: set[tuple[frozenset[str], frozenset[str]]] = set()
+        self._paths: dict[frozenset[int], int] = {}
+        """By the branches of a call, its clauses."""
+        self._last: dict[str, int] = {}
+        self._after_call: dict[int, int] = {}
+        """By the clauses of a call, all that have followed it."""
+        self._after_clause = dict.fromkeys(self._bits.values(), 0)
 
     @contextmanager
     def taken(self) -> Iterator[None]:
@@ -123,21 +127,28 @@ class Coverage:
             self.calling()
 
     def calling(self) -> None:
-        """A call begins. What was reached before it belongs to stores and coordinators."""
-        self.reached |= self._hit
-        self._hit.clear()
+        """Begin a call. What was reached before it belongs to stores and coordinators."""
+        if self._hit:
+            self.reached |= self._hit
+            self._hit.clear()
 
-    def called(self, node: str, op: str) -> None:
-        """A call has ended."""
+    def called(self, node: str, *, is_query: bool) -> None:
+        """End a call."""
         path = frozenset(self._hit)
-        if path not in self._paths:
-            self._paths[path] = frozenset(one for at in path for one in self.branches[at].clauses)
-        step = self._last.get(node, frozenset()), self._paths[path]
-        if step not in self._steps:
-            self._steps.add(step)
-            self.pairs.update(product(*step))
-        if not CALLS[op].is_query:
-            self._last[node] = step[1]
+        self._hit.clear()
+        if (clauses := self._paths.get(path)) is None:
+            self.reached |= path
+            cited = {one for at in path for one in self.branches[at].clauses}
+            clauses = self._paths[path] = sum(map(self._bits.__getitem__, cited))
+        last = self._last.get(node, 0)
+        if clauses & ~(known := self._after_call.get(last, 0)):
+            self._after_call[last] = known | clauses
+            for bit, after in self._after_clause.items():
+                if bit & last and (new := clauses & ~after):
+                    self._after_clause[bit] = after | new
+                    self.pairs += new.bit_count()
+        if not is_query:
+            self._last[node] = clauses
 
     @property
     def clauses(self) -> set[str]:
@@ -158,4 +169,4 @@ class Coverage:
     @property
     def score(self) -> int:
         """A number that grows with all that is new; most with a branch."""
-        return 100 * len(self.reached) + 10 * len(self._paths) + len(self.pairs) // 10
+        return 100 * len(self.reached) + 10 * len(self._paths) + self.pairs // 10

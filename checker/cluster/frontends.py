@@ -27,6 +27,7 @@ from malachi_model.checker.protocol.environment import (
     world_of,
 )
 from malachi_model.checker.protocol.events import Functions
+from malachi_model.checker.protocol.rules import Rules, bring_own
 from malachi_model.checker.protocol.values import blanked
 from malachi_model.checker.system.cluster import TIMEOUT
 from malachi_model.checker.system.state import POLICIES
@@ -53,9 +54,11 @@ class Host(Protocol):
     """What a frontend needs of the simulation."""
 
     run: Run
+    rules: Rules
     time: int
     world: World
     indexes: dict[Any, int]
+    happenings: list[Happening]
 
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
         """Send a command to the control plane."""
@@ -98,12 +101,12 @@ class Node:
             log = blanked(read.world.authority, read.world.logged, args.get("unreachable", ()))[1]
         if front is not self.given and self.shown is self.given is not None:
             self.shown, self.allowed = front, [front] * bool(self.allowed)  # a caller changed it
-        host.write_down(is_in_call=False)
-        is_pure = op not in member.own and not CALLS[op].effects
-        at, effects = (
-            len(run.steps),
-            NO_EFFECTS if is_pure else Surroundings(host, front.view, functions),
-        )
+        if host.happenings:
+            host.write_down(is_in_call=False)
+        is_followed = front is self.shown and (not self.allowed or self.allowed[0] is front)
+        if is_followed and op not in member.own and op != "open":
+            return self._call_reference(host, op, args, functions, read)
+        at, effects = len(run.steps), Surroundings(host, front.view, functions)
         before = run.blank if op == "open" else self.shown
         made = member.call(self.name, op, run.blank if op == "open" else front, args, effects, log)
         is_crashed = isinstance(made.reply, Crashed)
@@ -120,11 +123,40 @@ class Node:
         elif member.own and allowed and self.allowed:
             self.planned = planned_after(op, args, allowed[0], self.allowed[0], self.planned)
         if is_crashed:
-            said = f"{op} crashes {self.name}: {made.reply.text}"
-            run.harm.append(Harm("crash", clause_of_call(op), said))
-            raise AbortedError
+            raise self._crash(run, op, made.reply)
         self.given = self._standing_in(host, op, front, args, made)
         return self.given, made.reply
+
+    def _call_reference(
+        self, host: Host, op: str, args: Arguments, functions: Functions, read: Snapshot | None
+    ) -> Answered:
+        """Make a call in which the implementation is the reference, so that it needs no judge."""
+        run, before = host.run, self.shown
+        assert before is not None, "the reference shows its state"
+        effects = Surroundings(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS
+        at = len(run.steps)
+        reply, after, _ = self.member.call(self.name, op, before, args, effects, None)
+        assert after is not None, "the reference shows its state"
+        name, made = self.name, effects.made
+        called = Called(
+            host.time, name, self.incarnation, op, args, made, reply, before, after, read
+        )
+        run.steps.insert(at, called)
+        run.calls += 1
+        if type(reply) is Crashed:  # on a state that a faulty call has left
+            raise self._crash(run, op, reply)
+        if after is not before:
+            if self.member.own:
+                self.planned = planned_after(op, args, before, after, self.planned)
+            self.shown = self.given = after
+            self.allowed = [after] if self.allowed else []
+        return after, reply
+
+    def _crash(self, run: Run, op: str, crashed: Crashed) -> AbortedError:
+        """Note the harm of a crash, and return the exception that ends the act."""
+        said = f"{op} crashes {self.name}: {crashed.text}"
+        run.harm.append(Harm("crash", clause_of_call(op), said))
+        return AbortedError()
 
     def _standing_in(
         self, host: Host, op: str, front: Frontend, args: Arguments, made: Made
@@ -232,8 +264,10 @@ class Surroundings(Ahead):
         """Return what becomes of the caller's view, as protocol 1 says it."""
         if not replied.is_answered:
             return "keep"
-        own = commanding.raft_view(replied.held, replied.command, EPOCH)
-        is_own = self.world.mode == "raft" and replied.came == own
+        is_own = self._host.rules.bring is bring_own or (
+            self.world.mode == "raft"
+            and replied.came == commanding.raft_view(replied.held, replied.command, EPOCH)
+        )
         return "apply" if is_own else Installed(replied.came)
 
 

@@ -3,9 +3,11 @@
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import product
 from typing import Any
 
 from malachi_model.checker.cluster.actions import ACTIONS, CONSUMERS, Actions, Lines
+from malachi_model.checker.cluster.clients import Clients
 from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.frontends import AbortedError
 from malachi_model.checker.cluster.members import BROKERS, Member
@@ -16,6 +18,7 @@ from malachi_model.checker.judge import history
 from malachi_model.checker.system import refreshing
 from malachi_model.checker.system.scripts import task_of
 from malachi_model.checker.system.state import BITS, record_named
+from malachi_model.reference import vnodes
 from malachi_model.spec.commands import CreateTopic, RegisterSegment
 from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
 from malachi_model.spec.vocabulary import Sequence as Number
@@ -94,9 +97,10 @@ def _go_on(cluster: Simulation, lines: Lines, dice: Dice, action: int) -> None:
 
 def history_of(run: Run) -> Iterator[dict[str, Any]]:
     """Yield the lines of a run's client history."""
+    events = Clients(run).history
     yield {"format": history.FORMAT}
-    yield from run.history
-    yield {"footer": {"events": len(run.history)}}
+    yield from events
+    yield {"footer": {"events": len(events)}}
 
 
 def come_to_rest(actions: Actions) -> None:
@@ -111,9 +115,19 @@ def come_to_rest(actions: Actions) -> None:
         if actions.listed.topics[topic].policy is not None:
             cluster.do(f"{first} binds {topic} to nothing")
     cluster.do(*actions.restore(first))
-    # The first refresh replays the journal, and only the second holds just what it read.
-    cluster.do("things settle", f"{first} fails over", f"{first} looks for orphaned fences")
-    cluster.do("things settle")
+    cluster.do("things settle", f"{first} looks for orphaned fences")
+    catch_up(actions)
+
+
+def catch_up(actions: Actions) -> None:
+    """Let things settle once more if some frontend's view is not what the control plane lists.
+
+    A refresh replays the journal, so it may take a second one to hold just what was read.
+    """
+    cluster = actions.cluster
+    fronts = cluster.parts[: len(cluster.setup.frontends)]
+    if any(vnodes.merged(each.view) != actions.listed for each in fronts):
+        cluster.do("things settle")
 
 
 def audit(actions: Actions) -> None:
@@ -131,15 +145,20 @@ def audit(actions: Actions) -> None:
         if blocks[each].key_start <= position < blocks[each].key_end
     }
     for name in setup.frontends:
-        cluster.do(f"{name} refreshes")
-        for range_id, key in keys.items():
-            cluster.do(f"{name} produces {actions.records(key)} to {range_id.topic} and waits")
-    cluster.do("things settle", "things settle")
-    cluster.clients.is_final = True
-    for topic in setup.topics:
-        cluster.do(
-            *(f"{each} reads in pages of 16 in {topic} through {first}" for each in CONSUMERS)
-        )
-        for name in setup.frontends:
-            cluster.do(f"a new consumer reads {topic} in pages of 16 through {name}")
+        if name != first:
+            cluster.do(f"{name} refreshes")
+        for topic in setup.topics:
+            records = actions.records(key for each, key in keys.items() if each.topic == topic)
+            cluster.do(f"{name} produces {records} to {topic} and waits")
+    cluster.do("things settle")
+    catch_up(actions)
+    cluster.is_final = True
+    cluster.count_copies()
+    promised = cluster.history.promised
+    for topic, name in product(setup.topics, setup.frontends):
+        cluster.do(f"a new consumer reads {topic} in pages of 16 through {name}")
+    if cluster.history.promised != promised:  # what one consumer has got, all are owed
+        cluster.do(f"{first} refreshes")
+    for topic, consumer in product(setup.topics, CONSUMERS):
+        cluster.do(f"{consumer} reads in pages of 16 in {topic} through {first}")
     cluster.do("time passes", f"{first} finds what is older than 0")

@@ -16,6 +16,8 @@ Choice = TypeVar("Choice")
 SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")
 """A number, and behind each dot the number of a mutation."""
 WORD, MIX = (1 << 64) - 1, 0xBF58476D1CE4E5B9
+TIMES, PLUS = 6364136223846793005, 1442695040888963407
+"""The constants of Knuth's generator for MMIX."""
 OF_MESSAGES = ("delay", "lose", "duplicate")
 OF_NODES: Mapping[str, float] = {
     "stop": 3,
@@ -90,36 +92,37 @@ class Schedule:
 
 
 class Dice:
-    """Random choices, by SplitMix64. A run makes thousands of dice, so seeding has to be cheap."""
+    """Random choices, from the high bits of a linear congruential generator.
+
+    A run makes thousands of dice, so seeding has to be cheap.
+    """
 
     __slots__ = ("_faults", "_rate", "_state", "seed")
 
     def __init__(self, seed: int, faults: frozenset[str] = frozenset(), rate: float = 0) -> None:
         self.seed, self._faults, self._rate = seed, faults, rate
-        self._state = (seed ^ (seed >> 64) * MIX) & WORD
-
-    def share(self) -> float:
-        """Draw a number from 0 to 1, without 1."""
-        mixed = self._state = (self._state + 0x9E3779B97F4A7C15) & WORD
-        mixed = ((mixed ^ mixed >> 30) * MIX) & WORD
-        mixed = ((mixed ^ mixed >> 27) * 0x94D049BB133111EB) & WORD
-        return (mixed >> 11) / (1 << 53)
+        mixed = (seed + (seed >> 64) * TIMES) * MIX & WORD
+        self._state = mixed ^ mixed >> 29
 
     def below(self, bound: int) -> int:
-        """A number from 0."""
-        return int(self.share() * bound)
+        """Draw an integer from 0 up to a bound, without the bound."""
+        self._state = state = (self._state * TIMES + PLUS) & WORD
+        return state * bound >> 64
 
     def pick(self, choices: Sequence[Choice]) -> Choice:
-        """One of some."""
+        """Choose one element at random."""
         return choices[self.below(len(choices))]
 
     def one_in(self, many: int) -> bool:
-        """Whether it is this time."""
+        """Return True with a chance of one in so many."""
         return self.below(many) == 0
 
     def hits(self, fault: str, times: float = 1) -> bool:
         """Whether a fault happens. It draws also for a fault that is off, unless all are."""
-        return bool(self._faults) and self.share() < self._rate * times and fault in self._faults
+        if not self._faults:
+            return False
+        self._state = state = (self._state * TIMES + PLUS) & WORD
+        return fault in self._faults and state < self._rate * times * WORD
 
     def fork(self) -> "Dice":
         """The dice of a process that this one starts."""

@@ -1,19 +1,19 @@
 """Runs the one cluster in simulated time: messages get delays, and faults are drawn."""
 
 import heapq
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from itertools import count
 from typing import NamedTuple
 
-from malachi_model.checker.cluster.clients import Clients
 from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.frontends import AbortedError, Node
 from malachi_model.checker.cluster.members import BROKERS, Member
 from malachi_model.checker.cluster.schedule import Dice, Schedule
-from malachi_model.checker.cluster.trace import Entry, Harm, Note, Run, Snapshot, Stored
+from malachi_model.checker.cluster.trace import Entry, Harm, Note, Run, Seen, Snapshot, Stored
 from malachi_model.checker.conform.oracles import BLANK
+from malachi_model.checker.invariants.facts import Consuming, Fact, OnDisks
 from malachi_model.checker.invariants.happenings import Applied, Copied, Happening
 from malachi_model.checker.invariants.harm import INVARIANTS, broken_by
 from malachi_model.checker.invariants.observer import History, observe
@@ -30,6 +30,7 @@ from malachi_model.checker.system.stepping import configuration_of, first_parts
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
+from malachi_model.spec.maps import Map
 from malachi_model.spec.premises import clause_cited
 from malachi_model.spec.replies import Appended
 from malachi_model.spec.values import replace
@@ -39,6 +40,8 @@ WINDOW = Millis(60)
 """How many milliseconds a fence is awaited before it is sent again."""
 RINGS = 6
 """A produce that is still held after so many windows waits until things settle."""
+FEW = 200
+"""Beyond so many records, what looks at all of them is done less often: see `is_turn_of`."""
 RACKS = "a b c a"
 CHANCES: Mapping[str, tuple[str, float]] = {
     **dict.fromkeys(("batches", "fences", "commands", "replies"), ("lose", 0.35)),
@@ -131,16 +134,21 @@ class Simulation(Cluster):
         self.time = 0
         self.indexes = dict.fromkeys(sorted(self.control.vnodes), 0)
         """By vnode, how many entries its log has."""
-        self.clients = Clients(self.run)
+        self.is_final = False
+        """Whether the faults and the writes have ended."""
         self._dice, self._coverage = Dice(0), coverage
         self._queue: list[Due] = []
         self._numbers, self._timers = count(), set[str]()
+        self._held: Map[bytes, int] = Map()
+        """By the value of a record, how many copies hold it."""
+        self._waited: Counter[str] = Counter()
         self._reads: dict[int, tuple[View, Snapshot]] = {}
         for member in members:
             member.begin()
 
     def close_down(self) -> None:
-        """Drop what refers back to the simulation, so that no garbage collection has to."""
+        """End the run, and drop what refers back to the simulation: that saves a collection."""
+        self.run.judged["acknowledged"] = len(self.history.acknowledged)
         self.rules, self._queue = REFERENCE, []
 
     # Time
@@ -176,10 +184,10 @@ class Simulation(Cluster):
         pending = [task]
         while pending:
             self.following = []
-            with suppress(AbortedError):
-                self._perform(pending.pop())
+            self._perform(pending.pop())
             pending += self.following[::-1] if task.is_whole else ()
-        self.write_down(is_in_call=False)
+        if self.happenings:
+            self.write_down(is_in_call=False)
         self.time = self.surroundings.now
         for each in () if task.is_whole else self.following:
             own = dice.fork()
@@ -187,12 +195,16 @@ class Simulation(Cluster):
         for each in self.late:
             self.schedule(1 + dice.below(200), each, Dice(0))
         self.late = []
-        self._set_timers()
+        if self.callers.held:
+            self._set_timers()
         self.judge(task.words, action, is_wrong=task.is_wrong)
 
     def _perform(self, task: Task) -> None:
         earlier = len(self.run.steps)
-        self.perform(task)
+        try:
+            self.perform(task)
+        except AbortedError:
+            return
         is_heard = (
             task.name == producing.batch_is_answered.__name__ and len(self.run.steps) > earlier
         )
@@ -221,15 +233,56 @@ class Simulation(Cluster):
         if rung < RINGS:
             self._set_timers(rung)
 
+    # Long runs
+
+    def is_turn_of(self, work: str) -> bool:
+        """Return whether to do work that looks at all records: with n times `FEW`, every n-th time.
+
+        The audit does all of it, so it finds each harm that lasts.
+        """
+        self._waited[work] += FEW
+        if self._waited[work] < len(self.history.written) and not self.is_final:
+            return False
+        self._waited[work] = 0
+        return True
+
+    def count_copies(self) -> None:
+        """Report how many copies hold each record, if it is the turn of that."""
+        self._has_lost = False
+        if self.is_turn_of("copies"):
+            self.report(OnDisks(self._held))
+
+    def keep(self, change: Copied) -> None:
+        """Change or remove one copy, and keep the count of copies up to date."""
+        old = self.copies(change.segment_id).get(change.broker)
+        before, after = (
+            {one.value for one in e.records} if e else set() for e in (old, change.log)
+        )
+        for value in before ^ after:
+            held = self._held.get(value, 0) + (1 if value in after else -1)
+            self._held = self._held.set(value, held)
+        super().keep(change)
+
+    def report(self, fact: Fact) -> None:
+        """Report to the observer, which judges a read only if it is the turn of that."""
+        if type(fact) is Consuming:
+            pages = (page for each in fact.ranges for page in each.pages)
+            self.run.judged["delivered"] += sum(len(page.records) for page in pages)
+            if fact.consumer and not self.is_turn_of("reads"):
+                fact = replace(fact, is_judged=False)
+        self.facts.append(fact)
+
     # Faults
 
-    def chooses(self, kind: str) -> bool:
+    def goes_wrong(self, kind: str, phrase: str) -> bool:
         """Draw whether a fault happens, and note it for the story."""
-        if not self._dice.hits(*CHANCES[kind]):
+        if kind not in CHANCES or not self._dice.hits(*CHANCES[kind]):
             return False
         self.write_down(is_in_call=self._is_in_call)
-        self.note(f"at {self.name}, {self.possible[-1]}")
-        return True
+        self.note(f"at {self.name}, {phrase}")
+        self.scripted.append(phrase)
+        self.say(phrase)
+        return super().goes_wrong(kind, phrase)
 
     # What is written down
 
@@ -273,17 +326,23 @@ class Simulation(Cluster):
             self.run.steps.append(Entry(self.time, vnode, *entry))
 
     def _stored(self, change: Copied, *, is_in_call: bool) -> list[Stored]:
-        """Return what a store logs of a change. A copy that is made or cut is also fenced."""
+        """Return what a store logs of a change. A copy that is made or cut is also fenced.
+
+        A new copy replaces what the broker had of the segment, so that is dropped first.
+        """
         action, log, sent = change.action, change.log, change.dispatch
         step = Stored(self.time, change.broker, action, change.segment_id, log, change.reply)
         if sent is not None:
             planned = sent if action == "append" and not is_in_call else None
             return [step._replace(records=sent.records, dispatch=planned, reached=change.reached)]
         is_closed = action != "fence" and log is not None and log.fenced
-        return [step, step._replace(name="fence")] if is_closed else [step]
+        is_replaced = action == "copy" and change.before is not None
+        dropped = [step._replace(name="drop", log=None)] if is_replaced else []
+        return [*dropped, step, *([step._replace(name="fence")] if is_closed else [])]
 
     def _make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
-        node, read = self.nodes[self.name], self._reads.pop(id(args.get("view")), (None, None))[1]
+        node = self.nodes[self.name]
+        read = self._reads.pop(id(args["view"]), (None, None))[1] if "view" in args else None
         node.incarnation, self._is_in_call = self.incarnation, True
         if self._coverage is not None:
             self._coverage.calling()
@@ -292,20 +351,22 @@ class Simulation(Cluster):
         finally:
             self._is_in_call = False
             if self._coverage is not None:
-                self._coverage.called(node.name, call.name)
+                self._coverage.called(node.name, is_query=call.is_query)
 
     def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
         """Give the facts of a step to the observer, and note each invariant that breaks."""
         facts, self.facts = self.facts, []
         if len(facts) <= 1:  # only who acts
             return
-        self.clients.take(facts, self.time, action)
+        self.run.seen.append(Seen(facts, self.time, action, len(self.run.steps), self.is_final))
         configuration = self._configuration
         self.history, answers, phrases = observe(
             configuration, self.history, facts, is_wrong=is_wrong
         )
-        known = {each.invariant for each in self.run.harm}
-        broken = broken_by(answers) - known
+        if not answers:
+            return
+        self.run.judged["answers"] += len(answers)
+        broken = broken_by(answers).difference(each.invariant for each in self.run.harm)
         for name in filter(broken.__contains__, INVARIANTS if broken else ()):
             text = ": ".join(filter(None, (words, "; ".join(phrases))))
             harm = Harm(KINDS.get(name, "wrong answer"), clause_cited(INVARIANTS[name]), text, name)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from malachi_model.checker.cluster.clients import cursor_of
+from malachi_model.checker.cluster.clients import Clients, cursor_of
 from malachi_model.checker.cluster.frontends import written_reply
 from malachi_model.checker.cluster.runs import CALM
 from malachi_model.checker.cluster.trace import Called, Entry, Note, Run, Step, Stored
@@ -36,8 +36,10 @@ def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
     Of the time after the faults it tells what is registered and stored, and each different page.
     """
     wrong = -1 if run.departure is None else run.departure.step
-    is_calm, pages = False, set()
+    is_calm, pages, notes = False, set(), Clients(run).notes
     for at, step in enumerate(run.steps if is_whole else run.steps[: wrong + 1]):
+        if not is_calm or at <= wrong:
+            yield from (f"{each.time:>5} ms  {each.text}" for each in notes.get(at, ()))
         if at == wrong and isinstance(step, Called):
             yield f"{step.time:>5} ms  {call_in_words(step)}  <- not allowed"
             continue

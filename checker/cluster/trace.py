@@ -1,10 +1,12 @@
 """What a run leaves behind: its steps, what clients saw, and what went wrong."""
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from malachi_model.checker.cluster.schedule import Schedule
+from malachi_model.checker.invariants.facts import Fact
 from malachi_model.checker.judge.logs.calls import Mismatch
 from malachi_model.checker.protocol.calls import Arguments
 from malachi_model.checker.protocol.environment import Effect, World
@@ -110,6 +112,19 @@ class Harm(NamedTuple):
     """The name of the invariant that is broken; empty for a crash and for worse service."""
 
 
+class Seen(NamedTuple):
+    """The facts of one act or message."""
+
+    facts: Sequence[Fact]
+    time: int
+    action: int
+    """The seed of the action that it belongs to; 0 for none."""
+    steps: int
+    """How many steps the run had after it."""
+    is_final: bool
+    """Whether the faults and the writes had ended."""
+
+
 class Served(NamedTuple):
     """How a request ended."""
 
@@ -128,9 +143,8 @@ class Run:
     begun: World
     blank: Frontend
     steps: list[Step] = field(default_factory=list)
-    history: list[dict[str, Any]] = field(default_factory=list)
-    """The events of malachi-history/1."""
-    served: dict[tuple[int, str], Served] = field(default_factory=dict)
+    seen: list[Seen] = field(default_factory=list)
+    """What `Clients` makes a client history of."""
     acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)
     """The planned batches that a frontend heard to be stored, each with its last offset."""
     departure: Departure | None = None
@@ -138,3 +152,5 @@ class Run:
     unjudged: set[str] = field(default_factory=set)
     """What could not be played or judged, in sentences."""
     calls: int = 0
+    judged: Counter[str] = field(default_factory=Counter)
+    """How many records were `acknowledged` and `delivered`, and how many `answers` were judged."""

@@ -176,7 +176,7 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
         for line in lines_of(report, is_verbose=asked.verbose):
             say(printable(line))
     is_broken = bool(campaign.departures or (campaign.holes and asked.strict))
-    return worst([code, Exit(is_broken), Exit.UNDETERMINED if campaign.unjudged else Exit.OK])
+    return worst([code, Exit(is_broken), Exit.UNDETERMINED if report["unjudged"] else Exit.OK])
 
 
 def chosen(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ...]:
@@ -265,11 +265,15 @@ def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str
     wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
     is_brief = is_hurried or asked.actions > Shape().actions * 10
     are_holes_told = asked.verbose or asked.strict or asked.count == 1 or bool(asked.out)
+    judged = {each: campaign.judged[each] for each in ("acknowledged", "delivered", "answers")}
+    lacking = " or ".join(each for each in ("acknowledged", "delivered") if not judged[each])
+    undecided = [f"undecided: no record was {lacking} in any run"] if lacking else []
     return {
         "frontends": [each.name for each in campaign.members],
         "mode": asked.mode,
         "runs": campaign.runs,
         "calls": campaign.calls,
+        "judged": judged,
         "departures": [
             content_of(asked, campaign, each, is_told=at < SHRUNK and not is_brief)
             for at, each in enumerate(wrong)
@@ -278,11 +282,11 @@ def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str
             content_of(asked, campaign, each, is_told=are_holes_told and not is_brief)
             for _, each in sorted(campaign.holes.items())
         ],
-        "unjudged": sorted(campaign.unjudged),
+        "unjudged": [*sorted(campaign.unjudged), *undecided],
         "coverage": {
             "branches": len(coverage.reached),
             "clauses": len(coverage.clauses),
-            "pairs": len(coverage.pairs),
+            "pairs": coverage.pairs,
             "unreached_branches": [str(each) for each in coverage.missed],
             "unreached_clauses": coverage.missed_clauses,
         },
@@ -358,6 +362,12 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     else:
         yield f"never reached: {counted(len(clauses), 'clause')} (-v lists them, and the branches)"
     yield from (f"  {each}" for each in branches if is_verbose)
+    judged = report["judged"]
+    yield (
+        f"judged: {counted(judged['answers'], 'answer')} to clients, with"
+        f" {counted(judged['acknowledged'], 'record')} acknowledged"
+        f" and {judged['delivered']:,} delivered"
+    )
     wrong, harmed = (sum(each["runs"] for each in report[key]) for key in ("departures", "holes"))
     yield (
         f"{counted(report['runs'], 'run')}, {counted(report['calls'], 'call')}:"

@@ -333,6 +333,8 @@ class Consuming:
     """Whether it asks for one page of each range."""
     has_skips: bool = True
     has_ancestors: bool = True
+    is_judged: bool = True
+    """Whether all that the consumer has got is judged now. If not, a later read judges it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -505,8 +505,9 @@ class Observer:
         for segment_id in filter(history.written_at.__contains__, sizes):
             later = (
                 each
-                for each in history.closed_by
-                if each.range_id == segment_id.range_id and each >= segment_id
+                for each in sizes
+                if each >= segment_id and each.range_id == segment_id.range_id
+                if each in history.closed_by
             )
             closed_by = history.closed_by.get(segment_id)
             retained = Retained(
@@ -580,6 +581,8 @@ class Observer:
     def on_consuming(self, fact: facts.Consuming) -> None:
         """Report all that a consumer has got of a topic, beside what it is owed."""
         streams = tuple(self.stream_of(fact, each) for each in fact.ranges)
+        if not fact.is_judged:
+            return
         history = self.history
         due, written, expired = (
             frozenset(each for each in records if each.range_id.topic == fact.topic)
@@ -601,13 +604,15 @@ class Observer:
         """Add pages to a consumer's bookmark in one range, and return all that it has there."""
         key = (fact.consumer, got.range_id)
         mark = self.history.bookmarks.get(key, Bookmark())
-        new = tuple(self.told_apart((one for page in got.pages for one in page.records), mark))
+        records = [one for page in got.pages for one in page.records]
+        new = tuple(self.told_apart(records, mark)) if records else ()
         skips = tuple(self.above_the_start(one for page in got.pages for one in page.skips))
         cursor = got.pages[-1].cursor if got.pages else mark.cursor
         mark = Bookmark(cursor, mark.records + new, mark.skips + skips)
         if fact.consumer:
             self.note(bookmarks=self.history.bookmarks.set(key, mark))
-        self.promise({each.value for each in new})
+        if new:
+            self.promise({each.value for each in new})
         ended: Ending = "error" if got.error else "paused" if fact.is_once and new else "caught up"
         is_unheard = got.error == MetadataUnavailable.name and not (
             self.exposure.ends.issuperset(got.sources)

@@ -138,14 +138,14 @@ def _effects_of(made: Call) -> list[Kind]:
 
 def _as_rule(made: Call, make: Make) -> Function:
     """Return a function that is called like the reference's, and goes through `make`."""
-    names, kinds = tuple(made.arguments), _effects_of(made)
+    names, kinds, none = tuple(made.arguments), _effects_of(made), Functions({})
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 
     def rule(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call
         args = dict(zip(names, given, strict=False))
         for name in listed:
             args[name] = tuple(args[name])
-        effects = Functions(dict(zip(kinds, given[len(names) :], strict=False)) if kinds else {})
+        effects = Functions(dict(zip(kinds, given[len(names) :], strict=False))) if kinds else none
         return made.unsort(*make(made, front, args, effects))
 
     return rule

@@ -131,10 +131,6 @@ class Cluster:
 
     # The parts
 
-    def _part(self, at: int) -> Any:  # noqa: ANN401 - of any part
-        self.read[at] = None
-        return self.parts[at]
-
     def _change(self, at: int, value: Hashable) -> None:
         self.read[at] = None
         self.parts[at] = value
@@ -142,7 +138,8 @@ class Cluster:
     @property
     def front(self) -> Frontend:
         """The frontend that acts."""
-        front: Frontend = self._part(self._own)
+        self.read[self._own] = None
+        front: Frontend = self.parts[self._own]
         return front
 
     @front.setter
@@ -152,7 +149,8 @@ class Cluster:
     @property
     def control(self) -> View:
         """The control plane."""
-        view: View = self._part(CONTROL)
+        self.read[CONTROL] = None
+        view: View = self.parts[CONTROL]
         return view
 
     @control.setter
@@ -162,19 +160,22 @@ class Cluster:
     @property
     def disks(self) -> Disks:
         """Every copy of every segment."""
-        disks: Disks = self._part(DISKS)
+        self.read[DISKS] = None
+        disks: Disks = self.parts[DISKS]
         return disks
 
     @property
     def surroundings(self) -> Surroundings:
         """The clocks, and what is wrong with the nodes."""
-        surroundings: Surroundings = self._part(SURROUNDINGS)
+        self.read[SURROUNDINGS] = None
+        surroundings: Surroundings = self.parts[SURROUNDINGS]
         return surroundings
 
     @property
     def callers(self) -> Callers:
         """What servers and consumers keep."""
-        callers: Callers = self._part(CALLERS)
+        self.read[CALLERS] = None
+        callers: Callers = self.parts[CALLERS]
         return callers
 
     def surround(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type

@@ -101,11 +101,11 @@ def every_loss_is_told(consumed: Consumed) -> bool:
     delivered = set(_delivered(consumed))
     return all(
         any(_covers(skip, record) for skip in stream.skips)
+        or not _has_passed(consumed, stream, record)
         for record in consumed.expired
         if record.value not in delivered
         for stream in _streams_of(consumed, record)
         if stream.skips is not None
-        if _has_passed(consumed, stream, record)
     )
 
 
