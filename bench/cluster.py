@@ -36,8 +36,10 @@ from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.processes import side_by_side
 from malachi_model.checker.protocol.terms import write_line
 from tests.cluster_logs import (
+    anomalies_in,
     endless_log,
     first_alarming_cut,
+    has_emptied_a_range,
     judged,
     logs_to_cut,
     outside_the_log,
@@ -241,6 +243,28 @@ def losses(seeds: int, first: int, workers: int) -> None:
         print(f"{'yes' if expires else 'no':<11}{fate:<19}{row}")
 
 
+def agreement_in(seed: int) -> tuple[bool, bool, bool]:
+    """Return whether a run has an anomaly in its history, has harm, and has emptied a range."""
+    run = run_of(seed)
+    return bool(anomalies_in(run)), bool(run.harm), has_emptied_a_range(run)
+
+
+@main.command()
+@number("--seeds", 1000)
+@workers_option
+def histories(seeds: int, workers: int) -> None:
+    """In how many correct runs the invariants of harm and `conform history` find something."""
+    found: Counter[tuple[bool, bool]] = Counter()
+    for seed, (anomaly, harmed, emptied) in side_by_side(agreement_in, range(seeds), workers):
+        found[anomaly, harmed] += 1
+        if anomaly and not harmed and not emptied:
+            print(f"seed {seed}: only the history shows harm, and no range was emptied", flush=True)
+    print(
+        f"both {found[True, True]}, only the invariants {found[False, True]},"
+        f" only the history {found[True, False]}, neither {found[False, False]}"
+    )
+
+
 def rate_of(paths: Sequence[Path], filling: int) -> float:
     """Events in a CPU second, over logs that are judged one by one, less their first events."""
     seen, seconds = 0, 0.0
@@ -308,8 +332,36 @@ def steering(seeds: int, campaigns: int) -> None:
             campaign = Campaign([Local()] * 3, Shape())
             for _ in campaign.played(str(first * 10_000), seeds, is_steered=is_steered):
                 pass
-            reached.append((len(campaign.coverage.reached), len(campaign.coverage.pairs)))
+            reached.append((len(campaign.coverage.reached), campaign.coverage.pairs))
         print("steered" if is_steered else "independent", "(branches, pairs):", *reached)
+
+
+def cost_of(python: str, arguments: Sequence[str]) -> tuple[float, int]:
+    """Return the CPU seconds and the peak MiB of one `cluster`, run by some Python."""
+    command = [python, "-P", "-m", "malachi_model.checker", "cluster", *arguments]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as child:
+        _, status, used = os.wait4(child.pid, 0)
+    if status:
+        raise click.ClickException(f"{' '.join(command)} has failed")
+    return used.ru_utime + used.ru_stime, used.ru_maxrss >> (20 if sys.platform == "darwin" else 10)
+
+
+@main.command()
+@click.argument("other", metavar="PYTHON")
+@number("--runs", 300)
+@number("--actions", 80)
+@number("--rounds", 5)
+def pace(other: str, runs: int, actions: int, rounds: int) -> None:
+    """Actions that `cluster` plays in a CPU second, here and with another release's PYTHON."""
+    ratios = []
+    print("first seed  actions a second: here   other   ratio   MiB: here   other")
+    for first in range(1, 1000 * rounds, 1000):
+        arguments = [f"--seed={first}", f"--runs={runs}", f"--actions={actions}"]
+        (here, own), (there, others) = (cost_of(e, arguments) for e in (sys.executable, other))
+        ratios.append(there / here)
+        rates = f"{runs * actions / here:>24,.0f}{runs * actions / there:>8,.0f}"
+        print(f"{first:>10}{rates}{ratios[-1]:>8.2f}{own:>12}{others:>8}", flush=True)
+    print(f"median ratio {median(ratios):.2f}")
 
 
 if __name__ == "__main__":

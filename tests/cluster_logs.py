@@ -1,23 +1,34 @@
 """Event logs of simulated clusters, with the holes that real logs have."""
 
+import json
+import lzma
 from collections import Counter
 from dataclasses import replace
 from itertools import chain, count
 from math import inf
+from pathlib import Path
 from random import Random
 
 from malachi_model.checker.cluster.actions import Actions
 from malachi_model.checker.cluster.members import BROKERS, Local
 from malachi_model.checker.cluster.recording import Unlogged, log_of
-from malachi_model.checker.cluster.runs import begin, create_topics, open_frontends, play
+from malachi_model.checker.cluster.runs import (
+    begin,
+    create_topics,
+    history_of,
+    open_frontends,
+    play,
+)
 from malachi_model.checker.cluster.schedule import Dice, Settings, Shape, drawn, schedule_of
 from malachi_model.checker.cluster.simulation import Simulation
 from malachi_model.checker.cluster.trace import Called, Entry, Stored
+from malachi_model.checker.judge import history
 from malachi_model.checker.judge.logs.events import KINDS
 from malachi_model.checker.judge.logs.facts import Facts, lasting_losses, open_losses
 from malachi_model.checker.judge.logs.judging import Judge, judge_events
 from malachi_model.checker.judge.logs.lines import events_in
 from malachi_model.checker.judge.logs.report import Report
+from malachi_model.checker.judge.verdict import judge as judge_history
 from malachi_model.checker.protocol.terms import write_line
 from malachi_model.reference import store
 from malachi_model.spec.commands import (
@@ -36,6 +47,21 @@ def run_of(seed, faulty=None, **shape):
     """A run whose first frontend may be a faulty broker."""
     schedule = schedule_of(str(seed), Shape(**shape))
     return play(schedule, [Local(faulty), *[Local()] * (schedule.shape.frontends - 1)])
+
+
+def departing(faulty, **shape):
+    """Return the first run in which a faulty broker departs."""
+    runs = (run_of(seed, faulty, **shape) for seed in range(100))
+    return next(each for each in runs if each.departure)
+
+
+def stored(name):
+    """Return the logs, or the log and the history, of a run that release 9734c5a played.
+
+    The run behind a seed belongs to one release, so a test that needs one very run keeps it here.
+    """
+    path = Path(__file__).parent / "data" / "runs" / f"{name}.json.xz"
+    return json.loads(lzma.decompress(path.read_bytes()))
 
 
 def judged(lines):
@@ -112,6 +138,25 @@ def outside_the_log(run):
         if (one, offset, record.value) not in kept
     }
     return misplaced, misplaced - {value for *_, value in kept}
+
+
+def anomalies_in(run):
+    """Return what `conform history` finds in the client history of a run."""
+    return judge_history(history.read(enumerate(history_of(run), 1))).anomalies
+
+
+def has_emptied_a_range(run):
+    """Return whether retention has removed the last segment that some range listed."""
+    listed = set()
+    for step in run.steps:
+        match step:
+            case Entry(command=RegisterSegment(_, one), reply=Ok()):
+                listed.add(one)
+            case Entry(command=DeleteSegment(one), reply=Ok()):
+                listed.remove(one)
+                if all(each.range_id != one.range_id for each in listed):
+                    return True
+    return False
 
 
 def run_with_holes(seed):
@@ -228,6 +273,6 @@ def go_on(actions, seed, segments):
     cluster.write_down(is_in_call=False)
     _, *events, _ = log_of(run)
     cluster.world = replace(cluster.world, told=None)
-    for kept in (run.steps, run.history, run.served, run.acknowledged):
+    for kept in (run.steps, run.seen, run.acknowledged):
         kept.clear()
     return events

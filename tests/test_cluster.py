@@ -9,12 +9,13 @@ from dataclasses import replace
 import jsonschema
 import pytest
 
+from malachi_model.checker.cluster import simulation
 from malachi_model.checker.cluster.actions import ACTIONS
 from malachi_model.checker.cluster.campaign import Campaign, Damage
 from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.members import Local, Remote
 from malachi_model.checker.cluster.recording import log_of
-from malachi_model.checker.cluster.runs import play
+from malachi_model.checker.cluster.runs import history_of, play
 from malachi_model.checker.cluster.schedule import OF_NODES, WORK, Shape, schedule_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.spec import schema_text
@@ -27,6 +28,8 @@ from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.session import KEY
 from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.system import consuming, producing
+from malachi_model.checker.system.cluster import TIMEOUT
 from malachi_model.reference import controlplane, rolling
 from malachi_model.reference.frontend import Options
 from malachi_model.spec.vocabulary import RangeId, Segment, State
@@ -89,13 +92,14 @@ def test_a_departure_is_shrunk_and_its_case_fails_that_broker_alone(tmp_path, ca
     ("name", "kind"), [("D44", "unsettled"), ("P1", "oversized"), ("D02", "lost")]
 )
 def test_a_fault_shows_its_harm_in_a_few_actions(name, kind):
-    campaign = Campaign([Local(faulty_broker_named(name))] * 2, Shape(2, 20, faults=("lose",)))
-    assert any(campaign.damage is Damage.PROMISE for _ in campaign.played("1", 60))
+    def shrunk(first):
+        campaign = Campaign([Local(faulty_broker_named(name))] * 2, Shape(2, 20, faults=("lose",)))
+        if any(campaign.damage is Damage.PROMISE for _ in campaign.played(first, 60)):
+            yield campaign.shrunk(max(campaign.departures.values(), key=lambda each: each.damage))
 
-    small = campaign.shrunk(max(campaign.departures.values(), key=lambda each: each.damage))
+    found = (each for first in range(1, 600, 100) for each in shrunk(str(first)))
 
-    assert small.harm.kind == kind
-    assert len(small.run.schedule.actions) <= 6
+    assert any(each.harm.kind == kind and len(each.run.schedule.actions) <= 6 for each in found)
 
 
 def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_path, capsys):
@@ -112,7 +116,9 @@ def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_
 
 
 def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys):
-    run(["cluster", "--seed", "134", "--out", str(tmp_path)])
+    runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
+    seed = next(e.schedule.seed for e in runs if {one.kind for one in e.harm} == {"position"})
+    run(["cluster", "--seed", seed, "--actions=40", "--faults=migrate", "--out", str(tmp_path)])
     said, (case,) = capsys.readouterr().out, tmp_path.glob("holes/*")
 
     assert "never reached: " in said
@@ -168,20 +174,84 @@ def test_an_adapter_without_the_calls_of_a_cluster_is_told_which_it_lacks(capsys
     assert "the adapter does not have" in capsys.readouterr().err
 
 
+def without_state(adapter):
+    class Shy:
+        def handle(self, message, effect):
+            said = adapter.handle(message, effect)
+            return said | {"level": "L2"} if said["type"] == "welcome" else said
+
+    return Remote(Bench(lambda: InProcess(Shy()), Limits()))
+
+
 def test_an_adapter_that_shows_no_state_is_judged_by_replies_and_effects():
-    def member(adapter):
-        class Shy:
-            def handle(self, message, effect):
-                said = adapter.handle(message, effect)
-                return said | {"level": "L2"} if said["type"] == "welcome" else said
+    faulty, schedules = ONE_TOO_FAR, (schedule_of(str(n), Shape(1, 30)) for n in range(20))
+    runs = (play(each, [without_state(faulty.adapter())]) for each in schedules)
+    schedule, departure = next((each.schedule, each.departure) for each in runs if each.departure)
 
-        return Remote(Bench(lambda: InProcess(Shy()), Limits()))
-
-    schedule, faulty = schedule_of("1", Shape(1, 30)), ONE_TOO_FAR
-
-    assert play(schedule, [member(replace(faulty, calls={}).adapter())]).departure is None
-    assert play(schedule, [member(faulty.adapter())]).departure.op != "adopt_offsets"
+    assert play(schedule, [without_state(replace(faulty, calls={}).adapter())]).departure is None
+    assert departure.op != "adopt_offsets"
     assert play(schedule, [Local(faulty)]).departure.op == "adopt_offsets"
+
+
+@pytest.mark.parametrize("mode", ["raft", "authoritative"])
+def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mode):
+    for seed in range(3):
+        schedule = schedule_of(str(seed), Shape(mode=mode))
+        member = without_state(reference_adapter())
+
+        played, twin = play(schedule, [member] * 3), play(schedule, [Local()] * 3)
+
+        assert (played.departure, played.unjudged) == (None, set())
+        assert list(history_of(played)) == list(history_of(twin))
+
+
+def test_the_summary_says_how_much_was_judged(capsys):
+    code, report = reported(capsys, "--runs", 2, "--actions", 20)
+    run(["cluster", "--runs=2", "--actions=20"])
+
+    answers, acknowledged = report["judged"]["answers"], report["judged"]["acknowledged"]
+    assert (code, min(report["judged"].values()) > 0) == (Exit.OK, True)
+    said = f"judged: {answers} answers to clients, with {acknowledged} records acknowledged and "
+    assert said in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("module", "name", "lacking"),
+    [(producing, "_store", "acknowledged or delivered"), (consuming, "read_copy", "delivered")],
+)
+def test_runs_in_which_no_record_arrives_are_undecided(module, name, lacking, monkeypatch, capsys):
+    monkeypatch.setattr(module, name, lambda *_: TIMEOUT)
+
+    code, report = reported(capsys, "--runs", 2, "--actions", 10)
+
+    assert (code, report["departures"]) == (Exit.UNDETERMINED, [])
+    assert report["unjudged"] == [f"undecided: no record was {lacking} in any run"]
+
+
+def test_a_consumer_that_is_told_that_a_stored_record_is_gone_is_noticed(capsys):
+    """It takes no fault: a frontend rolls a segment that its view lacks, and opens the next."""
+    name, runs = "no_loss_is_told_that_did_not_happen", (run_of(n, faults=()) for n in range(200))
+    played = next(each for each in runs if each.harm and each.harm[0].invariant == name)
+
+    code, report = reported(capsys, "--seed", played.schedule.seed, "--faults=none", "--strict")
+
+    (hole,) = report["holes"]
+    assert (code, report["departures"], hole["harm"]["invariant"]) == (Exit.BROKEN, [], name)
+    assert any(", skips " in line for line in hole["story"])
+    assert not any("delete_segment" in line for line in hole["story"])
+
+
+def test_a_long_run_judges_less_often_and_still_finds_harm_that_lasts(monkeypatch):
+    def is_lasting(each):
+        return each.invariant == "no_acknowledged_record_is_lost"
+
+    whole = next(run for run in map(run_of, range(200)) if any(map(is_lasting, run.harm)))
+    monkeypatch.setattr(simulation, "FEW", 1)
+
+    thin = run_of(whole.schedule.seed)
+
+    assert thin.judged["answers"] < whole.judged["answers"]
+    assert any(map(is_lasting, thin.harm))
 
 
 def test_steering_mutates_seeds_and_tells_what_it_never_reached():

@@ -17,7 +17,7 @@ from malachi_model.checker.judge.logs.events import KINDS, RECOMMENDED
 from malachi_model.checker.pages.explorer.links import ExplorerError, Link, packed
 from malachi_model.checker.pages.explorer.logs import EVENTS
 from malachi_model.checker.pages.explorer.screens import answer, link_to_text
-from tests.cluster_logs import judged, run_of, thinned
+from tests.cluster_logs import departing, judged, thinned
 from tests.test_explorer import look, picture
 
 HEADER = {"format": "malachi-events/1", "kinds": ["command", "fence"], "skew_ms": 50, "since": 0}
@@ -78,7 +78,7 @@ def test_a_log_that_is_not_refused_says_how_little_was_judged():
 )
 def test_the_log_of_a_faulty_frontend_opens_where_judge_refuses_it(kinds, has_stamps):
     faulty = next(each for each in FAULTY_BROKERS if each.name == "D02")
-    lines = thinned(list(log_of(run_of(2, faulty, actions=12))), kinds, has_stamps=has_stamps)
+    lines = thinned(list(log_of(departing(faulty, actions=12))), kinds, has_stamps=has_stamps)
     due = judged(lines).impossible[0]
 
     screen = opened(lines)
@@ -160,7 +160,7 @@ def test_a_log_that_cannot_be_opened_is_one_line(arguments, said, tmp_path, monk
 
 def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_path):
     shape = ["--frontends", "D02,reference", "--actions", "12", "--faults", "none"]
-    main(["cluster", "--seed", "9", *shape, "--out", str(tmp_path)])
+    main(["cluster", *shape, "--out", str(tmp_path)])
 
     screen = look(link_to(str(next(tmp_path.glob("departures/*")))))
 

@@ -19,7 +19,16 @@ from malachi_model.checker.judge.logs.lines import events_in
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.protocol.terms import write_line
 from malachi_model.reference.frontend import Frontend
-from tests.cluster_logs import HIGH, endless_log, judged, run_of, run_with_holes, thinned
+from tests.cluster_logs import (
+    HIGH,
+    departing,
+    endless_log,
+    judged,
+    run_of,
+    run_with_holes,
+    stored,
+    thinned,
+)
 from tests.production import careful
 
 S0, S1 = [["t", 0], 0], [["t", 0], 1]
@@ -27,7 +36,7 @@ S0, S1 = [["t", 0], 0], [["t", 0], 1]
 
 @cache
 def correct():
-    return json.dumps(list(log_of(run_of(2, actions=50, faults=("delay",)))))
+    return json.dumps(stored("delayed")[0])
 
 
 def log(*events, kinds=("command", "append", "fence", "produce"), is_whole=True):
@@ -82,7 +91,7 @@ def test_a_log_with_holes_raises_no_false_alarm(seed):
 
 
 def test_offsets_that_a_hole_takes_beyond_64_bits_are_judged():
-    _, lines = run_with_holes(803457)
+    (lines,) = stored("beyond-64-bits")
     report = judged(lines)
 
     assert max(each["reply"]["ok"] for each in lines if is_stored(each)) > 2**64
@@ -95,8 +104,7 @@ def is_stored(line):
 
 @pytest.mark.parametrize("name", ["D02", "D05", "D36", "D41", "D58"])
 def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
-    runs = (run_of(seed, faulty_broker_named(name), actions=30) for seed in range(50))
-    run = next(each for each in runs if each.departure)
+    run = departing(faulty_broker_named(name), actions=30)
     step = run.steps[run.departure.step]
 
     first = judged(log_of(run, RECOMMENDED)).impossible[0].place
@@ -104,19 +112,24 @@ def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
     assert (first.time, first.node, first.name) == (step.time, "f1", step.op)
 
 
-def test_a_reader_that_asks_stores_in_its_own_way_is_allowed():
-    reader = seen("free", "", READS, careful)
-    run = run_of(3, reader, faults=("lose", "expire"))
+def with_a_free_reader(*faults):
+    """Return the first run whose log a free reader changes, with that log and the correct one."""
+    for seed in range(50):
+        run = run_of(seed, seen("free", "", READS, careful), faults=faults)
+        lines, correct = list(log_of(run)), list(log_of(run_of(seed, faults=faults)))
+        if lines != correct:
+            return run, lines, correct
+    raise AssertionError("the reader changes no log")
 
-    assert list(log_of(run)) != list(log_of(run_of(3, faults=("lose", "expire"))))
-    assert (run.departure, judged(log_of(run)).impossible) == (None, [])
+
+def test_a_reader_that_asks_stores_in_its_own_way_is_allowed():
+    run, lines, _ = with_a_free_reader("lose", "expire")
+
+    assert (run.departure, judged(lines).impossible) == (None, [])
 
 
 def test_the_first_call_that_differs_in_an_allowed_way_is_named_and_fails_nothing():
-    lines, correct = (
-        list(log_of(run_of(3, each, faults=("delay",))))
-        for each in (seen("free", "", READS, careful), None)
-    )
+    _, lines, correct = with_a_free_reader("delay")
     differing = next(at for at, each in enumerate(lines) if each != correct[at]) + 1
 
     report, plain = judged(lines), judged(correct)
@@ -128,7 +141,7 @@ def test_the_first_call_that_differs_in_an_allowed_way_is_named_and_fails_nothin
 
 
 def test_a_fault_is_found_without_stamps():
-    run = run_of(1, faulty_broker_named("D58"), actions=20)
+    run = departing(faulty_broker_named("D58"), actions=20)
 
     assert judged(log_of(run, has_stamps=False)).impossible[0].law == "read"
 

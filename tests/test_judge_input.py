@@ -12,10 +12,9 @@ import jsonschema
 import pytest
 
 from malachi_model.checker.cluster.recording import log_of
-from malachi_model.checker.cluster.runs import history_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.spec import schema_text
-from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
+from malachi_model.checker.conform.faulty import FAULTY_BROKERS
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.events import FORMAT, range_id_of
 from malachi_model.checker.judge.logs.judging import Judge, judge_events
@@ -23,7 +22,7 @@ from malachi_model.checker.judge.logs.lines import LogFile, Numbering
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.protocol.terms import MalformedError
 from tests.client_histories import consume, page, produce, rec, whole
-from tests.cluster_logs import HIGH, judged, numbered, run_of, thinned
+from tests.cluster_logs import judged, numbered, run_of, stored, thinned
 from tests.test_judge import OPENED, SEALED, append
 
 
@@ -33,7 +32,8 @@ def text_of(lines):
 
 @cache
 def correct():
-    return text_of(log_of(run_of(2, actions=12, frontends=2, faults=(), first_offset=HIGH)))
+    """The whole log of two correct frontends without faults, at offsets near 2^63."""
+    return text_of(stored("short")[0])
 
 
 def lines_of(text):
@@ -462,17 +462,17 @@ def test_a_mapping_that_does_not_fit_is_told(judge, tmp_path, rule, said):
 
 
 @pytest.mark.parametrize(
-    ("faulty", "faults", "event", "how"),
-    [("D02", (), "fences_to_send", "is impossible"), ("", ("expire",), "command", "deleted")],
+    ("name", "event", "how"),
+    [
+        ("lost-by-D02", "fences_to_send", "is impossible"),
+        ("lost-by-retention", "command", "deleted"),
+    ],
 )
-def test_a_lost_record_is_traced_to_its_cause(judge, tmp_path, faulty, faults, event, how):
-    runs = (run_of(n, faulty_broker_named(faulty), actions=20, faults=faults) for n in range(99))
-    played = next(each for each in runs if each.harm and each.harm[0].kind == "lost")
-    (tmp_path / "clients").write_bytes(text_of(history_of(played)))
+def test_a_lost_record_is_traced_to_its_cause(judge, tmp_path, name, event, how):
+    events, clients = stored(name)
+    (tmp_path / "clients").write_bytes(text_of(clients))
 
-    code, printed = judge(
-        text_of(log_of(played)), "--history", tmp_path / "clients", "--format", "json"
-    )
+    code, printed = judge(text_of(events), "--history", tmp_path / "clients", "--format", "json")
 
     report = json.loads(printed)
     jsonschema.validate(report, json.loads(schema_text("judge")))
@@ -481,13 +481,12 @@ def test_a_lost_record_is_traced_to_its_cause(judge, tmp_path, faulty, faults, e
 
 
 def test_an_impossible_event_that_only_names_the_segment_is_a_probable_cause(judge, tmp_path):
-    played = run_of(2, faulty_broker_named("D34"), frontends=2)
-    (tmp_path / "clients").write_bytes(text_of(history_of(played)))
+    """In this run the reference loses the same record as D34, so D34 is not the cause."""
+    events, clients = stored("D34-beside-a-hole")
+    (tmp_path / "clients").write_bytes(text_of(clients))
 
-    _, printed = judge(text_of(log_of(played)), "--history", tmp_path / "clients")
+    _, printed = judge(text_of(events), "--history", tmp_path / "clients")
 
-    one, other = (each.harm[0].text.split(";")[0] for each in (run_of(2, frontends=2), played))
-    assert one == other
     assert "(replay_journal at f1)" in printed.splitlines()[1]
     assert "probably" in printed.splitlines()[1]
 

@@ -1,11 +1,11 @@
 """A log that lost records is no pass, and a correct one passes in the spellings of real loggers."""
 
 import json
+from itertools import islice
 
 import pytest
 
 from malachi_model.checker.cluster.recording import log_of, with_hashes
-from malachi_model.checker.cluster.runs import history_of
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.events import FORMAT, KINDS, RECOMMENDED
@@ -19,7 +19,7 @@ from tests.cluster_logs import (
     logs_to_cut,
     outside_the_log,
     run_of,
-    run_with_holes,
+    stored,
     thinned,
 )
 from tests.more_brokers import FAULTY_BROKERS
@@ -262,9 +262,8 @@ def test_a_wrong_length_is_decided_long_behind_the_gap(time, broken):
 def test_a_history_decides_what_the_log_leaves_open(tmp_path, capsys):
     events, clients = tmp_path / "events", tmp_path / "clients"
     for seed, code in ((2064, Exit.OK), (2099, Exit.BROKEN), (2010, Exit.BROKEN)):
-        played = run_of(seed)
-        events.write_bytes(text_of(log_of(played)))
-        clients.write_bytes(text_of(history_of(played)))
+        for path, lines in zip((events, clients), stored(f"open-{seed}"), strict=True):
+            path.write_bytes(text_of(lines))
 
         assert run(["judge", str(events), "--history", str(clients)]) == code
         assert "cause: unknown" not in capsys.readouterr().out
@@ -392,9 +391,15 @@ def test_the_footer_of_one_vnode_does_not_close_the_log_of_another(tmp_path, end
 
 @pytest.mark.parametrize("seed", [114508, 405895, 601579, 603742, 605022])
 def test_no_cut_of_a_run_without_a_loss_raises_an_alarm(seed):
-    run, logs = logs_to_cut(seed)
+    """Each has the logs of `logs_to_cut`, and `outside_the_log` found no record in it."""
+    assert list(map(first_alarming_cut, stored(f"no-loss-{seed}"))) == [0] * 5
 
-    assert (outside_the_log(run)[0], list(map(first_alarming_cut, logs))) == (set(), [0] * 5)
+
+def test_no_cut_of_a_new_run_without_a_loss_raises_an_alarm():
+    runs = map(logs_to_cut, range(30))
+    whole = islice((logs for run, logs in runs if not outside_the_log(run)[0]), 2)
+
+    assert [list(map(first_alarming_cut, logs)) for logs in whole] == [[0] * 5] * 2
 
 
 @pytest.mark.parametrize(
@@ -429,7 +434,7 @@ def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge():
 
 
 def test_a_policy_that_comes_within_a_produce_counts_only_where_it_is_logged():
-    _, lines = run_with_holes(204419)
+    (lines,) = stored("policy-within-a-produce")
     placing = lines[200]
     stamps = placing["before"], placing["effects"][0]["view"]
 
@@ -446,8 +451,7 @@ def test_a_policy_that_comes_within_a_produce_counts_only_where_it_is_logged():
 
 @pytest.mark.parametrize("seed", [114508, 405895], ids=["refused", "deleted"])
 def test_a_run_that_registers_an_unlisted_segment_behind_the_cut_raises_no_alarm(seed):
-    run, lines = run_with_holes(seed)
-    report = judged(lines)
+    report = judged(stored(f"no-loss-{seed}")[0])
 
-    assert (outside_the_log(run)[0], report.harm, report.impossible) == (set(), [], [])
+    assert (report.harm, report.impossible) == ([], [])
     assert "may still be registered" in "\n".join(report.lines())

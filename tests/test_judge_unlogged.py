@@ -6,14 +6,13 @@ from random import Random
 import pytest
 
 from malachi_model.checker.cluster.recording import log_of
-from malachi_model.checker.conform.faulty import FaultyBroker, seen
+from malachi_model.checker.conform.faulty import FaultyBroker
 from malachi_model.checker.conform.ways import alternatives
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.continuity import SETS
 from malachi_model.checker.judge.logs.events import KINDS, RECOMMENDED
 from malachi_model.checker.protocol.operations import OPERATIONS
-from malachi_model.spec.replies import Ok
-from tests.cluster_logs import judged, run_of, thinned
+from tests.cluster_logs import judged, run_of, stored, thinned
 from tests.test_judge import log
 from tests.test_judge_losses import RANGE
 
@@ -68,9 +67,8 @@ def test_counts_that_cannot_be_read_are_told(counts):
 
 
 def test_views_of_one_index_are_compared_without_the_replicated_log():
-    deaf = seen("deaf", "", ("put_cache",), lambda _: lambda front, *_: (front, Ok()))
-
-    report = judged(log_of(run_of(1, deaf, actions=20), RECOMMENDED))
+    """The log has the recommended kinds, and `put_cache` does nothing at its frontend f1."""
+    report = judged(stored("deaf")[0])
 
     assert report.impossible[0].law == "views"
 

@@ -1,0 +1,44 @@
+"""The event logs and histories of correct runs agree with what `cluster` itself has found."""
+
+from itertools import pairwise
+
+import pytest
+
+from malachi_model.checker.cluster.recording import log_of
+from malachi_model.checker.cluster.schedule import FAULTS
+from malachi_model.checker.cluster.trace import Stored
+from malachi_model.checker.exits import Exit
+from tests.cluster_logs import anomalies_in, has_emptied_a_range, judged, run_of
+
+
+@pytest.mark.parametrize("faults", [FAULTS, tuple(set(FAULTS) - {"expire"})], ids=["all", "kept"])
+def test_an_anomaly_in_the_history_of_a_run_is_harm_in_that_run(faults):
+    """Some losses of expired records break no invariant: see the limits in docs/cluster.md."""
+    runs = [run_of(seed, faults=faults) for seed in range(40)]
+
+    anomalous = [run for run in runs if anomalies_in(run)]
+
+    assert sum(bool(run.harm) for run in anomalous) >= 3
+    for run in (each for each in anomalous if not each.harm):
+        kinds = {each.kind for each in anomalies_in(run)}
+        assert (kinds, has_emptied_a_range(run)) == ({"lost"}, True), run.schedule.seed
+
+
+def test_the_log_of_a_run_without_faults_passes():
+    reports = [judged(log_of(run)) for n in range(8) if not (run := run_of(n, faults=())).harm]
+
+    assert [each.impossible + each.harm for each in reports] == [[]] * len(reports)
+    assert Exit.OK in [each.exit() for each in reports]
+
+
+def test_a_copy_that_healing_replaces_is_logged_as_dropped():
+    def is_replacing(run):
+        stored = [each for each in run.steps if isinstance(each, Stored)]
+        return any(
+            (one.name, other.name) == ("drop", "copy") and one[:2] == other[:2]
+            for one, other in pairwise(stored)
+        )
+
+    runs = (run_of(seed, faults=("stop", "move", "delay")) for seed in range(300))
+
+    assert judged(log_of(next(filter(is_replacing, runs)))).impossible == []
