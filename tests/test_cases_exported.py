@@ -15,7 +15,9 @@ from malachi_model.checker.cases.exporting import (
     trace_in_itf,
 )
 from malachi_model.checker.cases.files import load, parse
-from malachi_model.checker.cases.kinds import WorldCase
+from malachi_model.checker.cases.files import written as text_of
+from malachi_model.checker.cases.kinds import Heading, WorldCase
+from malachi_model.checker.cases.recording import transcript_of
 from malachi_model.checker.cases.replaying import replay_paths
 from malachi_model.checker.cases.worlds import Stage, run_world
 from malachi_model.checker.commands import checking as check_command
@@ -23,6 +25,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.world.fencecore import fencecore
+from malachi_model.checker.world.findings import finding_named
 from malachi_model.checker.world.kinds import Scope
 from tests.schemas import validator
 from tests.toys import relay
@@ -77,7 +80,7 @@ def test_a_replay_agrees_with_every_call_of_a_case(path: Path, tmp_path: Path) -
 @pytest.mark.parametrize("path", STORED, ids=name_of)
 def test_only_a_defect_leads_the_calls_away_from_its_case(path: Path) -> None:
     case = load(path)
-    is_of_the_machine = isinstance(case, WorldCase) and path.stem in {"D09", "D41"}
+    is_of_the_machine = isinstance(case, WorldCase) and path.stem in {"D09", "D25", "D41"}
 
     departs_at = export_case(case).departs_at
 
@@ -172,7 +175,7 @@ def test_a_world_without_frontends_has_states_and_no_calls() -> None:
 
     assert (exported.calls, exported.why_not) == (
         None,
-        "this world has no frontends that could be called",
+        "this scope has no frontends that could be called",
     )
     assert trace_of(exported)["loop"] == trace.loop
 
@@ -224,6 +227,24 @@ def test_what_is_kept_of_a_search_is_a_case_states_and_calls(
     ]
     assert (tmp_path / "F6.toml").read_text() == (DATA / "findings" / "F6.toml").read_text()
     assert not capsys.readouterr().err
+
+
+def test_a_run_of_a_script_is_kept_as_a_recording_and_as_a_case_of_calls(tmp_path: Path) -> None:
+    assert run(["simulate", "client-healing", "--seed", "1", "--out", str(tmp_path)]) == Exit.OK
+    (calls,), (recording,) = tmp_path.glob("*.calls.toml"), tmp_path.glob("*.jsonl")
+
+    assert replay_paths(recording).verdict == "agrees"
+    assert "replica = " in calls.read_text("utf-8")
+    assert run(["run", str(calls)]) == Exit.OK
+
+
+def test_the_calls_of_a_scripted_finding_are_a_scenario_for_a_broker(tmp_path: Path) -> None:
+    model = finding_named("F66").build()
+    case = transcript_of(model, search(model).trace, "F66").case(Heading("F66"))
+    (tmp_path / "F66.toml").write_text(text_of(case), "utf-8")
+
+    scenario = ["conform", "run", "--scenarios", str(tmp_path / "F66.toml")]
+    assert run([*scenario, "--reference"]) == Exit.OK
 
 
 @pytest.mark.parametrize(

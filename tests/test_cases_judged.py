@@ -8,30 +8,14 @@ import pytest
 from malachi_model.checker.cases.calls import run_case
 from malachi_model.checker.cases.exporting import export_case, export_trace
 from malachi_model.checker.cases.files import load, parse, written
-from malachi_model.checker.cases.judging import known_laws
 from malachi_model.checker.cases.kinds import CaseResult
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.protocol.terms import MalformedError
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.world.findings import finding_named
-from malachi_model.checker.world.harms import HARMS
-from malachi_model.spec.laws import (
-    healing,
-    ideal,
-    placing,
-    producing,
-    ranges,
-    reading,
-    recovering,
-    refreshing,
-    rolling,
-)
-from malachi_model.spec.premises import premises
 from tests.recorded_cases import case_expecting
 from tests.schemas import validator
-
-LAWS = (healing, ideal, placing, producing, ranges, reading, recovering, refreshing, rolling)
 
 SEGMENT = '[["t", 0], 0]'
 INCIDENTS = Path(__file__).parent / "data" / "incidents"
@@ -49,75 +33,6 @@ frontend = "a"
 call = "create_topic"
 args = {{name = "t", bits = 4}}
 """
-
-
-UNSEEN = {
-    "a case is held to the promises by the queue of its clients": tuple(HARMS),
-    "a case compares the commands of a heal themselves": ("a_heal_sends_every_command",),
-    "another law says the same": (
-        "no_two_acknowledged_records_share_an_offset",
-        "no_offset_is_given_twice",
-        "an_acknowledged_record_is_at_the_head_of_its_set",
-        "only_sealed_segments_are_removed",
-        "a_command_brings_the_control_planes_own_view",
-        "a_skip_counts_each_offset_that_is_gone_once",
-        "a_read_steps_over_no_stored_record",
-    ),
-    "it is false of what frontends believe; what harms clients breaks another law": (
-        "a_view_holds_only_what_the_control_plane_said",
-        "a_recovered_frontend_stands_at_the_edge",
-        "a_retry_does_not_return_to_the_closed_segment",
-        "no_expired_head_survives_a_refresh",
-        "the_sequence_passes_a_sealed_segment",
-        "a_group_that_was_set_back_stays_back",
-        "a_seal_behind_a_later_head_lowers_no_counter",
-        "a_refresh_never_takes_the_view_back",
-        "a_refresh_holds_what_it_read_but_for_later_commands",
-        "what_was_commanded_since_the_read_survives_the_refresh",
-        "a_refused_command_leaves_the_view",
-        "a_command_that_did_not_take_moves_no_head",
-        "what_lands_late_moves_no_position_back",
-        "a_new_topic_has_no_positions",
-        "no_roll_is_owed_before_its_age",
-        "a_range_whose_end_was_never_learned_is_not_read",
-    ),
-    "it is of steps inside one call": (
-        "a_page_stands_in_order",
-        "a_turn_adds_only_of_its_source",
-        "a_turn_stays_in_its_source_or_begins_the_next",
-        "paging_a_history_ends",
-        "the_journal_takes_what_changed_the_view",
-        "a_command_changes_the_view_only_by_its_answer",
-    ),
-    "it is of calls whose answers a case makes up": (
-        "a_seal_without_an_answer_changes_nothing",
-        "a_command_without_an_answer_leaves_the_view",
-        "a_failed_batch_gives_no_offsets_back",
-    ),
-    "it is of what callers and coordinators remember, which no case shows": (
-        "an_answered_batch_is_acknowledged_where_it_stands",
-        "a_refused_batch_is_held_once_behind_an_own_fence",
-        "an_owed_roll_is_due_again_past_its_window",
-        "a_fence_is_awaited_only_inside_its_window",
-        "a_requested_roll_is_owed",
-        "the_sequence_passes_a_rolled_segment",
-        "a_read_that_began_earlier_is_given_up",
-        "a_refresh_replays_what_was_commanded_since_the_read",
-        "an_unread_vnode_keeps_what_was_held",
-        "a_refresh_with_nothing_to_replay_holds_what_it_read",
-        "what_the_read_can_take_survives_the_refresh",
-        "a_refresh_moves_no_position_back",
-        "a_failover_fences_no_minority",
-        "a_probe_fences_nothing",
-        "an_orphaned_fence_is_sealed_where_it_ends",
-        "a_cut_copy_ends_at_the_edge",
-        "a_new_replica_is_named_only_once_it_is_copied",
-        "what_the_membership_says_is_taken_over",
-        "a_placement_is_refused_only_where_domains_are_missing",
-        "thin_segments_are_counted",
-    ),
-}
-"""By the reason, the laws that a case of calls is not judged by."""
 
 
 def told(*steps: str, mode: str = "authoritative", brokers: tuple[str, ...] = ("p",)) -> CaseResult:
@@ -469,18 +384,12 @@ def test_a_broker_that_is_its_own_control_plane_is_judged_by_what_it_lists() -> 
     assert lost.broken[0].law == STANDS
 
 
-def test_every_law_judges_cases_or_has_a_reason_not_to() -> None:
-    names = {
-        name
-        for module in LAWS
-        for name, law in vars(module).items()
-        if getattr(law, "__module__", "") == module.__name__ and name in premises()
-    }
-    unseen = [name for several in UNSEEN.values() for name in several]
+def test_a_case_is_judged_by_the_invariants_of_harm_too() -> None:
+    steps, brokers, (step, *_) = STORIES_OF_HARM["a disk is lost with the only copy"]
 
-    said = "bind a new law in checker/cases/laws_of_*.py, or say in UNSEEN why cases do not show it"
-    assert names - {*known_laws(), *unseen} == set(), said
-    assert sorted([*known_laws(), *unseen]) == sorted(names | HARMS)
+    broken = told(*steps, brokers=brokers).broken
+
+    assert (step, "no_acknowledged_record_is_lost") in [(each.step, each.law) for each in broken]
 
 
 def test_a_case_may_expect_the_harm_that_follows_from_another_one() -> None:

@@ -13,6 +13,7 @@ from malachi_model.checker.cluster import simulation
 from malachi_model.checker.cluster.actions import ACTIONS
 from malachi_model.checker.cluster.campaign import Campaign, Damage
 from malachi_model.checker.cluster.coverage import Coverage
+from malachi_model.checker.cluster.judging import violations_in
 from malachi_model.checker.cluster.members import Local, Remote
 from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.runs import history_of, play
@@ -113,6 +114,28 @@ def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_
     assert hole["finding"]
     assert reported(capsys, *given, "--strict")[0] == Exit.BROKEN
     assert run(["run", hole["case"]]) == Exit.BROKEN
+
+
+def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
+    def is_only_broken(seed):
+        played = run_of(seed, actions=30, faults=())
+        return not played.harm and any(violations_in(played, ["f1", "f2", "f3"]))
+
+    given = (
+        "--seed",
+        next(filter(is_only_broken, range(199))),
+        "--actions",
+        30,
+        "--faults",
+        "none",
+    )
+
+    code, report = reported(capsys, *given, "--strict")
+
+    (hole,) = report["holes"]
+    assert (code, report["departures"]) == (Exit.BROKEN, [])
+    assert hole["harm"]["kind"] == hole["harm"]["invariant"]
+    assert hole["story"]
 
 
 def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys):

@@ -5,7 +5,12 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.conform.serving import ReferenceAdapter, reference_adapter
-from malachi_model.checker.conform.steps import Append, Call, Fence, Remember, Step, Tell, ViewOf
+from malachi_model.checker.conform.steps import (
+    Call,
+    Step,
+    ViewOf,
+    by_others,
+)
 from malachi_model.checker.protocol.calls import Answered, Arguments, Effects
 from malachi_model.checker.protocol.environment import (
     MODES,
@@ -37,7 +42,7 @@ STEPS: tuple[Step, ...] = (
     created(),
     produced(b"a", b"b"),
     Call("f1", "split_range", {"range": ROOT}),
-    Fence(FIRST, Offset(0)),
+    by_others("store_fence", segment=FIRST, start_offset=Offset(0)),
     produced(b"a"),
     Call("f1", "read", {"range": ROOT, "offset": 0, "max": 5}),
     Call("f1", "take_journal"),
@@ -158,7 +163,9 @@ def test_a_lost_answer_keeps_the_view_and_may_have_been_applied() -> None:
 
 
 def test_another_writer_moves_the_offsets_that_a_produce_is_answered() -> None:
-    others = Append(FIRST, Offset(0), (Record(b"z", b"z"),))
+    others = by_others(
+        "store_append", segment=FIRST, base_offset=Offset(0), records=(Record(b"z", b"z"),)
+    )
     steps = (opened(), created(), produced(b"a"), others, produced(b"a"))
 
     assert judged(*steps) is None
@@ -168,7 +175,7 @@ def test_an_older_read_of_the_control_plane_can_be_installed() -> None:
     steps = (
         opened(),
         created(),
-        Remember("old"),
+        by_others("snapshot", name="old"),
         produced(b"a"),
         Call("f1", "put_cache", {"view": ViewOf("old"), "unreachable": ()}),
         Call("f1", "metadata"),
@@ -178,7 +185,12 @@ def test_an_older_read_of_the_control_plane_can_be_installed() -> None:
 
 
 def test_somebody_else_may_command_the_control_plane() -> None:
-    steps = (opened(), created(), Tell(SplitRange(ROOT)), produced(b"a"))
+    steps = (
+        opened(),
+        created(),
+        by_others("authority_command", command=SplitRange(ROOT)),
+        produced(b"a"),
+    )
 
     assert judged(*steps, mode="raft") is None
 

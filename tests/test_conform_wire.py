@@ -14,7 +14,7 @@ from malachi_model.checker.conform.messages import (
 from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.session import Session, greet
 from malachi_model.checker.conform.state import BLANK, PARTS, StateReader, state, state_of
-from malachi_model.checker.conform.steps import Call, Fence
+from malachi_model.checker.conform.steps import Call, by_others
 from malachi_model.checker.protocol import calls
 from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.checker.protocol.codecs import Codec, blob, map_of, option, set_of, whole_number
@@ -200,7 +200,7 @@ def test_every_message_of_a_run_keeps_the_published_schema() -> None:
         Call("f1", "produce_plan", {"topic": "t", "records": records}),
         Call("f1", "read", {"range": ROOT, "offset": 0, "max": 5}),
         Call("f1", "active_roll", {"range": ROOT}),
-        Fence(segment, Offset(0)),
+        by_others("store_fence", segment=segment, start_offset=Offset(0)),
         produced(b"b"),
         Call("f1", "metadata"),
     )

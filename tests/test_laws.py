@@ -5,13 +5,13 @@ import re
 import pytest
 
 from malachi_model.checker.cases.kinds import World
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.world.behaviours.worlds import parsed
 from malachi_model.checker.world.defects import DEFECTS, UNNUMBERED
 from malachi_model.checker.world.findings import FINDINGS, Finding, finding_named
 from malachi_model.checker.world.harms import HARMS
-from malachi_model.checker.world.invariants import known_laws
 from malachi_model.checker.world.kinds import Level
 from malachi_model.checker.world.scopes import SCOPES
 from malachi_model.checker.world.seeding import Defect, judged_by
@@ -74,7 +74,7 @@ def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
 
 
 def test_every_tempting_law_is_a_finding() -> None:
-    tempting = {name for name, law in known_laws().items() if is_tempting(law)}
+    tempting = {name for name, law in all_invariants().items() if is_tempting(law)}
 
     assert len(tempting) > 10
     assert tempting <= {finding.law for finding in FINDINGS}

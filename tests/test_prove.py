@@ -18,6 +18,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.invariants.projection import seen_by
 from malachi_model.checker.protocol.rules import REFERENCE
 from malachi_model.checker.prove.obligations import CUT, law_names, obligations
 from malachi_model.checker.prove.paths import Draw
@@ -34,8 +35,8 @@ from malachi_model.checker.prove.refuting import KNOWN, REFUTED, has_rules, rule
 from malachi_model.checker.prove.running import Asked, Plain, Proofs, Worker, run_all
 from malachi_model.checker.prove.stand_ins import LazySeen
 from malachi_model.checker.prove.states import IDLE, STATES_BEFORE
+from malachi_model.checker.world.behaviours.parts import RANGE
 from malachi_model.checker.world.defects import DEFECTS
-from malachi_model.checker.world.projection import seen_by
 from malachi_model.spec.truth import Seen
 from tests.schemas import validator
 
@@ -264,7 +265,7 @@ def test_what_is_not_decided_is_not_kept() -> None:
 def test_a_law_sees_the_same_field_by_field_as_at_once() -> None:
     front = cast("Frontend", model_for(REFERENCE, 1).initial["f1"])
 
-    whole, glimpse = seen_by(front), cast("Seen", LazySeen(front))
+    whole, glimpse = seen_by(front, RANGE), cast("Seen", LazySeen(front))
 
     assert glimpse == whole
     assert replace(glimpse, counter=None) == whole

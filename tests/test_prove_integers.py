@@ -4,12 +4,12 @@ import random
 
 import pytest
 
+from malachi_model.checker.invariants import models
 from malachi_model.checker.prove.integers import NotSymbolicError, unknown, value_of
 from malachi_model.checker.prove.paths import ExcludedError, Explorer, Given
 from malachi_model.checker.prove.solving import Solver, UndecidedError
 from malachi_model.checker.prove.stand_ins import Blob, measured, measuring, run_of
 from malachi_model.checker.search.model import Step
-from malachi_model.checker.world import transitions
 from malachi_model.checker.world.behaviours.parts import (
     BROKERS,
     RANGE,
@@ -265,7 +265,9 @@ def test_outside_of_a_measured_block_nothing_has_changed() -> None:
 
 def test_what_a_step_showed_on_one_path_is_not_kept_for_another():
     step, parts = Step("idle", "idle", (), (), list), {}
-    assert transitions.outcome_of(step, parts, parts) is transitions.outcome_of(step, parts, parts)
+    source = models.Source([step], {}, lambda *_: None, lambda _: frozenset(), list)
+    given = source, step, parts, parts
+    assert models.transition_of(*given) is models.transition_of(*given)
     with measuring():
-        first = transitions.outcome_of(step, parts, parts)
-        assert transitions.outcome_of(step, parts, parts) is not first
+        first = models.transition_of(*given)
+        assert models.transition_of(*given) is not first

@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.invariants.projection import seen_by
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.checker.world.behaviours.model import model_of
-from malachi_model.checker.world.behaviours.parts import RANGE, Failed, Orphan, Reading
+from malachi_model.checker.world.behaviours.parts import RANGE, Failed, Orphan, Reading, listing_of
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.worlds import model_of_scope, world_named
 from malachi_model.checker.world.formatting import of_one_range
 from malachi_model.checker.world.kinds import Scope
-from malachi_model.checker.world.projection import listing_of, seen_by
 from malachi_model.checker.world.scopes import SCOPES
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.refreshing import is_unrecovered
@@ -63,7 +63,7 @@ def test_a_restart_leaves_nothing_but_the_view_that_is_read_anew() -> None:
 
     walk.take("f2 restarts")
 
-    seen = seen_by(walk.front("f2"))
+    seen = seen_by(walk.front("f2"), RANGE)
     assert (seen.counter, seen.head) == (None, None)
     assert seen.listing == listing_of(walk.control())
     assert walk.parts["f2.read"] == Reading(1, is_recovering=True)

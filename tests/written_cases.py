@@ -22,8 +22,8 @@ from tests.diagrams import faults_of
 def verdict_of(trace: Trace, world: World) -> str:
     """What comes of the case that a trace is written as.
 
-    Its diagram and its picture are valid. Its calls, which every finding has but those of scripts,
-    lead where the trace leads, unless a defect leads it elsewhere.
+    Its diagram and its picture are valid. Its calls, which every finding has, lead where the trace
+    leads, unless a defect leads it elsewhere or a vnode is added, for which there is no call.
     """
     scope = scope_named(world.scope)
     assert scope is not None
@@ -32,11 +32,11 @@ def verdict_of(trace: Trace, world: World) -> str:
     assert faults_of(sequence_diagram(scene, ["the end"])) == []
     ET.fromstring(sequence_svg(scene, "case", ["the end"]))  # noqa: S314 - our own
     exported = export_case(case)
-    assert exported.departs_at is None or world.defect is not None
+    is_moved = any(" moves to a new " in each.label for each in trace.moves)
+    assert exported.departs_at is None or world.defect is not None or is_moved
+    assert exported.calls is not None or world.finding is None
     if is_scripted(world.scope):
-        assert "one for each copy" in exported.why_not
-    else:
-        assert exported.calls is not None or world.finding is None
+        assert run_case(parse(exported.case)).verdict == "as expected"
     if name := world.defect or world.finding:
         assert_explorer_plays(name, trace)
     return run_case(case).verdict

@@ -8,8 +8,7 @@ from typing import Any, Literal
 from malachi_model.checker.cases.clauses import clause_of
 from malachi_model.checker.cases.faults import faults_of
 from malachi_model.checker.cases.files import StepError, inline, only
-from malachi_model.checker.cases.history import History, Moment, moment, shared
-from malachi_model.checker.cases.judging import judged, known_laws
+from malachi_model.checker.cases.judging import CaseJudge, judging_invariants
 from malachi_model.checker.cases.kinds import (
     AnyStep,
     Broken,
@@ -28,9 +27,9 @@ from malachi_model.checker.cases.machine import IMPLEMENTATION, Called, Caller
 from malachi_model.checker.cases.outcomes import Write, outcome_of, writes_in
 from malachi_model.checker.cases.places import Difference, differences, term_at
 from malachi_model.checker.cases.replaying import abridged
-from malachi_model.checker.cases.streams import Taken as Step
 from malachi_model.checker.cases.traces import Call, Header
 from malachi_model.checker.cases.worlds import possible, run_world
+from malachi_model.checker.invariants.history import shared
 from malachi_model.checker.protocol.environment import (
     change_replica,
     fence_replica,
@@ -223,7 +222,8 @@ class Messages:
             running.world, end, size = fence_replica(
                 running.world, segment_id, body.primary, body.start_offset
             )
-            return self.caller.note(message.frontend, "store_fence", args, Latch(end, size))
+            made = self.caller.note(message.frontend, "store_fence", args, Latch(end, size))
+            return replace(made, args={**args, "broker": body.primary})
         if any(each.kind != "replicate" for each in faults):
             raise MalformedError("a batch that is delivered is answered under answers.replicate")
         args = {
@@ -275,7 +275,7 @@ def run_calls(case: CallCase) -> CaseResult:
 
 def begun(case: CallCase, *, keeps_states: bool = True) -> "Run":
     """A run of a case that has made no call yet. Raises MalformedError for an unknown law."""
-    names = known_laws()
+    names = judging_invariants()
     if case.breaks is not None and case.breaks.law not in names:
         raise MalformedError(unknown("law of calls named", case.breaks.law, names))
     return Run(case, keeps_states=keeps_states)
@@ -290,7 +290,7 @@ class Run:
         self.caller.is_shown = keeps_states
         self.kept: dict[str, Called] = {}
         self.messages = Messages(self.caller)
-        self.histories: dict[str, History] = {}
+        self.judge = CaseJudge(self.caller.machine, case.plane)
         self.names = sorted({step.frontend for step in case.steps if isinstance(step, CallStep)})
         self.states = [self.state()]
         """Whatever there is, before the first step and after each, if states are kept."""
@@ -310,7 +310,7 @@ class Run:
         """Take one step, compare it with what is expected, judge it, and answer its call."""
         shown, logs = self.shown(has_store=False), self.caller.machine.world.logs
         try:
-            before = self.moment(step)
+            self.judge.begin(self.caller_of(step))
             made = self.take(step)
             self.compare(number, step, made)
         except MalformedError as error:
@@ -327,25 +327,8 @@ class Run:
             self.states.append(self.state())
         if made is not None:
             self.writes += writes_in(number, made)
-            self.judge(number, step, made, before)
+            self.broken += self.judge.end(number, made, is_planned=is_again(step))
         return made
-
-    def judge(self, number: int, step: AnyStep, made: Called, before: Moment) -> None:
-        """Judge a step by all laws that can see it; each law is said to break once."""
-        after, history = self.moment(step), self.history(step)
-        history.take(made, before, after, is_again=is_again(step))
-        taken = Step(made, before, after, history, self.case.plane.policies)
-        known = {each.law for each in self.broken}
-        self.broken += tuple(judged(number, taken, known, is_raft=self.case.plane.mode == "raft"))
-
-    def moment(self, step: AnyStep) -> Moment:
-        """Everything as it is now, as the frontend of a step has it."""
-        return moment(self.caller.machine, self.caller_of(step))
-
-    def history(self, step: AnyStep) -> History:
-        """What clients were told; in the mode memory each frontend is a broker of its own."""
-        name = self.caller_of(step) if self.case.plane.mode == "memory" else ""
-        return self.histories.setdefault(name, History())
 
     def caller_of(self, step: AnyStep) -> str:
         """The frontend that a step is about; the last one where it is about none."""

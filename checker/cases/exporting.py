@@ -2,19 +2,22 @@
 
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass, fields, is_dataclass
+from contextlib import suppress
+from dataclasses import dataclass, fields, is_dataclass, replace
 from enum import Enum
 from json import dumps
 
-from malachi_model.checker.cases.calls import begun
-from malachi_model.checker.cases.kinds import CallCase, Case
+from malachi_model.checker.cases import files
+from malachi_model.checker.cases.calls import begun, run_calls
+from malachi_model.checker.cases.kinds import Breaks, CallCase, Case, Heading
 from malachi_model.checker.cases.machine import Called, written
-from malachi_model.checker.cases.recording import calls_of
+from malachi_model.checker.cases.recording import has_new_vnode, transcript_of
 from malachi_model.checker.cases.traces import Header
 from malachi_model.checker.cases.worlds import run_of
 from malachi_model.checker.protocol.terms import MalformedError, Term
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.world.behaviours.worlds import is_scripted
 
 FORMAT_PAGE = "https://apalache-mc.org/docs/adr/015adr-trace.html"
 UNIT: Term = {"#tup": []}
@@ -123,6 +126,8 @@ class Exported:
     """Why there is no recording."""
     departs_at: int | None = None
     """The first step after which the calls lead elsewhere than the run, if any does."""
+    case: str | None = None
+    """For a script, the calls up to that step, as a case in which each broker has its copies."""
 
 
 def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
@@ -137,11 +142,30 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
         trace.loop,
     )
     try:
-        recorded = calls_of(model, trace, name)
+        recorded = transcript_of(model, trace, name)
         calls = recording(recorded.caller.header, recorded.caller.called)
-        return Exported(lines(content), calls, departs_at=recorded.departs_at)
+        exported = Exported(lines(content), calls, departs_at=recorded.departs_at)
     except MalformedError as error:
-        return Exported(lines(content), None, str(error))
+        exported = Exported(lines(content), None, str(error))
+    if not is_scripted(model.name):
+        return exported
+    with suppress(MalformedError):  # then no calls bring the run about, as `why_not` says
+        made = transcript_of(model, trace, name, has_replicas=True)
+        if made.departs_at is not None:  # later steps would script answers that no longer fit
+            taken = trace.moves[: made.departs_at - has_new_vnode(trace, made.departs_at)]
+            made = transcript_of(model, replace(trace, moves=taken), name, has_replicas=True)
+        return replace(exported, case=files.written(expecting(made.case(Heading(name, about)))))
+    return exported
+
+
+def expecting(case: CallCase) -> CallCase:
+    """Return a case up to the first step that breaks an invariant, and expecting that."""
+    broken = run_calls(case).broken
+    if not broken:
+        return case
+    return replace(
+        case, steps=case.steps[: broken[0].step], breaks=Breaks(broken[0].law, broken[0].step)
+    )
 
 
 def export_case(case: Case) -> Exported:

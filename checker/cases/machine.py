@@ -5,7 +5,7 @@ broker: it is opened and restarted, reads the control plane anew, and others com
 plane and reach the stores. The arguments of each call follow from the signature of its function.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Any, Literal, get_type_hints
@@ -13,14 +13,11 @@ from typing import Any, Literal, get_type_hints
 from malachi_model.checker.cases.faults import Faults, as_recorded, script_of
 from malachi_model.checker.cases.traces import FORMAT, Header, footer, written_plane
 from malachi_model.checker.protocol.calls import CALLS as FUNCTIONS
-from malachi_model.checker.protocol.calls import Call, opened_with
+from malachi_model.checker.protocol.calls import Call, Effects, opened_with
 from malachi_model.checker.protocol.environment import (
     KINDS,
-    CommandEffect,
     Environment,
     Exchange,
-    ReadEffect,
-    ReplicateEffect,
     World,
     append_at,
     drop_at,
@@ -28,6 +25,7 @@ from malachi_model.checker.protocol.environment import (
     tell,
     world_of,
 )
+from malachi_model.checker.protocol.events import Effected, Functions
 from malachi_model.checker.protocol.forms import PLANE, STATE, STORE, form_of
 from malachi_model.checker.protocol.operations import ALIKE
 from malachi_model.checker.protocol.recorded import (
@@ -129,6 +127,8 @@ class Turn:
     reply: object = None
     other: Callable[..., Any] | None = None
     """What takes the place of the call's function; in a refresh, of the one that drops heads."""
+    effects: Effects | None = None
+    """What passes the effects on to the environment, if they are to be written down."""
 
     @property
     def front(self) -> Frontend:
@@ -331,7 +331,7 @@ def of_frontend(call: Call) -> Entry:
 
     def run(turn: Turn, args: Mapping[str, Any]) -> object:
         made = call.run if turn.other is None else partial(call.run_with, turn.other)
-        after, reply = made(turn.front, args, turn.environment)
+        after, reply = made(turn.front, args, turn.effects or turn.environment)
         if not call.is_query:
             turn.front = after
         return reply
@@ -434,29 +434,8 @@ class Called:
     args: Mapping[str, Any] = field(default_factory=dict)
     reply: object = None
     exchanges: tuple[Exchange, ...] = ()
-
-    @property
-    def told(self) -> tuple[tuple[Command, CommandReply], ...]:
-        """What the call told the control plane, and what it was answered."""
-        return tuple(
-            (each.effect.command, each.reply)  # type: ignore[misc] # the answer to a command
-            for each in self.exchanges
-            if isinstance(each.effect, CommandEffect)
-        )
-
-    def sent(self) -> Iterator[tuple[ReplicateEffect, Exchange]]:
-        """The batches that it sent."""
-        return (
-            (each.effect, each)
-            for each in self.exchanges
-            if isinstance(each.effect, ReplicateEffect)
-        )
-
-    def reads(self) -> Iterator[tuple[ReadEffect, Exchange]]:
-        """What it read of stores."""
-        return (
-            (each.effect, each) for each in self.exchanges if isinstance(each.effect, ReadEffect)
-        )
+    made: tuple[Effected, ...] = ()
+    """The same effects as its event has them, with its looks at policies."""
 
 
 class Caller:
@@ -478,7 +457,8 @@ class Caller:
         given, entry = dict(terms), CALLS[name]
         entry.check({**given, "fault": {}} if faults else given)
         environment = Environment(self.machine.world, faults)
-        turn = Turn(self.machine, frontend, environment)
+        effects = Functions({kind: getattr(environment, kind) for kind in KINDS.values()})
+        turn = Turn(self.machine, frontend, environment, effects=effects)
         shown, exchanges = make(turn, entry, given), tuple(environment.exchanges)
         made = Called(
             frontend,
@@ -494,6 +474,7 @@ class Caller:
             turn.args,
             turn.reply,
             exchanges,
+            tuple(effects.made),
         )
         self.called.append(made)
         return made

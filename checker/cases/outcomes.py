@@ -3,10 +3,12 @@
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from malachi_model.checker.cases.history import APPENDS, moment, topic_of
+from malachi_model.checker.cases.judging import moment
 from malachi_model.checker.cases.kinds import Outcome
 from malachi_model.checker.cases.machine import Called, Machine
+from malachi_model.checker.invariants.history import APPENDS
 from malachi_model.checker.wording import counted, in_brief
+from malachi_model.reference.vnodes import merged
 from malachi_model.spec.replies import Appended, Planned, Produced
 from malachi_model.spec.vocabulary import State
 
@@ -24,7 +26,7 @@ def writes_in(step: int, made: Called) -> Iterator[Write]:
     """Yield the write that a call is, if it is one. A plan counts once it fails or is delivered."""
     if made.call not in {"produce", "produce_plan", *APPENDS} or isinstance(made.reply, Planned):
         return
-    topic = topic_of(made.args["segment"]) if made.call in APPENDS else made.args["topic"]
+    topic = made.args["segment"].range_id.topic if made.call in APPENDS else made.args["topic"]
     is_stored = isinstance(made.reply, Produced | Appended)
     yield Write(step, topic, None if is_stored else in_brief(made.shown, 120))
 
@@ -34,14 +36,14 @@ def outcome_of(machine: Machine, writes: Sequence[Write]) -> Outcome:
     ends = [moment(machine, name) for name in ("", *machine.frontends)]
     notes = list(failed_last(writes))
     for end in ends:
-        for segment_id, segment in sorted(end.listed.segments.items()):
+        for segment_id, segment in sorted(merged(end.plane).segments.items()):
             log = end.log(segment_id)
             if segment.state is State.ACTIVE and log is not None and log.fenced:
                 notes.append(
                     f"range {in_brief(segment_id.range_id)} refuses every write at the end: its"
                     f" segment {in_brief(segment_id)} is fenced, and no seal is recorded (HEA-15)"
                 )
-    is_empty = not (writes or machine.world.logs or any(end.listed.topics for end in ends))
+    is_empty = not (writes or machine.world.logs or any(merged(end.plane).topics for end in ends))
     succeeded = sum(each.error is None for each in writes)
     return Outcome(len(writes), succeeded, is_empty, tuple(dict.fromkeys(notes)))
 

@@ -13,6 +13,7 @@ from typing import Any
 
 from malachi_model.checker.cluster.clients import Clients
 from malachi_model.checker.cluster.coverage import Coverage
+from malachi_model.checker.cluster.judging import judge_events
 from malachi_model.checker.cluster.members import Local, Member
 from malachi_model.checker.cluster.runs import play
 from malachi_model.checker.cluster.schedule import (
@@ -30,6 +31,7 @@ from malachi_model.checker.cluster.trace import Harm, Run, Served
 from malachi_model.checker.conform.faulty import FaultyBroker
 from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.ways import remedied
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.spec.values import replace
 
 TRIALS = 400
@@ -125,12 +127,19 @@ def remedies_for(run: Run) -> list[str]:
     for op, several in remedied().items():
         for each in several:
             calls.setdefault(each.findings, {})[op] = each.operation.run
-    if not alone(run, Local()).harm:
+
+    def is_harmed(member: Local) -> bool:
+        twin = alone(run, member)
+        if run.harm[0].kind in all_invariants():
+            judge_events(twin, [member] * run.schedule.shape.frontends)
+        return bool(twin.harm)
+
+    if not is_harmed(Local()):
         return []  # the reference does not take the freedom that leads there
     return [
         names[0]
         for names, changed in calls.items()
-        if not alone(run, Local(FaultyBroker("remedy", "", changed))).harm
+        if not is_harmed(Local(FaultyBroker("remedy", "", changed)))
     ]
 
 
@@ -194,6 +203,7 @@ class Campaign:
             score = self.coverage.score
             with self.coverage.taken():
                 run = play(schedule_of(self.seed, self.shape), self.members, self.coverage)
+            judge_events(run, self.members)
             # What is new after many runs is rare, and worth more than what the first ones reach.
             departs = share_before_departure(run)
             worth = (self.coverage.score - score + 200 * (departs > kept)) * turn
@@ -223,6 +233,8 @@ class Campaign:
         def fails(schedule: Schedule) -> bool:
             nonlocal best
             run = play(schedule, self.members, until_departure=kind is None)
+            if cause is None and kind in all_invariants():
+                judge_events(run, self.members)
             if cause_of(run) != cause or (failure.damage is Damage.PROMISE and not run.harm):
                 return False
             harm = None if kind is None else harm_of(run) if cause else run.harm[0]

@@ -1,157 +1,95 @@
 """A run as a case (malachi-case/1), which needs neither the seed nor this release to be played."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 
 from malachi_model.checker.cases.calls import run_calls
-from malachi_model.checker.cases.kinds import (
-    AnyStep,
-    Broken,
-    CallCase,
-    CallStep,
-    Heading,
-    MessageStep,
-    Plane,
-    ReplicaStep,
-)
-from malachi_model.checker.cases.machine import written_args
+from malachi_model.checker.cases.kinds import AnyStep, Broken, CallCase, Heading, Plane
+from malachi_model.checker.cases.transcripts import APPLIED, Played, Transcript
 from malachi_model.checker.cluster.members import Member
-from malachi_model.checker.cluster.trace import Called, Entry, Exchanged, Run, Snapshot, Stored
-from malachi_model.checker.conform.scenarios import around, scenario_of
+from malachi_model.checker.cluster.trace import Run
+from malachi_model.checker.conform.scenarios import scenario_of
 from malachi_model.checker.conform.shrinking import Shrinker
+from malachi_model.checker.invariants.subjects import effects_of, heard_in, is_unanswered
 from malachi_model.checker.protocol.calls import CALLS
-from malachi_model.checker.protocol.environment import KINDS, CommandAnswer, ReplicateEffect
-from malachi_model.checker.protocol.forms import SEGMENT, form_of
-from malachi_model.checker.protocol.recorded import ARGUMENTS, answer, write_args
-from malachi_model.checker.protocol.terms import MalformedError, Term
+from malachi_model.checker.protocol.events import Event
+from malachi_model.checker.protocol.recorder import AnyEvent, OuterEvent
+from malachi_model.checker.protocol.terms import MalformedError
 from malachi_model.spec.freedoms import READS
-from malachi_model.spec.replies import Appended, Eof, Failed, Planned
+from malachi_model.spec.replies import Appended
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Record
 
-OF_REFRESH = frozenset({"take_journal", "replay_journal", "drop_stale_active_segments"})
-"""A case has one step for these and `put_cache`."""
-ANSWERING = frozenset({*READS.calls, "committed_offsets"})
-"""The calls that change nothing, and whose replies clients see."""
+IDLE = frozenset(name for name, call in CALLS.items() if call.is_query) - {
+    *READS.calls,
+    *("committed_offsets", "active_roll"),
+}
+"""The calls that change nothing, and whose replies neither clients nor stores see."""
 
 
-def case_of(run: Run, about: str, clause: str, steps: tuple[AnyStep, ...]) -> CallCase:
-    """A case of these steps in the world of a run."""
+def _case(run: Run, heading: Heading, played: Iterable[Played], *, has_replicas: bool) -> CallCase:
     world, ring = run.begun, run.begun.authority.ring
     tokens = tuple((vnode, token) for token, vnode in ring) if len(ring) > 1 else None
-    is_bound = any(getattr(each, "call", "") == "bind_topic_policy" for each in steps)
+    is_bound = any(each.event.call == "bind_topic_policy" for each in run.events)
     plane = Plane(world.mode, tokens, dict(sorted(world.policies.items())) if is_bound else {})
-    return CallCase(Heading(f"cluster seed {run.schedule.seed}", about, (clause,)), plane, steps)
+    transcript = Transcript(heading.name, plane, has_replicas=has_replicas, is_exact=True)
+    with suppress(MalformedError):  # an implementation went its own way where it is free to
+        transcript.write(Played((), world.authority), [*played])
+    return transcript.case(heading)
+
+
+def _heading(run: Run, about: str, clause: str) -> Heading:
+    return Heading(f"cluster seed {run.schedule.seed}", about, (clause,))
 
 
 def case_of_departure(run: Run, member: Member) -> CallCase | None:
-    """The fewest steps on which `conform run` sees a frontend depart; none where it sees none."""
+    """Return the fewest steps on which `conform run` sees the mismatch; None if it sees none."""
     assert run.departure is not None, "a run of holes has a case of its own"
     found, bench = run.departure, member.bench()
-    about = f"{found.op}: {found.mismatch}"
+    *earlier, last = run.events[: run.events_until_departure]
+    played = [Played([*_seen_by(found.node, each.event)], each.after.plane) for each in earlier]
+    heading = _heading(run, f"{found.op}: {found.mismatch}", found.mismatch.clause)
+    case = _case(
+        run, heading, [*played, Played([last.event], last.after.plane)], has_replicas=False
+    )
 
     def fails(steps: tuple[AnyStep, ...]) -> bool:
         try:
-            scenario = scenario_of("cluster", case_of(run, about, found.mismatch.clause, steps))
+            scenario = scenario_of("cluster", replace(case, steps=steps))
         except MalformedError:
             return False
         finding = bench.play(scenario, scenario.steps, max(bench.welcome().level, "L2")).finding
         return finding is not None and finding.op == found.op
 
-    steps = tuple(steps_of_one(run, found.node, found.step))
-    if not fails(steps):
-        return None
-    return case_of(run, about, found.mismatch.clause, Shrinker(fails, 500).shrink(steps))
+    return (
+        replace(case, steps=Shrinker(fails, 500).shrink(case.steps)) if fails(case.steps) else None
+    )
 
 
-def steps_of_one(run: Run, node: str, last: int) -> Iterator[AnyStep]:
-    """The calls of one frontend, and what the others did to the control plane and the stores."""
-    # A departure in `take_journal` is shown by the refresh that it begins.
-    last += getattr(run.steps[last], "op", "") == "take_journal"
-    for at, step in enumerate(run.steps[: last + 1]):
-        if isinstance(step, Called) and step.node == node:
-            if at == last or not CALLS[step.op].is_query:
-                yield from steps_of_call(step, has_replicas=False)
-        elif isinstance(step, Snapshot):
-            yield around("snapshot", name=f"read {step.number}")
-        elif isinstance(step, Entry) and step.caller != node:
-            yield around("authority_command", command=step.command)
-        elif isinstance(step, Stored) and step.log and isinstance(step.reply, Appended):
-            where = {"segment": step.segment_id, "base_offset": step.log.start}
-            yield around("store_append", records=step.records, **where)
+def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
+    """Yield an event as one frontend has it: of another's call, only what it did around them."""
+    if not isinstance(event, Event):
+        yield event._replace(frontend="")
+    elif event.frontend == node:
+        yield from () if event.call in CALLS and CALLS[event.call].is_query else (event,)
+    else:
+        for command, reply in heard_in(event):
+            if reply == APPLIED or not is_unanswered(reply):
+                yield OuterEvent("authority_command", {"command": command})
+        for _, (sent,), reply in effects_of(event, "replicate"):
+            if isinstance(reply, Appended):
+                where = {"segment": sent.segment_id, "base_offset": sent.base_offset}
+                yield OuterEvent("store_append", {**where, "records": sent.records})
 
 
 def case_of_hole(run: Run) -> tuple[CallCase, Broken | None]:
-    """A whole run with each replica apart, and what `malachi-model run` finds broken in it."""
-    case = case_of(run, run.harm[0].text, run.harm[0].clause, tuple(steps_of_all(run)))
+    """Return a whole run with each replica apart, and what `malachi-model run` finds broken."""
+    played = (Played([it.event], it.after.plane) for it in run.events if it.event.call not in IDLE)
+    case = _case(
+        run, _heading(run, run.harm[0].text, run.harm[0].clause), played, has_replicas=True
+    )
     try:
         broken = run_calls(case).broken
-    except MalformedError:  # an implementation went its own way where it is free to
+    except MalformedError:
         return case, None
     first = next((each for each in broken if each.finding), next(iter(broken), None))
     return (replace(case, steps=case.steps[: first.step]) if first else case), first
-
-
-def steps_of_all(run: Run) -> Iterator[AnyStep]:
-    """Every step that changes something, or reads records or positions."""
-    batches: dict[int, tuple[str, int]] = {}
-    for at, step in enumerate(run.steps):
-        if isinstance(step, Called) and (step.op in ANSWERING or not CALLS[step.op].is_query):
-            sent = step.reply.dispatches if isinstance(step.reply, Planned) else ()
-            batches |= {id(each): (f"plan {at}", item) for item, each in enumerate(sent)}
-            for each in steps_of_call(step, has_replicas=True):
-                yield replace(each, keep=f"plan {at}" if sent else None)
-        elif isinstance(step, Snapshot):
-            yield around("snapshot", name=f"read {step.number}")
-        elif isinstance(step, Entry) and not step.caller:
-            yield around("authority_command", command=step.command)
-        elif isinstance(step, Stored) and step.dispatch:
-            answers: dict[str, Term] = {"replicate": {"reaches": [*sorted(step.reached)]}}
-            yield MessageStep("deliver", *batches[id(step.dispatch)], again=True, answers=answers)
-        elif isinstance(step, Stored) and not step.records:
-            yield step_of_store(step, is_expired=is_expired(run, at, step))
-
-
-def is_expired(run: Run, at: int, step: Stored) -> bool:
-    """Whether a copy is removed because its segment was deleted."""
-    entries = (each.command for each in reversed(run.steps[:at]) if isinstance(each, Entry))
-    tags = (each.tag for each in entries if getattr(each, "segment_id", None) == step.segment_id)
-    return step.log is None and "delete_segment" in tags
-
-
-def step_of_store(step: Stored, *, is_expired: bool) -> AnyStep:
-    """A copy is fenced, made, cut or removed."""
-    segment = SEGMENT.encode(step.segment_id)
-    if step.name == "fence":
-        return ReplicaStep(step.broker, segment, fenced=True)
-    if is_expired:
-        return around("store_drop", segment=step.segment_id)
-    records = form_of(tuple[Record, ...]).encode(step.log.records if step.log else ())
-    return ReplicaStep(step.broker, segment, holds=records or 0)
-
-
-def steps_of_call(step: Called, *, has_replicas: bool) -> Iterator[CallStep]:
-    """A call, with the answers that a case would not give by itself."""
-    if step.op == "put_cache" and step.read:
-        given = {"snapshot": f"read {step.read.number}", "unreachable": step.args["unreachable"]}
-        yield CallStep(step.node, "refresh", written_args("refresh", given))
-    elif step.op == "domain_violations_over":
-        yield CallStep(step.node, "domain_violations", {"over": "authority"})
-    elif step.op not in OF_REFRESH:
-        said: dict[str, list[Term]] = {}
-        for each in step.effects:
-            said.setdefault(KINDS[type(each.effect)], []).append(answer_to(each, has_replicas))
-        answers = {kind: some for kind, some in said.items() if some != ["ok"] * len(some)}
-        yield CallStep(step.node, step.op, write_args(ARGUMENTS[step.op], step.args), answers)
-
-
-def answer_to(one: Exchanged, has_replicas: bool) -> Term:
-    """How a case says what became of an effect."""
-    reply = one.answer.reply if isinstance(one.answer, CommandAnswer) else one.answer
-    if isinstance(one.effect, ReplicateEffect):
-        if not has_replicas:
-            return {"reply": answer(reply)}  # a step of its own stores the batch
-        if not isinstance(reply, Failed) or reply.reason == "no_quorum":
-            return {"reaches": [*sorted(one.reached)]}
-    if isinstance(reply, Failed):
-        return {"error": reply.reason, "done": one.is_done}
-    return "eof" if reply == Eof() and not has_replicas else "ok"

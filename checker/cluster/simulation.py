@@ -19,10 +19,10 @@ from malachi_model.checker.invariants.harm import INVARIANTS, broken_by
 from malachi_model.checker.invariants.observer import History, observe
 from malachi_model.checker.protocol.calls import Answered, Arguments, Call
 from malachi_model.checker.protocol.environment import commanded, world_of
-from malachi_model.checker.protocol.events import Functions, routed
+from malachi_model.checker.protocol.events import Functions
 from malachi_model.checker.protocol.rules import RAFT, REFERENCE
 from malachi_model.checker.system import producing
-from malachi_model.checker.system.cluster import Cluster
+from malachi_model.checker.system.events import Traced
 from malachi_model.checker.system.scripts import task_of
 from malachi_model.checker.system.settings import UNRELIABLE
 from malachi_model.checker.system.state import OTHER, POLICIES, TOPIC, Setup, Task, racks_named
@@ -112,7 +112,7 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
     )
 
 
-class Simulation(Cluster):
+class Simulation(Traced):
     """One run while it is played."""
 
     def __init__(
@@ -121,7 +121,7 @@ class Simulation(Cluster):
         blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
         setup, mode = setup_of(schedule, blank), schedule.shape.mode
         *parts, history = first_parts(setup)
-        super().__init__(setup, routed(RAFT if mode == "raft" else REFERENCE, self._make), parts)
+        super().__init__(setup, RAFT if mode == "raft" else REFERENCE, parts)
         self.history: History = history
         self._configuration = configuration_of(setup)
         self.world = world_of(mode, setup.ring, POLICIES)
@@ -149,6 +149,7 @@ class Simulation(Cluster):
     def close_down(self) -> None:
         """End the run, and drop what refers back to the simulation: that saves a collection."""
         self.run.judged["acknowledged"] = len(self.history.acknowledged)
+        self.run.events = self.events
         self.rules, self._queue = REFERENCE, []
 
     # Time
@@ -340,7 +341,8 @@ class Simulation(Cluster):
         dropped = [step._replace(name="drop", log=None)] if is_replaced else []
         return [*dropped, step, *([step._replace(name="fence")] if is_closed else [])]
 
-    def _make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
+    def make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
+        """Make a call on the implementation behind the acting frontend, and judge it."""
         node = self.nodes[self.name]
         read = self._reads.pop(id(args["view"]), (None, None))[1] if "view" in args else None
         node.incarnation, self._is_in_call = self.incarnation, True
@@ -350,6 +352,8 @@ class Simulation(Cluster):
             return node.call(self, call.name, front, args, functions, read)
         finally:
             self._is_in_call = False
+            if self.run.departure and not self.run.events_until_departure:
+                self.run.events_until_departure = len(self.events) + 1
             if self._coverage is not None:
                 self._coverage.called(node.name, is_query=call.is_query)
 

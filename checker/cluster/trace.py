@@ -10,6 +10,7 @@ from malachi_model.checker.invariants.facts import Fact
 from malachi_model.checker.judge.logs.calls import Mismatch
 from malachi_model.checker.protocol.calls import Arguments
 from malachi_model.checker.protocol.environment import Effect, World
+from malachi_model.checker.system.events import Happened
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import Command
@@ -143,6 +144,10 @@ class Run:
     begun: World
     blank: Frontend
     steps: list[Step] = field(default_factory=list)
+    events: list[Happened] = field(default_factory=list)
+    """The same as invariants take it."""
+    events_until_departure: int = 0
+    """How many of them there are up to the one with the departure."""
     seen: list[Seen] = field(default_factory=list)
     """What `Clients` makes a client history of."""
     acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)

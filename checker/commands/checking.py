@@ -92,10 +92,10 @@ def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scop
 
 def leaving_out(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     """The same scopes, which some invariants do not judge."""
-    from malachi_model.checker.world.invariants import known_laws  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
     from malachi_model.checker.world.seeding import built_without, names_of  # noqa: PLC0415 - slow to import
 
-    known = set(known_laws())
+    known = set(all_invariants())
     if not known.issuperset(laws):
         known.update(*(names_of(scope.build()) for scope in scopes))
     for law in laws:

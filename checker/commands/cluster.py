@@ -346,7 +346,9 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
         yield from details_of(each, "conform run --scenarios")
     for each in report["holes"]:
         runs = counted(each["runs"], "run")
-        yield f"HOLE OF THE PROTOCOL: every call is allowed, and clients are harmed ({runs})"
+        is_unharmed = each["harm"]["kind"] == each["harm"]["invariant"]
+        what = "an invariant is broken" if is_unharmed else "clients are harmed"
+        yield f"HOLE OF THE PROTOCOL: every call is allowed, and {what} ({runs})"
         yield from details_of(each, "run")
     yield from report["unjudged"]
     reached = report["coverage"]
@@ -380,7 +382,8 @@ def details_of(failure: dict[str, Any], command: str) -> Iterator[str]:
     yield from (f"  {line}" for line in failure["story"])
     if harm := failure["harm"]:
         clause = harm["clause"] and f" [{harm['clause']}]"
-        yield f"  Harm, {harm['kind']}{clause}: {harm['text']}"
+        word = "Broken" if harm["kind"] == harm["invariant"] else "Harm"
+        yield f"  {word}, {harm['kind']}{clause}: {harm['text']}"
     else:
         yield "  No harm to clients was seen; other seeds may show some."
     if finding := failure.get("finding"):

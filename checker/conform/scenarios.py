@@ -16,16 +16,11 @@ from malachi_model.checker.cases.kinds import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.cases.machine import Called, options_of, written_args
 from malachi_model.checker.cases.traces import case_of_recording
 from malachi_model.checker.conform.steps import (
-    Append,
     Call,
-    Drop,
-    Fence,
     Fork,
     Load,
     Look,
-    Remember,
     Step,
-    Tell,
     ViewOf,
 )
 from malachi_model.checker.protocol.calls import PROFILES, Profile, opened_with
@@ -34,9 +29,14 @@ from malachi_model.checker.protocol.forms import form_of
 from malachi_model.checker.protocol.operations import OPERATIONS
 from malachi_model.checker.protocol.recorded import ARGUMENTS, write_args
 from malachi_model.checker.protocol.recorded import answer as written_reply
+from malachi_model.checker.protocol.recorder import OuterEvent
 from malachi_model.checker.protocol.terms import MalformedError, Term
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
+
+BY_OTHERS = frozenset(
+    {"snapshot", "authority_command", "store_append", "store_force", "store_fence", "store_drop"}
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,7 @@ def played(called: Iterable[Called]) -> Iterator[Step]:
         yield from steps_of(last[one.frontend] if one.call == "restart" else one)
 
 
-def steps_of(called: Called) -> Iterator[Step]:  # noqa: C901, PLR0912 # one case for each call
+def steps_of(called: Called) -> Iterator[Step]:
     """The steps that one call of a case stands for. What is about no broker stands for none."""
     broker, args = called.frontend, called.args
     match called.call:
@@ -117,17 +117,8 @@ def steps_of(called: Called) -> Iterator[Step]:  # noqa: C901, PLR0912 # one cas
         case "put_cache":
             view = ViewOf(None, args["blank"])
             yield Call(broker, "put_cache", {"view": view, "unreachable": args["unreachable"]})
-        case "snapshot":
-            yield Remember(args["name"])
-        case "authority_command":
-            yield Tell(args["command"])
-        case "store_append" | "store_force":
-            is_forced = called.call == "store_force"
-            yield Append(args["segment"], args["base_offset"], args["records"], is_forced)
-        case "store_fence":
-            yield Fence(args["segment"], args["start_offset"])
-        case "store_drop":
-            yield Drop(args["segment"])
+        case name if name in BY_OTHERS:
+            yield OuterEvent(name, args)
         case "domain_violations" if args["over"] is not None:
             yield Call(broker, "domain_violations_over", {"view": ViewOf()})
         case "domain_violations":
@@ -233,17 +224,8 @@ def written(step: Step) -> Iterator[CallStep]:
     match step:
         case Call():
             yield called(step)
-        case Tell(command):
-            yield around("authority_command", command=command)
-        case Remember(name):
-            yield around("snapshot", name=name)
-        case Append(segment, base, records, is_forced):
-            name = "store_force" if is_forced else "store_append"
-            yield around(name, segment=segment, base_offset=base, records=records)
-        case Fence(segment, base):
-            yield around("store_fence", segment=segment, start_offset=base)
-        case Drop(segment):
-            yield around("store_drop", segment=segment)
+        case OuterEvent(call, args):
+            yield CallStep("f1", call, written_args(call, args))
         case Load() | Fork() | Look():
             raise UnwritableError("a case begins with a broker that is opened")
 

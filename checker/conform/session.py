@@ -14,16 +14,11 @@ from malachi_model.checker.conform.oracles import OracleAnswers, Question, Unask
 from malachi_model.checker.conform.outcomes import Finding, clause_of_state, nearest
 from malachi_model.checker.conform.state import written, written_text
 from malachi_model.checker.conform.steps import (
-    Append,
     Call,
-    Drop,
-    Fence,
     Fork,
     Load,
     Look,
-    Remember,
     Step,
-    Tell,
     ViewOf,
     WorldOfRun,
 )
@@ -33,6 +28,7 @@ from malachi_model.checker.protocol.calls import Arguments
 from malachi_model.checker.protocol.codecs import Codec, Memoized
 from malachi_model.checker.protocol.environment import World
 from malachi_model.checker.protocol.operations import OPERATIONS, Operation
+from malachi_model.checker.protocol.recorder import OuterEvent
 from malachi_model.checker.protocol.terms import MalformedError, Term
 from malachi_model.checker.protocol.values import codec_of
 from malachi_model.reference.frontend import Frontend
@@ -135,7 +131,7 @@ class Session:
                 return self._fork(step)
             case Look():
                 return self._judge_state(step.broker, "")
-            case Tell() | Remember() | Append() | Fence() | Drop():
+            case OuterEvent():
                 self._outside.take(step)
                 return None
 

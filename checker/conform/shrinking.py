@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
-from malachi_model.checker.conform.steps import Append, Call, Step
+from malachi_model.checker.conform.steps import Call, Step
 from malachi_model.checker.protocol.codecs import Memoized
+from malachi_model.checker.protocol.recorder import OuterEvent
 from malachi_model.spec.vocabulary import Record
 
 Item = TypeVar("Item")
@@ -91,9 +92,9 @@ def forms(step: Step) -> Iterator[Step]:
             for name, value in step.args.items():
                 for simpler in simpler_values(value):
                     yield replace(step, args={**step.args, name: simpler})
-        case Append():
-            for fewer in simpler_values(step.records):
-                yield replace(step, records=fewer)
+        case OuterEvent(call, {"records": records} as args):
+            for fewer in simpler_values(records):
+                yield OuterEvent(call, {**args, "records": fewer})
         case _:
             return
 

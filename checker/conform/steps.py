@@ -8,11 +8,11 @@ from malachi_model.checker.conform.logged_views import log_of
 from malachi_model.checker.protocol import environment as world
 from malachi_model.checker.protocol.codecs import Memoized
 from malachi_model.checker.protocol.environment import Fault, World
+from malachi_model.checker.protocol.recorder import OuterEvent
 from malachi_model.checker.protocol.values import LoggedView, blanked
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.commands import Command
-from malachi_model.spec.vocabulary import Millis, Offset, Record, SegmentId, VnodeId
+from malachi_model.spec.vocabulary import Millis, VnodeId
 
 EPOCH = Millis(0)
 
@@ -38,45 +38,9 @@ class Call:
     now: Millis = EPOCH
 
 
-@dataclass(frozen=True, slots=True)
-class Tell:
-    """Somebody else's command to the control plane."""
-
-    command: Command
-    now: Millis = EPOCH
-
-
-@dataclass(frozen=True, slots=True)
-class Remember:
-    """The control plane is remembered: a read of it that lands later."""
-
-    name: str
-
-
-@dataclass(frozen=True, slots=True)
-class Append:
-    """Somebody else's batch at a store."""
-
-    segment: SegmentId
-    base: Offset
-    records: tuple[Record, ...]
-    is_forced: bool = False
-    """Whether it passes the latch by, as a copy that came back may."""
-
-
-@dataclass(frozen=True, slots=True)
-class Fence:
-    """A store is closed."""
-
-    segment: SegmentId
-    base: Offset
-
-
-@dataclass(frozen=True, slots=True)
-class Drop:
-    """A store is gone, with its latch."""
-
-    segment: SegmentId
+def by_others(call: str, /, **args: object) -> OuterEvent:
+    """Return what somebody else does, by the name and the arguments that a case has for it."""
+    return OuterEvent(call, args)
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +66,7 @@ class Look:
     broker: str
 
 
-Step = Call | Tell | Remember | Append | Fence | Drop | Load | Fork | Look
+Step = Call | OuterEvent | Load | Fork | Look
 
 
 Views = tuple[View, LoggedView]
@@ -118,8 +82,8 @@ class WorldOfRun:
 
     def take(self, step: Step) -> None:
         """What somebody else does. A call of a broker is not played here."""
-        if isinstance(step, Remember):
-            self._remembered[step.name] = shown_by(self.world)
+        if isinstance(step, OuterEvent) and step.call == "snapshot":
+            self._remembered[step.args["name"]] = shown_by(self.world)
         else:
             self.world = played(self.world, step)
 
@@ -146,14 +110,15 @@ def played(begun: World, step: Step) -> World:
     to the last object, so that what one of them took is known to the next.
     """
     match step:
-        case Tell(command, now):
-            return world.tell(begun, command, now)[0]
-        case Append(segment, base, records, is_forced):
-            return world.append_at(begun, segment, base, records, is_forced=is_forced)[0]
-        case Fence(segment, base):
-            return world.fence_at(begun, segment, base)[0]
-        case Drop(segment):
-            return world.drop_at(begun, segment)
+        case OuterEvent("authority_command", args):
+            return world.tell(begun, args["command"], EPOCH)[0]
+        case OuterEvent("store_append" | "store_force" as call, args):
+            batch = args["segment"], args["base_offset"], args["records"]
+            return world.append_at(begun, *batch, is_forced=call == "store_force")[0]
+        case OuterEvent("store_fence", args):
+            return world.fence_at(begun, args["segment"], args["start_offset"])[0]
+        case OuterEvent("store_drop", args):
+            return world.drop_at(begun, args["segment"])
         case _:
             return begun
 

@@ -12,14 +12,11 @@ from typing import Any, Literal, TypeVar
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.state import BLANK
 from malachi_model.checker.conform.steps import (
-    Append,
     Call,
-    Fence,
-    Remember,
     Step,
-    Tell,
     ViewOf,
     WorldOfRun,
+    by_others,
 )
 from malachi_model.checker.conform.ways import Asked, foreseen
 from malachi_model.checker.protocol.calls import PROFILES, Kind, Profile
@@ -380,7 +377,9 @@ def a_fence_answered(walker: Walker, broker: str) -> Drawn:
     """A roll and what its fence answered, mostly of a store that was just closed."""
     roll = walker.roll(broker)
     if walker.mostly():
-        walker.take(Fence(roll.segment_id, roll.start_offset))
+        walker.take(
+            by_others("store_fence", segment=roll.segment_id, start_offset=roll.start_offset)
+        )
     end = walker.end_of(roll.segment_id, roll.start_offset)
     if walker.rarely():
         end = Offset(end + 1)
@@ -543,14 +542,24 @@ def profiles_of(kind: WalkKind) -> frozenset[Profile]:
 def a_past(walker: Walker) -> None:
     """A topic with ranges that were split and merged, and segments that were closed."""
     chance, topic = walker.chance, TopicName("t")
-    walker.take(Tell(commands.CreateTopic(topic, chance.choice((1, 2, 3)))))
+    walker.take(
+        by_others(
+            "authority_command", command=commands.CreateTopic(topic, chance.choice((1, 2, 3)))
+        )
+    )
     for _ in range(chance.choice((0, 1, 2, 3))):
         some_segments(walker)
         active = walker.active_ranges()
         if len(active) > 1 and walker.evenly():
-            walker.take(Tell(commands.MergeRanges(*chance.sample(active, 2))))
+            walker.take(
+                by_others(
+                    "authority_command", command=commands.MergeRanges(*chance.sample(active, 2))
+                )
+            )
         else:
-            walker.take(Tell(commands.SplitRange(chance.choice(active))))
+            walker.take(
+                by_others("authority_command", command=commands.SplitRange(chance.choice(active)))
+            )
     some_segments(walker)
 
 
@@ -562,15 +571,29 @@ def some_segments(walker: Walker) -> None:
     for number in range(chance.choice((0, 1, 2, 3))):
         segment_id = SegmentId(range_id, Sequence(number))
         replicas = walker.some_brokers()
-        walker.take(Tell(commands.RegisterSegment(range_id, segment_id, replicas, start)))
-        walker.take(Append(segment_id, start, walker.records()))
+        walker.take(
+            by_others(
+                "authority_command",
+                command=commands.RegisterSegment(range_id, segment_id, replicas, start),
+            )
+        )
+        walker.take(
+            by_others(
+                "store_append", segment=segment_id, base_offset=start, records=walker.records()
+            )
+        )
         stored = walker.end_of(segment_id, start) - start
         length = Count(chance.choice((0, stored, stored, max(0, stored - 1))))
         size = ByteSize(40 * length)
-        walker.take(Tell(commands.SealSegment(segment_id, length, size, walker.now)))
+        walker.take(
+            by_others(
+                "authority_command",
+                command=commands.SealSegment(segment_id, length, size, walker.now),
+            )
+        )
         start = Offset(start + length)
         if chance.randrange(4) == 0:
-            walker.take(Tell(commands.DeleteSegment(segment_id)))
+            walker.take(by_others("authority_command", command=commands.DeleteSegment(segment_id)))
 
 
 def called(walker: Walker, op: str) -> None:
@@ -647,12 +670,17 @@ def around(walker: Walker) -> None:
     match walker.chance.randrange(5):
         case 0:
             name = walker.chance.choice(("early", "late"))
-            walker.take(Remember(name))
+            walker.take(by_others("snapshot", name=name))
             walker.remembered.add(name)
         case 1:
-            walker.take(Fence(*walker.segment_and_start()))
+            segment, start = walker.segment_and_start()
+            walker.take(by_others("store_fence", segment=segment, start_offset=start))
         case 2:
             segment, start = walker.segment_and_start()
-            walker.take(Append(segment, start, walker.records()))
+            walker.take(
+                by_others(
+                    "store_append", segment=segment, base_offset=start, records=walker.records()
+                )
+            )
         case _:
-            walker.take(Tell(walker.command()))
+            walker.take(by_others("authority_command", command=walker.command()))

@@ -109,6 +109,8 @@ def keep_exported(folder: Path, stem: str, exported: "Exported", *, has_defect: 
     A defect is not in the calls: they say what a broker without it answers.
     """
     write_file(folder / f"{stem}.itf.json", exported.states, parents=True)
+    if exported.case is not None:
+        write_file(folder / f"{stem}.calls.toml", exported.case, parents=True)
     if exported.calls is None:
         complain(f"{stem} is not written as calls: {exported.why_not}")
         return

@@ -15,6 +15,7 @@ from dataclasses import replace
 from functools import cache
 from typing import TYPE_CHECKING, cast
 
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import REFERENCE, Rules
 from malachi_model.checker.prove import pages
 from malachi_model.checker.prove.paths import Draw
@@ -26,6 +27,7 @@ from malachi_model.checker.prove.proving import (
     Obligation,
     Taken,
     claim,
+    claims_by_table,
     clause_of,
     front_claims,
     laws_in,
@@ -35,8 +37,14 @@ from malachi_model.checker.prove.proving import (
     steps_of,
 )
 from malachi_model.checker.prove.states import FORMS, Entries, StateDrawer, entries_of, listing
-from malachi_model.checker.world.behaviours.parts import BROKERS, RANGE, Reading, segment_of
-from malachi_model.checker.world.projection import listing_of, seen_by, stored_in
+from malachi_model.checker.world.behaviours.parts import (
+    BROKERS,
+    RANGE,
+    Reading,
+    listing_of,
+    segment_of,
+    stored_in,
+)
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command, RegisterSegment, SealSegment
 from malachi_model.spec.laws import producing, refreshing, rolling, supporting
@@ -181,9 +189,10 @@ def replaying(rules: Rules, drawer_of: Drawers) -> Obligation:
         read = drawer.seen("f1.read", entries)
         front = replace(drawer.front("f1", entries, floors=False), journal=commands)
         before: dict[str, Hashable] = {"control": view, "f1": front, "f1.read": Reading(0, read)}
-        after = rules.install(front, read)
+        calls = Recorder(rules)
+        after = calls.install(front, read)
         law = refreshing.a_refresh_replays_what_was_commanded_since_the_read
-        claims = (claim(law, listing_of(read), seen_by(front), seen_by(after)),)
+        claims = tuple(claims_by_table(calls, law))
         yield Taken("f1 installs what it read", before, before | {"f1": after}, claims)
 
     return stage
@@ -258,21 +267,17 @@ def pacing(rules: Rules, drawer_of: Drawers) -> Obligation:
         entries = entries_of(drawer.control())
         front = drawer.front("f1", entries, floors=False)
         now, window = Millis(draw.integer("now")), Millis(draw.integer("window"))
-        seen = seen_by(front)
-        after, sent = rules.fences_to_send(front, now, window)
-        due = rolling.an_owed_roll_is_due_again_past_its_window
-        claims = [claim(due, seen, bool(sent), now, window)]
-        if sent:
-            again = rolling.a_fence_is_sent_at_once_and_again_only_past_the_window
-            claims += [
-                claim(again, seen, now, window),
-                claim(rolling.a_sent_fence_is_marked, seen_by(after), now),
-            ]
-        awaited = front.fencing.get(RANGE)
-        if awaited is not None:
-            is_awaited = rules.is_awaiting_fence(front, RANGE, awaited.segment_id, now, window)
-            law = rolling.a_fence_is_awaited_only_inside_its_window
-            claims.append(claim(law, seen, is_awaited, now, window))
+        calls = Recorder(rules)
+        after, _ = calls.fences_to_send(front, now, window)
+        if (awaited := front.fencing.get(RANGE)) is not None:
+            calls.is_awaiting_fence(front, RANGE, awaited.segment_id, now, window)
+        claims = claims_by_table(
+            calls,
+            rolling.an_owed_roll_is_due_again_past_its_window,
+            rolling.a_fence_is_sent_at_once_and_again_only_past_the_window,
+            rolling.a_sent_fence_is_marked,
+            rolling.a_fence_is_awaited_only_inside_its_window,
+        )
         yield Taken("time passes", {"f1": front}, {"f1": after}, tuple(claims))
 
     return stage

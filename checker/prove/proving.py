@@ -25,12 +25,17 @@ on the same unknowns, and if it is false on any way through it, the solver has i
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from inspect import isfunction
 from itertools import combinations
 from types import ModuleType
 from typing import cast
 
+from malachi_model.checker.invariants.bindings import bindings_of
+from malachi_model.checker.invariants.projection import seen_by
+from malachi_model.checker.invariants.states import State
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.prove.paths import Draw, Explorer, Given, drawing
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
@@ -42,22 +47,24 @@ from malachi_model.checker.prove.states import (
     StepState,
     with_any_batch,
 )
-from malachi_model.checker.search.model import Model, Outcome, Parts, Step, StepLaw
+from malachi_model.checker.search.model import After, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.world.behaviours.model import model_of
 from malachi_model.checker.world.behaviours.parts import (
+    RANGE,
     Answered,
     Copies,
     Fence,
     Reading,
     Sent,
+    listing_of,
     segment_of,
+    stored_in,
 )
 from malachi_model.checker.world.behaviours.settings import World
-from malachi_model.checker.world.projection import closing_in, listing_of, seen_by, stored_in
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import encoded_size
 from malachi_model.reference.vnodes import View
-from malachi_model.spec.laws import producing, ranges, rolling, supporting
+from malachi_model.spec.laws import producing, ranges, refreshing, rolling, supporting
 from malachi_model.spec.premises import Judgement, clause_cited
 from malachi_model.spec.replies import Appended, Sealed
 from malachi_model.spec.truth import Acknowledged, Listing, Stored
@@ -107,6 +114,14 @@ def claim(law: Judgement, *shown: object) -> Claim:
     return Claim(law.__name__, clause_of(law), lambda: law(*shown))
 
 
+def claims_by_table(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
+    """Yield that each invariant holds of some calls of a frontend, as the table shows them."""
+    for invariant in invariants:
+        binding = bindings_of(invariant)[-1]
+        holds = partial(binding.holds_in, calls.events, State())
+        yield Claim(invariant.__name__, clause_of(invariant), holds)
+
+
 def step_claims(
     step: Step, laws: tuple[StepLaw, ...], before: Parts, after: Parts
 ) -> Iterator[Claim]:
@@ -122,8 +137,8 @@ def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> It
         case "plan" | "open" if isinstance(sent := after[step.writes[1]], Sent):
             name = step.writes[0]
             was, now = cast("Frontend", before[name]), cast("Frontend", after[name])
-            seen = seen_by(now)
-            yield claim(supporting.a_plan_tallies_what_it_sends, seen_by(was), size, seen)
+            seen = seen_by(now, RANGE)
+            yield claim(supporting.a_plan_tallies_what_it_sends, seen_by(was, RANGE), size, seen)
             yield claim(supporting.a_full_head_owes_a_roll, now.options.segment_max_bytes, seen)
             yield claim(supporting.a_batch_is_planned_below_the_counter, sent.dispatch, seen)
         case "record" | "record unheard":
@@ -133,7 +148,7 @@ def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> It
             yield claim(
                 supporting.a_recorded_seal_has_the_bytes_of_the_answer,
                 known,
-                closing_in(fence),
+                fence.closing,
                 listed,
             )
         case _:
@@ -219,7 +234,7 @@ def front_claims(front: Frontend, listed: Listing) -> Iterator[Claim]:
 
 
 def _of_front(law: Judgement, front: Frontend, listed: Listing) -> Callable[[], bool]:
-    return lambda: law(seen_by(front), listed)
+    return lambda: law(seen_by(front, RANGE), listed)
 
 
 def view_claims(view: View) -> Iterator[Claim]:
@@ -249,7 +264,7 @@ def _message_claims(after: Parts) -> Iterator[Claim]:
         if isinstance(value, Fence) and value.closed is not None:
             yield claim(
                 supporting.an_answered_fence_tells_the_latch_of_its_primary,
-                closing_in(value),
+                value.closing,
                 _stored(after, value.roll.segment_id.seq),
             )
         if (batch := placed.get(name)) and _knows_copies(after, batch):
@@ -366,7 +381,9 @@ def bounds_for(segments: int) -> World:
 
 def model_for(rules: Rules, segments: int) -> Model:
     """That world, run by these rules. Nobody keeps a journal: see what is cut."""
-    return model_of("prove", bounds_for(segments), rules)
+    model = model_of("prove", bounds_for(segments), rules)
+    vacuous = refreshing.the_journal_takes_what_changed_the_view.__name__
+    return replace(model, step_laws=tuple(it for it in model.step_laws if it.name != vacuous))
 
 
 def steps_of(model: Model) -> tuple[Step, ...]:
@@ -405,7 +422,10 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
 
 
 def _after(before: Parts, step: Step, outcome: Outcome) -> Parts:
-    return {**before, **dict(zip(step.writes, outcome.values, strict=True))}
+    after = After(before)
+    after.update(zip(step.writes, outcome.values, strict=True))
+    after.outcome = outcome
+    return after
 
 
 def work(

@@ -23,10 +23,15 @@ from typing import (
     cast,
 )
 
+from malachi_model.checker.invariants.projection import (
+    Remembering,
+    listing_in,
+    seen_by,
+    segments_in,
+)
 from malachi_model.checker.prove.integers import is_unknown, value_of
 from malachi_model.checker.prove.paths import Draw, current
 from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
-from malachi_model.checker.world.projection import Remembering, listing_of, seen_by
 from malachi_model.reference import store
 from malachi_model.reference.controlplane import segments_of
 from malachi_model.reference.frontend import Frontend
@@ -226,6 +231,7 @@ class LazySeen:
 MEASURED = (
     "malachi_model.reference.",
     "malachi_model.spec.",
+    "malachi_model.checker.invariants.",
     "malachi_model.checker.world.",
     "malachi_model.checker.prove.",
 )
@@ -241,7 +247,11 @@ UNMEASURED = frozenset(
     }
 )
 """Those of them that hold no records. What their functions keep is the same on every path."""
-KEEPING = ("malachi_model.checker.world.", "malachi_model.checker.prove.")
+KEEPING = (
+    "malachi_model.checker.invariants.",
+    "malachi_model.checker.world.",
+    "malachi_model.checker.prove.",
+)
 """The modules whose functions keep what they worked out of values with integers in them."""
 JUDGING = "malachi_model.spec.laws."
 """The modules that ask what a frontend would be like with another field."""
@@ -255,7 +265,7 @@ _LISTINGS: dict[int, tuple[View, Listing]] = {}
 MOST_LISTINGS = 1 << 10
 
 
-def listed(view: View) -> Listing:
+def listed(view: View, _topic: object = TOPIC) -> Listing:
     """What a view lists. All ids are known, so that no path decides anything on the way to it."""
     if type(view.vnodes) is not Map:
         # It is drawn when it is looked at, on each path for itself.
@@ -277,7 +287,7 @@ def seen_lazily(front: Frontend, _range_id: RangeId = RANGE) -> LazySeen:
     return LazySeen(front)
 
 
-INSTEAD: dict[object, object] = {seen_by: seen_lazily, listing_of: listed}
+INSTEAD: dict[object, object] = {seen_by: seen_lazily, segments_in: listed, listing_in: listed}
 """What is asked in the place of a function that keeps results."""
 
 

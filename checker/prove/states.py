@@ -25,11 +25,12 @@ from malachi_model.checker.world.behaviours.parts import (
     Fence,
     Reading,
     Sent,
+    listing_of,
     segment_of,
+    stored_in,
 )
 from malachi_model.checker.world.behaviours.producing import Producing
 from malachi_model.checker.world.behaviours.stepping import owner_of, with_owner
-from malachi_model.checker.world.projection import listing_of, stored_in
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.frontend import open as open_frontend

@@ -11,14 +11,14 @@ from dataclasses import dataclass, fields, is_dataclass, replace
 from functools import partial
 from typing import Any, SupportsIndex, TypeVar, cast
 
+from malachi_model.checker.invariants import projection
+from malachi_model.checker.invariants.projection import Remembering
 from malachi_model.checker.prove.integers import Atom, NotSymbolicError, atom_of, unknown
 from malachi_model.checker.prove.solving import Clause
 from malachi_model.checker.prove.stand_ins import Blob, Run, measured, measuring
 from malachi_model.checker.search.model import Limit, Model, Parts, Step
-from malachi_model.checker.world import projection
 from malachi_model.checker.world.behaviours.stepping import owner_of, with_owner
 from malachi_model.checker.world.kinds import Scope
-from malachi_model.checker.world.projection import Remembering
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.producing import RECORD_OVERHEAD
@@ -269,10 +269,10 @@ def _is_batch(owner: object) -> bool:
 @contextmanager
 def on_unknowns() -> Iterator[None]:
     """Until the block ends, count runs, keep no answers, and hold records in rows."""
-    shown, called, longer = projection.copy_of, Remembering.__call__, store.append_past_latch
+    called, longer = Remembering.__call__, store.append_past_latch
     with measuring():
-        replica = vars(projection)["shown"]
-        vars(projection)["copy_of"] = vars(projection)["shown"] = _in_rows(shown)
+        shown = projection.copy_of
+        vars(projection)["copy_of"] = _in_rows(shown)
         vars(store)["append_past_latch"] = _in_a_row(longer)
         Remembering.__call__ = _asked_again  # type: ignore[method-assign,assignment] # for now
         try:
@@ -280,7 +280,6 @@ def on_unknowns() -> Iterator[None]:
         finally:
             Remembering.__call__ = called  # type: ignore[method-assign] # as it was
             vars(store)["append_past_latch"] = longer
-            vars(projection)["shown"] = replica
             vars(projection)["copy_of"] = shown
 
 

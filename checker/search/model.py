@@ -22,6 +22,17 @@ class Outcome(NamedTuple):
     """The new values of the parts that the step writes, in the order it declares them."""
 
 
+class After(dict[str, Hashable]):
+    """The parts after a step, with the outcome that wrote them.
+
+    The search gives this to invariants of steps, so that they need not run the rule again to learn
+    what happened. They must accept any other `Parts` too.
+    """
+
+    __slots__ = ("outcome",)
+    outcome: Outcome
+
+
 Rule = Callable[..., Sequence[Outcome]]
 """Takes the values of the parts read, in order; answers no outcome where it is not enabled."""
 

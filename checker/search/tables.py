@@ -11,6 +11,7 @@ from typing import Any, Generic, NamedTuple, TypeVar, cast
 
 from malachi_model.checker.search.contract import Rechecks, blamed, call, check_contract, labels
 from malachi_model.checker.search.model import (
+    After,
     Goal,
     Law,
     Limit,
@@ -263,7 +264,7 @@ class Tables:
         self.fired[index] = True
         changes = self._changes(index, outcomes)
         if self._step_laws[index]:
-            self._judge(index, read_ids, arguments, changes)
+            self._judge(index, read_ids, arguments, changes, outcomes)
         if self.learned is not None:
             self.learned[index, read_ids] = changes
         return changes
@@ -362,12 +363,18 @@ class Tables:
         return said is True or truth(who, said)
 
     def _judge(
-        self, index: int, read_ids: Row, arguments: Sequence[Hashable], changes: Sequence[Change]
+        self,
+        index: int,
+        read_ids: Row,
+        arguments: Sequence[Hashable],
+        changes: Sequence[Change],
+        outcomes: Sequence[Outcome],
     ) -> None:
         step, judged, met = self.model.steps[index], self.judged, self.met
         before = dict(zip(step.reads, arguments))  # noqa: B905 - of one length; hot
         for number, change in enumerate(changes):
-            after = before.copy()
+            after = After(before)
+            after.outcome = outcomes[number]
             after.update(zip(step.writes, map(getitem, self._of_writes[index], change.ids)))  # noqa: B905
             for place, law in self._step_laws[index]:
                 judged[place] += 1

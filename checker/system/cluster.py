@@ -300,12 +300,16 @@ class Cluster:
         after, reply = self.rules.command(before, command)
         if after is not before and isinstance(command, commands.RegisterSegment):
             after = dated(after, command.segment_id, self.surroundings.now)
-        self.control = after
-        self.happenings.append(Applied(command, reply, caller, before, after))
+        self.enter(Applied(command, reply, caller, before, after))
         if after is not before and not isinstance(command, commands.CommitOffset):
             self.report(facts.Changed(is_known=bool(caller)))
             self._follow(command, before)
         return reply
+
+    def enter(self, applied: Applied) -> None:
+        """Move the control plane past a command."""
+        self.control = applied.after
+        self.happenings.append(applied)
 
     def _follow(self, command: Command, before: View) -> None:
         """Report what a command did. A topic takes the copies of its segments with it."""

@@ -5,7 +5,8 @@ from functools import partial
 from typing import Any
 
 from malachi_model.checker.protocol.rules import Rules
-from malachi_model.checker.search.model import Guard, Model, Outcome, Step
+from malachi_model.checker.search.model import Guard, Model, Outcome, Parts, Step
+from malachi_model.checker.system.events import Happened, events_of_task
 from malachi_model.checker.system.judging import JudgedRule, Way, invariants_of
 from malachi_model.checker.system.scripts import actors_of
 from malachi_model.checker.system.settings import Script
@@ -27,6 +28,19 @@ def scripted(name: str, script: Script, faults: int, rules: Rules) -> Model:
         step_laws=invariants_of(steps),
         bounds=script.in_words(faults),
     )
+
+
+def events_in(step: Step, before: Parts, label: str) -> list[Happened]:
+    """Return the events of the outcome of a step that has a label."""
+    assert isinstance(step.rule, JudgedRule), "it is a step of a script"
+    stepper: Stepper = step.rule.ways.args[0]  # type: ignore[attr-defined] # see `_steps`
+    values: list[Any] = [before[each] for each in step.reads]
+    place = [each.label for each in step.rule(*values)].index(label)
+    parts, fault_at = (
+        values[1 : len(stepper.setup.names)],
+        place + 1 if "faults" in step.writes else None,
+    )
+    return events_of_task(stepper.setup, stepper.rules, parts, values[0][0], fault_at)
 
 
 def unmet_faults(script: Script, faults: int, rules: Rules) -> dict[Task, set[str]]:

@@ -117,7 +117,7 @@ def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
 @act("F sends an unknown command")
 def send_unknown(cluster: Cluster) -> None:
     """Send what a later version of Malachi might."""
-    cluster.respond(_command(cluster, commands.OtherCommand("later")))
+    cluster.respond(_command(cluster, commands.OtherCommand('["later"]')))
 
 
 @act(f"F hears that the brokers are {BROKERS}")
@@ -151,6 +151,8 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
     else:
         split = vnodes.split_vnode if stage == "moves" else vnodes.begin_vnode_split
         cluster.control = split(view, *new)
+        for topic, _ in () if stage == "moves" else vnodes.topics_moving(view, *new):
+            cluster.enter(Applied(commands.BeginMigration(topic), Ok(), "", view, cluster.control))
     cluster.disturb()
     cluster.report(facts.Changed(is_known=False))
 
@@ -168,8 +170,8 @@ def hold_topic(cluster: Cluster, topic: TopicName, stage: str) -> None:
 def mark(cluster: Cluster, holder: VnodeId, command: commands.Command) -> None:
     """Send a command of a migration to one vnode."""
     before = cluster.control
-    cluster.control, reply = vnodes.submit_to(before, holder, command)
-    cluster.happenings.append(Applied(command, reply, "", before, cluster.control))
+    after, reply = vnodes.submit_to(before, holder, command)
+    cluster.enter(Applied(command, reply, "", before, after))
 
 
 @act("F is asked")

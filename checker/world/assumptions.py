@@ -10,9 +10,11 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from malachi_model.checker.inputs import shipped_toml
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.protocol.rules import Appending
 from malachi_model.checker.search.model import Model, Outcome, Step
 from malachi_model.checker.world.behaviours.parts import Sent
+from malachi_model.checker.world.behaviours.stepping import carried
 from malachi_model.checker.world.defects import FAULTS
 from malachi_model.checker.world.findings import finding_named
 from malachi_model.checker.world.seeding import judged_by, world_with
@@ -22,6 +24,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.maps import Map
+from malachi_model.spec.premises import events_of
 from malachi_model.spec.replies import Appended
 from malachi_model.spec.vocabulary import Broker, Offset, Record
 
@@ -137,9 +140,16 @@ def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1")
 def _by_the_other(step: Step) -> Callable[..., Outcomes]:
     def rule(*values: Hashable) -> Outcomes:
         found = step.rule(*values)
-        return [Outcome(f"{label}, says the other", after) for label, after in found]
+        return [carried(each, f"{each.label}, says the other", each.values) for each in found]
 
     return rule
+
+
+def without_refreshes(model: Model) -> Model:
+    """Return a model in which no read is installed, without the invariants of a refresh."""
+    every, words = all_invariants(), {"a refresh", "a refresh alone"}
+    kept = (each for each in model.step_laws if not {*events_of(every[each.name])} <= words)
+    return replace(model, step_laws=tuple(kept))
 
 
 def with_duplicates(model: Model) -> Model:
@@ -168,19 +178,23 @@ def _doubled(step: Step) -> Step:
     def rule(slot: Hashable, *values: Hashable) -> Outcomes:
         *read, copy = values
         found = step.rule(slot, *read)
-        alone = [Outcome(label, (*after, copy)) for label, after in found]
+        alone = [carried(each, each.label, (*each.values, copy)) for each in found]
         if not isinstance(slot, Sent) or slot.is_again or copy is not None:
             return alone
         unheard = replace(slot, is_again=True)
         return [
             *alone,
             *(
-                Outcome(f"{label}; it will arrive once more", (*after, slot))
-                for label, after in found
+                carried(each, f"{each.label}; it will arrive once more", (*each.values, slot))
+                for each in found
             ),
             *(
-                Outcome(f"{label}, unheard; it will arrive once more", (unheard, *after[1:], copy))
-                for label, after in found
+                carried(
+                    each,
+                    f"{each.label}, unheard; it will arrive once more",
+                    (unheard, *each.values[1:], copy),
+                )
+                for each in found
             ),
         ]
 
@@ -195,7 +209,9 @@ def _later(step: Step) -> Step:
         if not isinstance(copy, Sent):
             return []
         found = step.rule(copy, *values)
-        return [Outcome(f"{label}, once more", (None, *after[1:])) for label, after in found]
+        return [
+            carried(each, f"{each.label}, once more", (None, *each.values[1:])) for each in found
+        ]
 
     reads, writes = (_copy_of(step), *step.reads[1:]), (_copy_of(step), *step.writes[1:])
     return replace(
@@ -212,6 +228,7 @@ FUNCTIONS: Mapping[str, Callable[..., Any]] = {
         act_on_the_own_view,
         read_stays,
         with_second_coordinator,
+        without_refreshes,
         with_duplicates,
     )
 } | {each.function.__name__: each.function for each in FAULTS.values()}

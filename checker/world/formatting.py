@@ -3,12 +3,14 @@
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import fields
 
+from malachi_model.checker.invariants.projection import listing_in, seen_by
 from malachi_model.checker.protocol.rules import NOW
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.system.state import Surroundings
 from malachi_model.checker.world.behaviours.consuming import where
 from malachi_model.checker.world.behaviours.orders import in_words, segment_in_words
 from malachi_model.checker.world.behaviours.parts import (
+    RANGE,
     Answered,
     Consumer,
     Copies,
@@ -29,9 +31,10 @@ from malachi_model.checker.world.behaviours.parts import (
     Sent,
     Told,
     Troubles,
+    blocks_of,
+    listing_of,
     place,
 )
-from malachi_model.checker.world.projection import blocks_of, listing_in, listing_of, seen_by
 from malachi_model.reference.calling import Healing, PendingRead
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
@@ -243,7 +246,7 @@ of_calls = _formatted(_calls)
 
 
 def _frontend(name: str, front: Frontend) -> Words:
-    seen = seen_by(front)
+    seen = seen_by(front, RANGE)
     roll, awaited = seen.owed, seen.awaited
     yield f"{name} counter", seen.counter
     yield f"{name} head", "none" if seen.head is None else short(seen.head.id)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import accumulate
 
+from malachi_model.checker.invariants.projection import catalog_of, listing_in, seen_by
 from malachi_model.checker.search.model import Goal, Parts
 from malachi_model.checker.world.behaviours.losing import is_orphan
 from malachi_model.checker.world.behaviours.orders import Heal, Open
@@ -27,18 +28,13 @@ from malachi_model.checker.world.behaviours.parts import (
     Reads,
     Reshaping,
     Told,
+    blocks_of,
+    listing_of,
     past_of,
     segment_of,
 )
 from malachi_model.checker.world.behaviours.rules import PAST
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, World
-from malachi_model.checker.world.projection import (
-    blocks_of,
-    catalog_of,
-    listing_in,
-    listing_of,
-    seen_by,
-)
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
@@ -285,7 +281,9 @@ def a_store_holds_more_than_its_edge(view: View, copies: Copies | None) -> bool:
 def nobody_knows_an_open_segment(view: View, fronts: Fronts) -> bool:
     """[RNG-40] A registration was applied, and its answer lost."""
     head = active_segment(metadata_of(view, TOPIC), RANGE)
-    return head is not None and all(head[0] not in dict(seen_by(front).listing) for front in fronts)
+    return head is not None and all(
+        head[0] not in dict(seen_by(front, RANGE).listing) for front in fronts
+    )
 
 
 @goal(

@@ -5,18 +5,18 @@ from dataclasses import replace
 from functools import cache
 
 from malachi_model.checker.inputs import shipped_toml
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.world.behaviours.worlds import is_scripted
 from malachi_model.checker.world.defects import FAULTS
-from malachi_model.checker.world.invariants import known_laws
 from malachi_model.checker.world.kinds import Level
 from malachi_model.checker.world.scopes import SCOPES
 from malachi_model.checker.world.seeding import Defect, judged_by
 from malachi_model.spec.laws import harm
 
-HARMS = frozenset(name for name, law in known_laws().items() if law.__module__ == harm.__name__)
+HARMS = frozenset(name for name, law in all_invariants().items() if law.__module__ == harm.__name__)
 """The names of the invariants of harm."""
 
 CLIENT_SCOPES = tuple(

@@ -14,7 +14,6 @@ from malachi_model.checker.protocol.rules import Changes, Function, exchanged, i
 from malachi_model.checker.search.model import Law, Model, ProgressGoal, StepLaw
 from malachi_model.checker.world.behaviours.model import model_of
 from malachi_model.checker.world.behaviours.worlds import findings_in, rules_of, world_named
-from malachi_model.checker.world.invariants import judged
 
 Fault = TypeVar("Fault", bound=Function)
 CITED = re.compile(r"^\[[^]]+\] ")
@@ -39,8 +38,7 @@ def world_with(
     assert world is not None, f"{scope} names a world"
     chosen = replace(world, **settings)
     rules = exchanged(in_raft(rules_of(scope)) if is_raft else rules_of(scope), changes)
-    model = model_of(scope, chosen, rules, findings)
-    return judged(model, rules, {tempting}, findings) if tempting else model
+    return model_of(scope, chosen, rules, findings, [tempting])
 
 
 def judged_by(model: Model, laws: Collection[str]) -> Model:

@@ -181,7 +181,8 @@ def a_commit_that_is_answered_stands(asked: Asked, after: Catalog) -> bool:
     """[RNG-24] In each range that is active, at the position that it brought. (S31)"""
     committed = whole(after).committed
     return all(
-        committed[command.group, command.topic].get(range_id) == command.positions[range_id]
+        (command.group, command.topic) in committed
+        and committed[command.group, command.topic].get(range_id) == command.positions[range_id]
         for command, range_id in _answered(asked, after)
     )
 

@@ -6,10 +6,10 @@ from typing import Any, cast
 
 from malachi_model.checker.cases.calls import STAGES, Message, Run
 from malachi_model.checker.cases.files import inline
-from malachi_model.checker.cases.history import History, moment
-from malachi_model.checker.cases.judging import known_laws
+from malachi_model.checker.cases.judging import judging_invariants, moment
 from malachi_model.checker.cases.kinds import AnyStep, CallCase, CallStep, MessageStep, ReplicaStep
 from malachi_model.checker.cases.machine import Called
+from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.pages.explorer.cluster import (
     CONSUMERS,
     PRIMARY,
@@ -23,7 +23,6 @@ from malachi_model.checker.pages.explorer.phrases import brief, call_in_words
 from malachi_model.checker.pages.explorer.stages import BROKERS, FAULTS, Choice, Path, Visit, slug
 from malachi_model.checker.protocol.terms import MalformedError, Term
 from malachi_model.checker.wording import in_brief
-from malachi_model.checker.world import invariants
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Latch
 from malachi_model.reference.vnodes import merged
@@ -59,9 +58,9 @@ class CallStage:
 
     def __init__(self, case: CallCase) -> None:
         self.case = case
-        every = invariants.known_laws()
+        every = all_invariants()
         self.laws: Mapping[str, str] = {
-            name: clause_cited(every[name]) if name in every else "" for name in known_laws()
+            name: clause_cited(every[name]) for name in judging_invariants()
         }
         self._run = Run(case)
         self.first = Visit(cast("Any", self._run.state()))
@@ -160,19 +159,21 @@ class CallStage:
 
     def _snapshot(self, step: AnyStep | None, heard: Heard) -> Snapshot:
         run = self._run
-        now = moment(run.caller.machine, "" if step is None else run.caller_of(step))
-        history = History() if step is None else run.history(step)
-        cluster, offers = Cluster(now.plane, frontends=dict(now.fronts)), list[Offer]()
-        for each, log in now.world.logs.items():
+        machine, caller = run.caller.machine, "" if step is None else run.caller_of(step)
+        now, topics = moment(machine, caller), run.judge.of(caller).history.topics.values()
+        cluster, offers = Cluster(now.plane, frontends=dict(machine.frontends)), list[Offer]()
+        for each, log in now.logs.items():
             cluster.copies[each] = {PRIMARY: log}
-        for each, held in now.world.copies.items():
+        for each, held in now.copies.items():
             cluster.copies[each] = dict(sorted(held.items()))
-        for batch in (*history.expired, *(one.said for one in history.batches)):
-            cluster.acknowledge(batch)
-        for range_id, cursors in sorted(history.standing.items()):
-            cluster.cursors += [("consumer", range_id, cursor) for cursor in sorted(cursors)]
-        if history.delivered:
-            cluster.facts[CONSUMERS]["was given"] = values_of(e.record for e in history.delivered)
+        for topic in topics:
+            for batches in (*topic.expired.values(), *topic.batches.values()):
+                for batch in batches:
+                    cluster.acknowledge(batch.said)
+            for range_id, cursors in sorted(topic.cursors.items()):
+                cluster.cursors += [("consumer", range_id, cursor) for cursor in sorted(cursors)]
+        if given := [it.record for one in topics for some in one.delivered.values() for it in some]:
+            cluster.facts[CONSUMERS]["was given"] = values_of(given)
         for name, item, one in self._on_their_way(heard):
             title = f"{name}[{item}]" if item else name
             cluster.messages.append(message_of(one.frontend, title, one.body, one.answer))

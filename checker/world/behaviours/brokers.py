@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import combinations
 
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
@@ -21,16 +22,20 @@ from malachi_model.checker.world.behaviours.parts import (
     copy_named,
     segment_of,
 )
+from malachi_model.checker.world.behaviours.rolling import FENCE, fenced
+from malachi_model.checker.world.behaviours.rules import give_up
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Conditions,
     Outcomes,
+    done,
     fault,
     is_down,
     is_left,
     is_up,
     step,
 )
+from malachi_model.checker.world.behaviours.storing import APPEND, note_append
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import metadata_of
@@ -53,7 +58,7 @@ def storing(world: World, rules: Rules) -> Iterator[Step]:
             parts = (slot.partition(".")[0], slot, broker)
             bounce, name = _Bounce(rules, slot), f"{slot} finds {broker} down"
             missed: Conditions = {slot: partial(_is_sent_to, broker), broker: is_down}
-            yield step(name, "bounce", parts, parts[:2], bounce, missed)
+            yield step(name, "bounce", parts, parts[:2], bounce, missed, makes=["give_up"])
     for name in world.frontends if world.has_brokers else ():
         for seq in range(world.segments):
             for broker in world.brokers:
@@ -83,14 +88,19 @@ def _stopping(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
     def lose_disk(_: bool, *copies: Copy) -> Outcomes:
         """Come back with nothing, as if no segment had ever been there."""
         label, blank = f"{broker} comes back without its disk", (None,) * len(copies)
-        return [Outcome(label, (True, *blank))] if rules.may_return_blank else ()
+        calls = Recorder(rules)
+        for seq in range(len(copies)):
+            calls.operate("store_drop", segment=segment_of(seq), broker=broker)
+        return [done(label, (True, *blank), calls)] if rules.may_return_blank else ()
 
     parts = (broker, *(copy_named(broker, seq) for seq in range(world.segments)))
     yield fault(f"{broker} stops", "stop", parts[:1], parts[:1], stop, {broker: is_up})
     yield step(f"{broker} comes back", "come back", parts, parts, come_back, {broker: is_down})
     if world.may(Fault.DISK):
         name = f"{broker} comes back blank"
-        yield fault(name, "lose disk", parts, parts, lose_disk, {broker: is_down})
+        yield fault(
+            name, "lose disk", parts, parts, lose_disk, {broker: is_down}, makes=["store_drop"]
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,9 +126,11 @@ class _Append:
         slot, brokers = self.slot, self.world.brokers
         writes = (slot, *(copy_named(broker, self.segment_id.seq) for broker in brokers))
         reads, name, sent = (*writes, *brokers), f"{slot} reaches {self.place}", {slot: self.takes}
-        yield step(name, "append", reads, writes, self.reach, sent)
+        yield step(name, "append", reads, writes, self.reach, sent, makes=APPEND)
         if self.world.may(Fault.MISS):
-            yield fault(f"{name} short", "append short", reads, writes, self.fall_short, sent)
+            yield fault(
+                f"{name} short", "append short", reads, writes, self.fall_short, sent, makes=APPEND
+            )
 
     def takes(self, slot: Hashable) -> bool:
         """Whether a batch is on its way to the segment."""
@@ -149,7 +161,8 @@ class _Append:
                 same = [each for each in reached if copies.get(each) == held.get(each)]
                 ahead = [each for each in same if each in held and not held[each].fenced]
                 label = self._phrase((sent.primary, *reached), same, ahead, reply)
-                found.append(Outcome(label, values))
+                calls = Recorder(self.rules, self.slot.partition(".")[0])
+                found.append(done(label, values, note_append(calls, sent, reply)))
         return found
 
     def _phrase(
@@ -186,9 +199,10 @@ class _Bounce:
 
     def __call__(self, front: Frontend, slot: Sent, _: bool) -> Outcomes:
         """Fail the batch; what an earlier delivery of it left stays where it is."""
-        given_up = self.rules.give_up(front, RANGE, slot.dispatch.count)
+        calls = Recorder(self.rules, self.slot.partition(".")[0])
+        given_up = give_up(calls, front, slot.dispatch)
         label = f"{self.slot} finds {slot.dispatch.primary} down and fails"
-        return [Outcome(label, (given_up, Failed()))]
+        return [done(label, (given_up, Failed()), calls)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,10 +218,10 @@ class _Close:
         """The broker is up, or down."""
         slot, copy = f"{self.name}/s{self.seq}", copy_named(self.broker, self.seq)
         reads, up = (slot, copy, self.broker), {slot: self.takes, self.broker: is_up}
-        yield step(f"{slot} closes {copy}", "close", reads, reads[:2], self.close, up)
+        yield step(f"{slot} closes {copy}", "close", reads, reads[:2], self.close, up, makes=FENCE)
         name, down = f"{slot} finds {self.broker} down", {**up, self.broker: is_down}
         reads = (self.name, slot, self.broker)
-        yield step(name, "fail fence", reads, reads[:2], self.bounce, down)
+        yield step(name, "fail fence", reads, reads[:2], self.bounce, down, makes=["forget_fence"])
 
     def takes(self, fence: Fence | None) -> bool:
         """Whether the fence is on its way to the broker."""
@@ -215,14 +229,16 @@ class _Close:
 
     def close(self, fence: Fence, copy: Copy, _: bool) -> Outcomes:
         """Close that copy."""
-        log, end, byte_size = self.rules.fence(copy or Log(fence.roll.start_offset))
+        calls, held = Recorder(self.rules, self.name), copy or Log(fence.roll.start_offset)
+        log, end, byte_size = fenced(calls, fence.roll.segment_id, held, broker=self.broker)
         label = f"{self.name}'s fence closes s{self.seq} at {self.broker} at {end}"
-        return [Outcome(label, (Fence(fence.roll, Closed(end, byte_size)), log))]
+        return [done(label, (Fence(fence.roll, Closed(end, byte_size)), log), calls)]
 
     def bounce(self, front: Frontend, fence: Fence, _: bool) -> Outcomes:
         """Fail, because the broker is down."""
         label = f"{self.name}'s fence of s{self.seq} finds {self.broker} down"
-        return [Outcome(label, (self.rules.forget_fence(front, fence.roll), None))]
+        calls = Recorder(self.rules, self.name)
+        return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
 
 def serving(world: World, rules: Rules) -> Iterator[Step]:
@@ -231,7 +247,15 @@ def serving(world: World, rules: Rules) -> Iterator[Step]:
         copies = (copy_named(broker, seq) for broker in world.brokers)
         reads = (world.frontends[0], "consumer", *copies, *world.brokers)
         read, left = _Consume(world, rules, segment_of(seq)), {"consumer": _has_more}
-        yield step(f"the consumer reads s{seq}", "consume", reads, reads[1:2], read, left)
+        yield step(
+            f"the consumer reads s{seq}",
+            "consume",
+            reads,
+            reads[1:2],
+            read,
+            left,
+            makes=["read_consume"],
+        )
 
 
 def _has_more(consumer: Reader) -> bool:
@@ -264,8 +288,9 @@ class _Consume:
             replica_set = metadata_of(front.view, TOPIC).segments[segment_id].replica_set
             return self.rules.serve(held, replica_set, broker, offset, most)
 
+        calls = Recorder(self.rules, self.world.frontends[0])
         try:
-            page = self.rules.read_consume(front, RANGE, consumer.cursor, PAGE, read)
+            page = calls.read_consume(front, RANGE, consumer.cursor, PAGE, read)
         except _ElsewhereError:
             return ()
         if not isinstance(page, Page) or not page.records:
@@ -274,4 +299,4 @@ class _Consume:
         after = Reader(consumer.left - 1, page.cursor, (*consumer.delivered, *given))
         words = " ".join(record.value.decode() for record in page.records)
         label = f"the consumer reads {words} from s{self.segment_id.seq} at {asked[-1]}"
-        return [Outcome(label, (after,))]
+        return [done(label, (after,), calls)]

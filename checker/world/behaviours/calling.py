@@ -4,6 +4,9 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
+from malachi_model.checker.invariants.subjects import heard_in
+from malachi_model.checker.invariants.table import either, lost
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.orders import (
@@ -35,6 +38,7 @@ from malachi_model.checker.world.behaviours.rules import ControlPlane, unmarked
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Outcomes,
+    done,
     fault,
     is_nothing,
     is_something,
@@ -74,6 +78,18 @@ from malachi_model.spec.vocabulary import (
 
 AGE = Millis(1)
 """Nothing that this world opens is ever so old."""
+OTHERS = ("authority_command",)
+CALL_OF: Mapping[type, str] = {
+    Create: "create_topic",
+    Commit: "commit_offset",
+    Bind: "bind_topic_policy",
+    Delete: "delete_segment",
+    Heal: "apply_heal_reply",
+    Open: "produce_plan",
+    Members: "set_brokers",
+    Racks: "set_broker_attributes",
+    Sweep: "request_rolls",
+}
 
 
 def calling(world: World, rules: Rules) -> Iterator[Step]:
@@ -82,10 +98,18 @@ def calling(world: World, rules: Rules) -> Iterator[Step]:
         yield from _Call(world, rules, slot.partition(".")[0], slot, order).steps()
     for number, command in enumerate(world.operator, start=1):
         parts, operate = (f"o.{number}", "control"), _Operate(rules, command)
-        yield step(f"o.{number} is done", "operate", parts, parts, operate, {parts[0]: is_undone})
+        yield step(
+            f"o.{number} is done",
+            "operate",
+            parts,
+            parts,
+            operate,
+            {parts[0]: is_undone},
+            makes=OTHERS,
+        )
     if world.may(Fault.LATENESS):
         parts, late = ("late", "control"), {"late": is_something}
-        yield step("a command lands late", "land", parts, parts, _Land(rules), late)
+        yield step("a command lands late", "land", parts, parts, _Land(rules), late, makes=OTHERS)
 
 
 def is_undone(done: bool) -> bool:
@@ -96,20 +120,6 @@ def is_undone(done: bool) -> bool:
 def took(reply: CommandReply | Refusal) -> bool:
     """Whether an answer says that the command was done."""
     return not isinstance(reply, Refusal | Unexpected)
-
-
-class Listener:
-    """Hears every command of one call, and what each was answered."""
-
-    def __init__(self, tell: CommandFun) -> None:
-        self.told = tell
-        self.heard: tuple[tuple[Command, CommandReply], ...] = ()
-
-    def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
-        """[RNG-42] The `command_fun` of this call."""
-        view, reply = self.told(held, command)
-        self.heard += ((command, reply),)
-        return view, reply
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,28 +136,41 @@ class _Call:
         """The call is heard, lost, applied unheard, or given up and late; or it tells nobody."""
         name, slot, may = self.name, self.slot, self.world.may
         told, due = (name, slot, "control"), {slot: is_nothing}
+        call = CALL_OF[type(self.order)]
         if isinstance(self.order, Members | Racks | Sweep):
             rule_name = "sweep" if isinstance(self.order, Sweep) else "member"
-            yield step(f"{slot} is called", rule_name, told[:2], told[:2], self.hear, due)
+            yield step(
+                f"{slot} is called", rule_name, told[:2], told[:2], self.hear, due, makes=[call]
+            )
             return
         rule_name = "open" if isinstance(self.order, Open) else "command"
         reads = (*told, *((f"{name}.reads",) if name in self.world.readers else ()))
-        yield step(f"{slot} is called", rule_name, reads, reads, self.call, due)
+        yield step(f"{slot} is called", rule_name, reads, reads, self.call, due, makes=[call])
         if may(Fault.UNTOLD) or may(Fault.UNANSWERED):
             unheard = f"{rule_name} unheard"
-            yield fault(f"{slot} is unheard", unheard, told, told, self.unheard, due)
+            yield fault(
+                f"{slot} is unheard", unheard, told, told, self.unheard, due, makes=lost(call)
+            )
         if may(Fault.LATENESS):
             late, free = (*told, "late"), {**due, "late": is_nothing}
-            yield fault(f"{slot} is late", f"{rule_name} late", late, late, self.late, free)
+            yield fault(
+                f"{slot} is late",
+                f"{rule_name} late",
+                late,
+                late,
+                self.late,
+                free,
+                makes=lost(call),
+            )
 
     def call(self, front: Frontend, _: None, view: View, *reads: Reads) -> Outcomes:
         """Send it and hear the answer."""
-        called, told, now = self._run(front, ControlPlane(self.rules, view))
+        (called, told, now), calls = self._run(front, ControlPlane(self.rules, view))
         since = tuple(command for command, reply in told.heard if took(reply))
         end = f": {told.reply.name}" if isinstance(told.reply, Refusal) else ""
         begun = (each.after(since) for each in reads)
         label = f"{self.name} {in_words(self.order)}{end}"
-        return [Outcome(label, (called, told, now, *begun))]
+        return [done(label, (called, told, now, *begun), calls)]
 
     def unheard(self, front: Frontend, _: None, view: View) -> Outcomes:
         """Lose the command, or apply it and lose its answer."""
@@ -156,30 +179,34 @@ class _Call:
             (Fault.UNTOLD, Delivery.LOST),
             (Fault.UNANSWERED, Delivery.UNANSWERED),
         ):
-            values = self._run(front, ControlPlane(self.rules, view, delivery))
+            values, calls = self._run(front, ControlPlane(self.rules, view, delivery))
             if self.world.may(kind) and values[1].heard:
                 label = f"{self.name} {in_words(self.order)}: {kind.value}"
-                outcomes.append(Outcome(label, values))
+                outcomes.append(done(label, values, calls))
         return outcomes
 
     def late(self, front: Frontend, _: None, view: View, _late: None) -> Outcomes:
         """Give up a command that is still on its way."""
-        values = self._run(front, ControlPlane(self.rules, view, Delivery.LOST))
+        values, calls = self._run(front, ControlPlane(self.rules, view, Delivery.LOST))
         if not values[1].heard:
             return ()
         command, _reply = values[1].heard[0]
         label = f"{self.name} gives up to hear of: {in_words(command)}"
-        return [Outcome(label, (*values, command))]
+        return [done(label, (*values, command), calls)]
 
     def hear(self, front: Frontend, _: None) -> Outcomes:
         """Make a call that needs no control plane."""
-        called, told, _view = self._run(front, ControlPlane(self.rules, front.view))
-        return [Outcome(f"{self.name} {in_words(self.order)}", (called, told))]
+        (called, told, _view), calls = self._run(front, ControlPlane(self.rules, front.view))
+        return [done(f"{self.name} {in_words(self.order)}", (called, told), calls)]
 
-    def _run(self, front: Frontend, plane: ControlPlane) -> tuple[Frontend, Told, View]:
-        listener = Listener(plane.tell)
-        called, reply = run(self.world, self.rules, self.order, front, listener.tell)
-        return called, Told(listener.heard, reply), plane.view
+    def _run(
+        self, front: Frontend, plane: ControlPlane
+    ) -> tuple[tuple[Frontend, Told, View], Recorder]:
+        calls = Recorder(self.rules, self.name)
+        called, reply = run(self.world, calls, self.order, front, plane.tell)
+        if isinstance(self.order, Sweep):
+            calls.annotate(is_by_age=True)
+        return (called, Told(heard_in(calls.events[0]), reply), plane.view), calls
 
 
 def run(  # noqa: PLR0911 - one case for each call
@@ -220,8 +247,11 @@ class _Operate:
 
     def __call__(self, _: bool, view: View) -> Outcomes:
         """Take the command."""
-        now, reply = self.rules.command(view, self.command)
-        return [Outcome(f"somebody {in_words(self.command)}", (True, now))] if took(reply) else ()
+        calls = Recorder(self.rules)
+        now, reply = calls.command_as_other(view, self.command)
+        return (
+            [done(f"somebody {in_words(self.command)}", (True, now), calls)] if took(reply) else ()
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,8 +262,10 @@ class _Land:
 
     def __call__(self, late: Command, view: View) -> Outcomes:
         """Take it at last."""
-        now, _ = self.rules.command(view, late)
-        return [Outcome(f"late, the control plane hears: {in_words(late)}", (None, now))]
+        calls = Recorder(self.rules)
+        now, _ = calls.command_as_other(view, late)
+        calls.annotate(is_late=True)
+        return [done(f"late, the control plane hears: {in_words(late)}", (None, now), calls)]
 
 
 def overlapping_refreshes(world: World, rules: Rules) -> Iterator[Step]:
@@ -243,12 +275,21 @@ def overlapping_refreshes(world: World, rules: Rules) -> Iterator[Step]:
         free, seen = {reads: world.may_begin}, (reads, "control")
         told = (name, *seen) if rules.is_told_again else (name, reads)
         yield step(f"{name} begins to read", "read", seen, (reads,), refresh.read, free)
-        yield Step(f"{name} refreshes", "install", told, told, refresh.install)
+        yield step(
+            f"{name} refreshes", "install", told, told, refresh.install, makes=either("refresh")
+        )
         if world.may(Fault.UNREAD):
             yield fault(f"{name} reads a part", "read part", seen, (reads,), refresh.part, free)
         if world.may(Fault.RESTART):
             both = (name, reads)
-            yield fault(f"{name} restarts", "restart", (name, *seen), both, refresh.restart)
+            yield fault(
+                f"{name} restarts",
+                "restart",
+                (name, *seen),
+                both,
+                refresh.restart,
+                makes=["restart"],
+            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,18 +321,21 @@ class _Refresh:
         for place, begun in enumerate(reads.begun):
             delivery = Delivery.LOST if view is None else Delivery.ANSWERED
             plane = ControlPlane(self.rules, view or front.view, delivery)
-            installed = self.rules.install(front, begun, plane.tell)
+            calls = Recorder(self.rules, self.name)
+            installed = calls.install(front, begun, plane.tell)
             left = replace(reads, begun=self.rules.still_to_install(reads.begun, place))
+            calls.annotate(begun=reads.begun, left=left.begun)
             later = " that it began last" if place else ""
             told = () if view is None else (plane.view,)
             label = f"{self.name} installs the read{later}"
-            outcomes.append(Outcome(label, (installed, left, *told)))
+            outcomes.append(done(label, (installed, left, *told), calls))
         return outcomes
 
     def restart(self, front: Frontend, reads: Reads, view: View) -> Outcomes:
         """[RFR-28] Forget everything but the options, and read anew."""
-        after = (self.rules.restart(front, view), Reads(reads.left))
-        return [Outcome(f"{self.name} restarts", after)]
+        calls = Recorder(self.rules, self.name)
+        after = (calls.restart(front, view), Reads(reads.left))
+        return [done(f"{self.name} restarts", after, calls)]
 
 
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), (1 << 32) - 1))

@@ -3,7 +3,10 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
+from itertools import count
 
+from malachi_model.checker.invariants.subjects import effects_of
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
@@ -14,13 +17,18 @@ from malachi_model.checker.world.behaviours.parts import (
     PageUnderWay,
     Past,
     Troubles,
+    blocks_of,
     less,
 )
-from malachi_model.checker.world.behaviours.refreshing import last_segments, recover
-from malachi_model.checker.world.behaviours.rules import ControlPlane
+from malachi_model.checker.world.behaviours.refreshing import (
+    RECOVER,
+    REFRESH,
+    last_segments,
+    recover,
+)
+from malachi_model.checker.world.behaviours.rules import ControlPlane, restart_without_journal
 from malachi_model.checker.world.behaviours.settings import World
-from malachi_model.checker.world.behaviours.stepping import Outcomes, step
-from malachi_model.checker.world.projection import blocks_of
+from malachi_model.checker.world.behaviours.stepping import Outcomes, done, step
 from malachi_model.reference import store
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
@@ -35,12 +43,12 @@ from malachi_model.spec.vocabulary import (
     Count,
     Offset,
     Page,
-    RangeId,
     SegmentId,
     State,
 )
 
 FAILING = Failed("unavailable")
+RESUME = ("committed_offsets",)
 
 
 def consuming(world: World, rules: Rules) -> Iterator[Step]:
@@ -54,20 +62,25 @@ def consuming(world: World, rules: Rules) -> Iterator[Step]:
     served = ("c1", "troubles") if rules.after_page is None else ("c1", "troubles", "f1")
     for budget in world.budgets:
         ask = partial(reader.ask, Count(budget))
-        yield step(f"c1 reads {budget}", "page", asks, served, ask, idle)
+        yield step(f"c1 reads {budget}", "page", asks, served, ask, idle, makes=["read_consume"])
     yield step("c1 takes its page", "take", ("c1",), ("c1",), reader.take, busy)
-    yield Step("f1 refreshes", "refresh", stored, ("f1",), reader.refresh)
+    yield step("f1 refreshes", "refresh", stored, ("f1",), reader.refresh, makes=REFRESH + RECOVER)
     if world.future.shapes or world.future.own:
-        yield step("c1 moves", "move", ("f1", "c1"), ("c1",), reader.move, idle)
+        yield step("c1 moves", "move", ("f1", "c1"), ("c1",), reader.move, idle, makes=RESUME)
     if not world.is_recovered_at_once:
-        yield Step("f1 recovers", "recover", stored, ("f1",), reader.recover)
+        yield step("f1 recovers", "recover", stored, ("f1",), reader.recover, makes=RECOVER)
     if troubles.restarts:
         parts = ("f1", "troubles")
-        yield Step("f1 restarts", "reboot", (*stored, "troubles"), parts, reader.restart)
+        makes = ("restart", *RECOVER, *(["seed_unrecovered_range"] if troubles.mutes else []))
+        yield step(
+            "f1 restarts", "reboot", (*stored, "troubles"), parts, reader.restart, makes=makes
+        )
     if troubles.commits:
-        yield step("c1 commits", "commit", told, told, reader.commit, idle)
+        yield step("c1 commits", "commit", told, told, reader.commit, idle, makes=["commit_offset"])
     if troubles.crashes:
-        yield step("c1 resumes", "resume", told, ("c1", "troubles"), reader.resume, idle)
+        yield step(
+            "c1 resumes", "resume", told, ("c1", "troubles"), reader.resume, idle, makes=RESUME
+        )
 
 
 def is_idle(consumer: Consumer) -> bool:
@@ -80,17 +93,12 @@ def is_waiting(consumer: Consumer) -> bool:
     return consumer.asked is not None
 
 
-def serving(
-    logs: Logs,
-    reads: list[tuple[Broker, SegmentId]],
-    fails_at: int | None = None,
-    absent: ReadReply = FAILING,
-) -> ReadFun:
-    """The stores, with a note of who was asked; one read may fail."""
+def serving(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAILING) -> ReadFun:
+    """Return a function that reads from the stores. The read at one place may fail."""
+    places = count()
 
-    def read(broker: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
-        reads.append((broker, segment_id))
-        if len(reads) - 1 == fails_at:
+    def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
+        if next(places) == fails_at:
             return FAILING
         log = logs.get(segment_id)
         return absent if log is None else store.read(log, offset, at_most)
@@ -117,15 +125,13 @@ class _Reading:
     ) -> Outcomes:
         """Ask for a page of that many records; any of the reads that it takes may fail."""
         shown = self._visible(logs, past)
-        asked = self._page(front, consumer, budget, shown)
-        served, *changed = self._served(front, consumer, asked)
+        asked, (served, *changed), calls = self._page(front, consumer, budget, shown)
         label = f"c1 asks for {budget}"
-        found = [Outcome(f"{label} {_in_words(consumer, asked)}", (served, troubles, *changed))]
+        found = [done(f"{label} {_in_words(consumer, asked)}", (served, troubles, *changed), calls)]
         for place in range(len(asked.reads) if troubles.failures else 0):
-            failing = self._page(front, consumer, budget, shown, place)
-            served, *changed = self._served(front, consumer, failing)
+            _, (served, *changed), calls = self._page(front, consumer, budget, shown, place)
             values = (served, less(troubles, "failures"), *changed)
-            found.append(Outcome(f"{label}, and read {place + 1} fails", values))
+            found.append(done(f"{label}, and read {place + 1} fails", values, calls))
         return found
 
     def take(self, consumer: Consumer) -> Outcomes:
@@ -143,33 +149,40 @@ class _Reading:
         block = blocks.get(consumer.range_id)
         if block is None or block.state is State.ACTIVE:
             return ()
+        calls = self._recorder()
+        committed = calls.committed_offsets(front, GROUP, TOPIC)
         return [
-            Outcome(f"c1 moves to r{each.seq}", (Consumer(each, self._committed(front, each)),))
+            done(f"c1 moves to r{each.seq}", (Consumer(each, committed.get(each, START)),), calls)
             for each, other in blocks.items()
             if other.state is State.ACTIVE and consumer.range_id in other.parents
         ]
 
     def refresh(self, front: Frontend, view: View, logs: Logs) -> Outcomes:
         """Install what the control plane lists, and recover."""
-        installed = self.rules.install(front, view)
+        calls = self._recorder()
+        installed = calls.install(front, view)
         if self.world.is_recovered_at_once:
-            installed = self._recovered(installed, logs)
-        return [] if installed == front else [Outcome("f1 refreshes", (installed,))]
+            installed = self._recovered(calls, installed, logs)
+        return [] if installed == front else [done("f1 refreshes", (installed,), calls)]
 
     def recover(self, front: Frontend, _view: View, logs: Logs) -> Outcomes:
         """Learn the ends of the ranges that it lists."""
-        recovered = self._recovered(front, logs)
-        return [] if recovered == front else [Outcome("f1 recovers", (recovered,))]
+        calls = self._recorder()
+        recovered = self._recovered(calls, front, logs)
+        return [] if recovered == front else [done("f1 recovers", (recovered,), calls)]
 
     def restart(self, front: Frontend, view: View, logs: Logs, troubles: Troubles) -> Outcomes:
         """Forget everything, read the control plane, and recover; primaries may be mute."""
         if not troubles.restarts:
             return ()
-        born, fewer = Frontend(front.options, view), less(troubles, "restarts")
-        found = [Outcome("f1 restarts", (self._recovered(born, logs), fewer))]
+        calls, fewer = self._recorder(), less(troubles, "restarts")
+        born = restart_without_journal(calls, front, view)
+        mute = Recorder(self.rules, calls.name, *calls.events)
+        found = [done("f1 restarts", (self._recovered(calls, born, logs), fewer), calls)]
         if troubles.mutes:
-            label, mute = "f1 restarts, and primaries are mute", less(fewer, "mutes")
-            found.append(Outcome(label, (self._unrecovered(born), mute)))
+            ends = tuple((each, edge_of(segment)) for each, segment in last_segments(born))
+            values = (mute.recover(born, ends), less(fewer, "mutes"))
+            found.append(done("f1 restarts, and primaries are mute", values, mute))
         return found
 
     def commit(
@@ -178,12 +191,12 @@ class _Reading:
         """Commit where the consumer stands."""
         if not troubles.commits or consumer.cursor == START:
             return ()
-        plane = ControlPlane(self.rules, view)
+        plane, calls = ControlPlane(self.rules, view), self._recorder()
         positions = Map([(consumer.range_id, consumer.cursor)])
-        told, _ = self.rules.commit_offset(front, GROUP, TOPIC, positions, plane.tell)
+        told, _ = calls.commit_offset(front, GROUP, TOPIC, positions, plane.tell)
         promised = replace(consumer, promised=consumer.cursor)
         values = (told, promised, plane.view, less(troubles, "commits"))
-        return [Outcome("c1 commits where it stands", values)]
+        return [done("c1 commits where it stands", values, calls)]
 
     def resume(
         self, front: Frontend, consumer: Consumer, _view: View, troubles: Troubles
@@ -191,9 +204,13 @@ class _Reading:
         """Start again from what was committed."""
         if not troubles.crashes:
             return ()
-        cursor = self._committed(front, consumer.range_id)
+        calls = self._recorder()
+        cursor = calls.committed_offsets(front, GROUP, TOPIC).get(consumer.range_id, START)
         label = f"c1 restarts and resumes r{consumer.range_id.seq} at {where(cursor)}"
-        return [Outcome(label, (replace(consumer, cursor=cursor), less(troubles, "crashes")))]
+        return [done(label, (replace(consumer, cursor=cursor), less(troubles, "crashes")), calls)]
+
+    def _recorder(self) -> Recorder:
+        return Recorder(self.rules, "f1")
 
     def _page(
         self,
@@ -202,27 +219,20 @@ class _Reading:
         budget: Count,
         logs: Logs,
         fails_at: int | None = None,
-    ) -> PageUnderWay:
-        reads, heard = list[tuple[Broker, SegmentId]](), list[ReadReply]()
-        stores = serving(logs, reads, fails_at, Eof() if self.world.is_absence_eof else FAILING)
-
-        def listen(broker: Broker, each: SegmentId, offset: Offset, most: Count) -> ReadReply:
-            heard.append(stores(broker, each, offset, most))
-            return heard[-1]
-
-        answer = self.rules.read_consume(front, consumer.range_id, consumer.cursor, budget, listen)
-        return PageUnderWay(
-            budget, answer, tuple(reads), any(isinstance(each, Refusal) for each in heard)
-        )
-
-    def _served(
-        self, front: Frontend, consumer: Consumer, asked: PageUnderWay
-    ) -> tuple[Consumer | Frontend, ...]:
-        """The consumer of a page, and the frontend that has served it, where that changes it."""
-        after_page, served = self.rules.after_page, replace(consumer, asked=asked)
-        if after_page is None:
-            return (served,)
-        return served, after_page(front, consumer.range_id, asked.answer)
+    ) -> tuple[PageUnderWay, tuple[Consumer | Frontend, ...], Recorder]:
+        """Return a page, its consumer with the frontend if serving changes that, and the call."""
+        stores = serving(logs, fails_at, Eof() if self.world.is_absence_eof else FAILING)
+        calls = self._recorder()
+        answer = calls.read_consume(front, consumer.range_id, consumer.cursor, budget, stores)
+        reads = effects_of(calls.events[0], "read")
+        is_failed = any(isinstance(each.answer, Refusal) for each in reads)
+        asked = PageUnderWay(budget, answer, tuple(each.asked[:2] for each in reads), is_failed)
+        served = replace(consumer, asked=asked)
+        if self.rules.after_page is None:
+            return asked, (served,), calls
+        after = self.rules.after_page(front, consumer.range_id, answer)
+        calls.events[0] = calls.events[0]._replace(after=after)  # type: ignore[call-arg] # a call
+        return asked, (served, after), calls
 
     def _visible(self, logs: Logs, past: Past) -> Logs:
         """What the stores show of their logs."""
@@ -233,16 +243,8 @@ class _Reading:
             shown = shown.set(segment_id, self.rules.visible(log, end))
         return shown
 
-    def _committed(self, front: Frontend, range_id: RangeId) -> ConsumeCursor:
-        return self.rules.committed_offsets(front, GROUP, TOPIC).get(range_id, START)
-
-    def _recovered(self, front: Frontend, logs: Logs) -> Frontend:
-        return recover(self.rules, front, logs) if self.rules.is_recovering(front) else front
-
-    def _unrecovered(self, front: Frontend) -> Frontend:
-        """The frontend after a recovery in which the primaries of open segments are mute."""
-        ends = tuple((each, edge_of(segment)) for each, segment in last_segments(front))
-        return self.rules.recover(front, ends)
+    def _recovered(self, calls: Recorder, front: Frontend, logs: Logs) -> Frontend:
+        return recover(calls, front, logs) if self.rules.is_recovering(front) else front
 
 
 def where(cursor: ConsumeCursor) -> str:

@@ -4,11 +4,13 @@ It does one pass at a time. A pass begins with a read of the control plane, whic
 it runs on installs; what others do meanwhile makes the pass a stale one.
 """
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from malachi_model.checker.invariants.table import lost
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, Delivery, Rules, is_not_looked_at
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.orders import in_words
@@ -26,18 +28,21 @@ from malachi_model.checker.world.behaviours.parts import (
     copy_named,
     segment_of,
 )
+from malachi_model.checker.world.behaviours.refreshing import REFRESH
+from malachi_model.checker.world.behaviours.rolling import FENCE, fenced
 from malachi_model.checker.world.behaviours.rules import LATER, ControlPlane
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Conditions,
     Outcomes,
+    carried,
+    done,
     fault,
     is_down,
     is_nothing,
     is_up,
     step,
 )
-from malachi_model.reference import ranges
 from malachi_model.reference.calling import Healing
 from malachi_model.reference.coordinating import (
     FenceAnswer,
@@ -50,7 +55,7 @@ from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import Command, SetSegmentReplicas
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import Appended, CommandReply, Ok
+from malachi_model.spec.replies import Appended, CommandReply, Failed, Ok
 from malachi_model.spec.truth import Acknowledged, edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Dispatch, Millis, SegmentId, State
@@ -62,6 +67,10 @@ Finish = Callable[[Any, CommandReply], Pass]
 KEEPS_NOTHING = RetentionPolicy(max_age_ms=Millis(0))
 """Whatever is sealed is too old."""
 IDLE: Conditions = {"coordinator": is_nothing}
+HEAL, DROP = ("apply_heal_reply",), ("store_drop",)
+PLANS: Mapping[type, str] = {FailingOver: "failover_plan", Probed: "orphaned_fence_plan"}
+"""By the kind of a pass, the operation in which it sends its commands."""
+BEGIN = (*REFRESH, "failover_candidates")
 
 
 def coordinating(world: World, rules: Rules) -> Iterator[Step]:
@@ -113,6 +122,10 @@ class _Task:
         """The pass, and the frontend that it runs on."""
         return ("coordinator", self.world.coordinator)
 
+    def recorder(self) -> Recorder:
+        """Return a recorder for the frontend that the coordinator runs on."""
+        return Recorder(self.rules, self.world.coordinator)
+
     def busy(self, kind: type[Pass]) -> Conditions:
         """That a pass of this kind is under way for this segment."""
         return {"coordinator": partial(self._is_busy, kind)}
@@ -132,11 +145,20 @@ class _Task:
         What did not take is found again by the next pass.
         """
         name, parts, busy = f"{self.place}: {rule_name}", (*self.own, "control"), self.busy(kind)
-        send = _Sending(self.rules, decide, finish)
-        yield step(name, rule_name, parts, parts, send.heard, busy)
+        send = _Sending(self.rules, self.world.coordinator, decide, finish)
+        makes = (*HEAL, *([PLANS[kind]] if kind in PLANS else []))
+        yield step(name, rule_name, parts, parts, send.heard, busy, makes=makes)
         if self.world.may(Fault.UNHEARD):
             unheard = f"{rule_name} unheard"
-            yield fault(f"{self.place}: {unheard}", unheard, parts, parts, send.unheard, busy)
+            yield fault(
+                f"{self.place}: {unheard}",
+                unheard,
+                parts,
+                parts,
+                send.unheard,
+                busy,
+                makes=lost(*makes),
+            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +166,7 @@ class _Sending:
     """The commands that a pass comes to, sent through the frontend that it runs on."""
 
     rules: Rules
+    name: str
     decide: Decide
     finish: Finish | None
 
@@ -162,19 +185,28 @@ class _Sending:
                 (Delivery.UNANSWERED, "gets no answer"),
             ):
                 plane = ControlPlane(self.rules, view, how, missed)
-                label, values = self._outcome(held, front, commands, plane)
+                outcome = self._outcome(held, front, commands, plane)
+                label, values = outcome
                 # One by one: there are few, and offsets that nobody knows have no hash.
                 if all(values != each.values for each in found):
-                    found.append(Outcome(f"{label}; what {in_words(command)} {fate}", values))
+                    found.append(
+                        carried(outcome, f"{label}; what {in_words(command)} {fate}", values)
+                    )
         return found
 
     def _outcome(
         self, held: Pass, front: Frontend, commands: tuple[Command, ...], plane: ControlPlane
     ) -> Outcome:
-        healed, reply = self.rules.apply_heal_reply(front, commands, plane.tell)
+        calls = Recorder(self.rules, self.name)
+        healed, reply = calls.apply_heal_reply(front, commands, plane.tell)
+        fate = Ok() if plane.delivery is Delivery.ANSWERED else Failed(plane.delivery.value)
+        if isinstance(held, FailingOver):
+            calls.operate("failover_plan", fate, segment=held.segment_id, asking=held.asking)
+        elif isinstance(held, Probed):
+            calls.operate("orphaned_fence_plan", fate, segment=held.segment_id, end_offset=held.end)
         left = self.finish(held, reply) if self.finish else None
         label = f"the coordinator {' and '.join(map(in_words, commands))}"
-        return Outcome(label, (left, healed, plane.view))
+        return done(label, (left, healed, plane.view), calls)
 
 
 class _Failover(_Task):
@@ -184,21 +216,27 @@ class _Failover(_Task):
         """The steps, in the order of a pass."""
         place, own, brokers = self.place, self.own, self.world.brokers
         reads, busy = (*own, "control", *brokers), self.busy(FailingOver)
-        yield step(f"{place} is to fail over", "find dead", reads, own, self.find_dead, IDLE)
+        yield step(
+            f"{place} is to fail over", "find dead", reads, own, self.find_dead, IDLE, makes=BEGIN
+        )
         if self.rules.is_shut is not is_not_looked_at:
             seen = (*reads, *self.copies.values())
-            yield step(f"{place} is shut", "find shut", seen, own, self.find_shut, IDLE)
+            yield step(
+                f"{place} is shut", "find shut", seen, own, self.find_shut, IDLE, makes=BEGIN
+            )
         if self.world.may(Fault.SUSPICION):
-            yield fault(f"{place}: suspect", "suspect", reads, own, self.suspect, IDLE)
+            yield fault(f"{place}: suspect", "suspect", reads, own, self.suspect, IDLE, makes=BEGIN)
         if self.world.may(Fault.REPORT):
-            yield fault(f"{place}: report", "report", reads, own, self.report, IDLE)
+            yield fault(f"{place}: report", "report", reads, own, self.report, IDLE, makes=BEGIN)
         for broker, copy in self.copies.items():
             parts, up = ("coordinator", copy), {**busy, broker: is_up}
             ask, unheard = partial(self.ask, broker), partial(self.ask_unheard, broker)
-            yield step(f"{copy} is fenced", "ask", (*parts, broker), parts, ask, up)
+            yield step(f"{copy} is fenced", "ask", (*parts, broker), parts, ask, up, makes=FENCE)
             if self.world.may(Fault.BREAK):
                 name = f"{copy} is fenced unheard"
-                yield fault(name, "ask unheard", (*parts, broker), (copy,), unheard, up)
+                yield fault(
+                    name, "ask unheard", (*parts, broker), (copy,), unheard, up, makes=FENCE
+                )
         yield step(f"{place} is given up", "give up", (*own, *brokers), own[:1], self.give_up, busy)
         if self.world.may(Fault.BREAK):
             yield fault(f"{place} breaks off", "break off", own[:1], own[:1], self.break_off, busy)
@@ -208,7 +246,8 @@ class _Failover(_Task):
         self, front: Frontend, view: View, live: list[Broker], failed: tuple[Broker, ...] = ()
     ) -> Outcomes:
         """[HEA-8, HEA-25] Read the control plane, and begin if a majority can be asked."""
-        installed = self.rules.install(front, view)
+        calls = self.recorder()
+        installed = calls.install(front, view)
         metadata = metadata_of(installed.view, TOPIC)
         reported = tuple((self.segment_id, broker) for broker in failed)
         found = dict(self.rules.failover_candidates(metadata, live, reported))
@@ -218,7 +257,8 @@ class _Failover(_Task):
             return ()
         begun = FailingOver(self.segment_id, segment.start_offset, asked, failed)
         label = f"the coordinator fences {self.place} at {' and '.join(asked)}"
-        return [Outcome(label, (begun, installed))]
+        calls.operate("failover_candidates", segment=self.segment_id, asking=begun.asking)
+        return [done(label, (begun, installed), calls)]
 
     def find_dead(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """Find the primary dead."""
@@ -238,31 +278,34 @@ class _Failover(_Task):
         """Take one broker that is up for dead."""
         live = self.live(ups)
         return [
-            Outcome(f"{doubted} is taken for dead, and {label}", values)
+            carried(found, f"{doubted} is taken for dead, and {found.label}", found.values)
             for doubted in live
-            for label, values in self.begin(front, view, [each for each in live if each != doubted])
+            for found in self.begin(front, view, [each for each in live if each != doubted])
         ]
 
     def report(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """Hear that one copy has failed."""
         return [
-            Outcome(f"the copy at {broker} is reported, and {label}", values)
+            carried(found, f"the copy at {broker} is reported, and {found.label}", found.values)
             for broker in self.world.brokers
-            for label, values in self.begin(front, view, self.live(ups), (broker,))
+            for found in self.begin(front, view, self.live(ups), (broker,))
         ]
 
     def ask(self, broker: Broker, held: FailingOver, copy: Copy, _is_up: bool) -> Outcomes:
         """Close the copy, and hear where it ends."""
         if not held.waits_for(broker):
             return ()
-        log, end, byte_size = self.rules.fence(copy or Log(held.start))
+        calls, log = self.recorder(), copy or Log(held.start)
+        log, end, byte_size = fenced(calls, self.segment_id, log, broker=broker, is_failover=True)
         label = f"{broker} is fenced and answers that {self.place} ends at {end}"
-        return [Outcome(label, (held.with_answer(FenceAnswer(broker, end, byte_size)), log))]
+        return [done(label, (held.with_answer(FenceAnswer(broker, end, byte_size)), log), calls)]
 
     def ask_unheard(self, broker: Broker, held: FailingOver, copy: Copy, is_up: bool) -> Outcomes:
         """Close the copy, and lose its answer."""
         label = f"{broker} is fenced, and its answer is lost"
-        return [Outcome(label, (log,)) for _, (_, log) in self.ask(broker, held, copy, is_up)]
+        return [
+            carried(each, label, each.values[1:]) for each in self.ask(broker, held, copy, is_up)
+        ]
 
     def give_up(self, held: FailingOver, front: Frontend, *ups: bool) -> Outcomes:
         """End a pass that waits for a broker that is down, or whose segment is sealed by now."""
@@ -288,19 +331,29 @@ class _Replacement(_Task):
     def steps(self) -> Iterator[Step]:
         """The one step."""
         reads = (*self.own, "control")
-        yield fault(f"{self.place} is moved", "replace", reads, reads[1:], self.replace, IDLE)
+        yield fault(
+            f"{self.place} is moved",
+            "replace",
+            reads,
+            reads[1:],
+            self.replace,
+            IDLE,
+            makes=REFRESH + HEAL,
+        )
 
     def replace(self, _: None, front: Frontend, view: View) -> Outcomes:
         """Tell the control plane through the coordinator's frontend."""
-        installed, outcomes = self.rules.install(front, view), list[Outcome]()
+        calls, outcomes = self.recorder(), list[Outcome]()
+        installed = calls.install(front, view)
         if not is_active(installed, self.segment_id):
             return ()
         segment = metadata_of(installed.view, TOPIC).segments[self.segment_id]
         for replicas in self._others(segment.replica_set):
             plane = ControlPlane(self.rules, view)
             command = SetSegmentReplicas(self.segment_id, replicas)
-            moved = self.rules.apply_heal_reply(installed, (command,), plane.tell)[0]
-            outcomes.append(Outcome(f"somebody {in_words(command)}", (moved, plane.view)))
+            more = Recorder(self.rules, calls.name, *calls.events)
+            moved = more.apply_heal_reply(installed, (command,), plane.tell)[0]
+            outcomes.append(done(f"somebody {in_words(command)}", (moved, plane.view), more))
         return outcomes
 
     def _others(self, replica_set: tuple[Broker, ...]) -> Iterator[tuple[Broker, ...]]:
@@ -319,7 +372,15 @@ class _OrphanedFence(_Task):
         """The steps, in the order of a pass."""
         own, copies = self.own, tuple(self.copies.values())
         reads, writes = (*own, "control", *self.world.brokers, *copies), (*own, *copies)
-        yield step(f"{self.place} is probed", "probe", reads, writes, self.probe, IDLE)
+        yield step(
+            f"{self.place} is probed",
+            "probe",
+            reads,
+            writes,
+            self.probe,
+            IDLE,
+            makes=(*REFRESH, "store_probe"),
+        )
         yield from self.sending("adopt", Probed, self.adopt)
         busy = self.busy(Probed)
         yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.leave, busy)
@@ -327,7 +388,8 @@ class _OrphanedFence(_Task):
     def probe(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
         """[HEA-14, HEA-16] Ask, and change nothing."""
         ups, copies = by_broker(self.world.brokers, parts)
-        installed, outcomes = self.rules.install(front, view), list[Outcome]()
+        calls, outcomes = self.recorder(), list[Outcome]()
+        installed = calls.install(front, view)
         live = [each for each, is_up in ups.items() if is_up]
         candidates = orphaned_fence_candidates(metadata_of(installed.view, TOPIC), live)
         for primary, segments in candidates:
@@ -339,7 +401,8 @@ class _OrphanedFence(_Task):
                 probed = Probed(self.segment_id, end, byte_size)
                 values = (probed, installed, *(copies | {primary: log}).values())
                 label = f"{primary} answers that {self.place} is fenced at {end}"
-                outcomes.append(Outcome(label, values))
+                calls.operate("store_probe", segment=self.segment_id)
+                outcomes.append(done(label, values, calls))
         return outcomes
 
     def adopt(self, held: Probed, front: Frontend) -> tuple[Command, ...]:
@@ -362,7 +425,7 @@ class _Overrun(_Task):
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, self.world.coordinator, broker, "control")
             cut, up = partial(self.cut, broker), {**IDLE, str(broker): is_up}
-            yield step(f"{copy} is cut", "cut", reads, (copy,), cut, up)
+            yield step(f"{copy} is cut", "cut", reads, (copy,), cut, up, makes=["store_cut"])
 
     def cut(
         self, broker: Broker, _: None, copy: Copy, front: Frontend, _is_up: bool, view: View
@@ -371,8 +434,10 @@ class _Overrun(_Task):
         ends = [(self.segment_id, broker, copy.end)] if copy else []
         overruns = self.rules.sealed_overrun(self.rules.edges(front, view), ends)
         label = f"the coordinator cuts {self.place} at {broker} at"
+        calls = self.recorder()
+        calls.operate("store_cut", segment=self.segment_id, broker=broker, view=front.view)
         return [
-            Outcome(f"{label} {each.edge}", (self.rules.cut(copy, each.edge),))
+            done(f"{label} {each.edge}", (self.rules.cut(copy, each.edge),), calls)
             for each in overruns
             if copy
         ]
@@ -403,6 +468,12 @@ class _Removal(_Task):
         label = f"{broker} is down and keeps its copy of {self.place}"
         return [Outcome(label, (held.without(broker),))]
 
+    def removed(self, label: str, left: Pass, broker: Broker, copy: Copy) -> Outcome:
+        """Return the outcome in which a broker removes its copy."""
+        calls = self.recorder()
+        calls.operate("store_drop", segment=self.segment_id, broker=broker)
+        return done(label, (left, self.rules.remove(copy)), calls)
+
     def is_awaited(self, slots: Sequence[Hashable]) -> bool:
         """Whether a batch is on its way to the segment, and is to find its copies there."""
         return not self.world.is_late and any(
@@ -419,22 +490,25 @@ class _SelfHealing(_Removal):
         """The steps, in the order of a pass."""
         place, own, brokers = self.place, self.own, self.world.brokers
         seen = (*own, "control", *brokers)
-        yield step(f"{place} is short", "find short", seen, own, self.find, IDLE)
+        yield step(f"{place} is short", "find short", seen, own, self.find, IDLE, makes=REFRESH)
         writes, busy = ("coordinator", *self.copies.values()), self.busy(Healing)
         reads = (*writes, *brokers)
-        yield step(f"{place} is copied", "copy", reads, writes, self.copy, busy)
+        yield step(
+            f"{place} is copied", "copy", reads, writes, self.copy, busy, makes=["store_copy"]
+        )
         yield step(f"{place} cannot be copied", "leave short", reads, own[:1], self.leave, busy)
         yield from self.sending("name", Healing, self.name_replicas, self.after_naming)
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, broker, "control", *self.world.slots)
             up = {**self.removing(broker), broker: is_up}
             clear = partial(self.clear, broker)
-            yield step(f"{copy} is scrubbed", "scrub", reads, reads[:2], clear, up)
+            yield step(f"{copy} is scrubbed", "scrub", reads, reads[:2], clear, up, makes=DROP)
             yield self.keeping(broker, f"{copy} is not there")
 
     def find(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
         """[HEA-27, HEA-28] Read the control plane, and find that a replica of it is dead."""
-        installed, outcomes = self.rules.install(front, view), list[Outcome]()
+        calls, outcomes = self.recorder(), list[Outcome]()
+        installed = calls.install(front, view)
         metadata = metadata_of(installed.view, TOPIC)
         for segment_id, dead, spare in healing_candidates(metadata, self.live(ups)):
             segment = metadata.segments[segment_id]
@@ -442,7 +516,7 @@ class _SelfHealing(_Removal):
             if segment_id == self.segment_id and edge is not None:
                 healing = Healing(segment_id, segment.replica_set, dead, spare, start, edge)
                 label = f"the coordinator finds {dead} dead, and copies {self.place} to {spare}"
-                outcomes.append(Outcome(label, (healing, installed)))
+                outcomes.append(done(label, (healing, installed), calls))
         return outcomes
 
     def copy(self, held: Healing, *parts: Hashable) -> Outcomes:
@@ -453,7 +527,9 @@ class _SelfHealing(_Removal):
         copied = self.rules.cut(copies[holders[0]] or Log(held.start), held.edge)
         after = replace(held, holders=(*holders, held.spare))
         label = f"{held.spare} copies {self.place} from {holders[0]}"
-        return [Outcome(label, (after, *(copies | {held.spare: copied}).values()))]
+        calls = self.recorder()
+        calls.operate("store_copy", segment=self.segment_id, broker=held.spare)
+        return [done(label, (after, *(copies | {held.spare: copied}).values()), calls)]
 
     def leave(self, held: Healing, *parts: Hashable) -> Outcomes:
         """Find nobody to copy from, or nobody to copy to."""
@@ -479,7 +555,7 @@ class _SelfHealing(_Removal):
         if self.is_awaited(slots):
             return ()
         label = f"{broker} clears {'its copy' if copy else 'nothing'} of {self.place} away"
-        return [Outcome(label, (None, self.rules.remove(copy)))]
+        return [self.removed(label, None, broker, copy)]
 
     def _holders(self, held: Healing, parts: tuple[Hashable, ...]) -> tuple[Broker, ...]:
         """The live replicas that hold all of it, in set order; none while the new one is down."""
@@ -501,26 +577,39 @@ class _Retention(_Removal):
         """The steps, in the order of a pass."""
         place, own, slots = self.place, self.own, self.world.slots
         listed, busy = (*own, "control", "expired"), self.busy(Expiring)
-        yield step(f"{place} expires", "expire", (*listed[:3], *slots), own, self.find, IDLE)
-        yield step(f"{place} is delisted", "delist", (*listed, *slots), listed, self.delist, busy)
+        yield step(
+            f"{place} expires", "expire", (*listed[:3], *slots), own, self.find, IDLE, makes=REFRESH
+        )
+        yield step(
+            f"{place} is delisted",
+            "delist",
+            (*listed, *slots),
+            listed,
+            self.delist,
+            busy,
+            makes=["delete_segment"],
+        )
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, broker, "control")
             up = {**self.removing(broker), broker: is_up}
             remove = partial(self.remove, broker)
-            yield step(f"{copy} is removed", "remove copy", reads, reads[:2], remove, up)
+            yield step(
+                f"{copy} is removed", "remove copy", reads, reads[:2], remove, up, makes=DROP
+            )
             yield self.keeping(broker, f"{copy} stays")
 
     def find(self, _: None, front: Frontend, view: View, *slots: Hashable) -> Outcomes:
         """[HEA-19, HEA-20] Read the control plane, and find the segment among what expired."""
         if self.is_awaited(slots):
             return ()
-        installed = self.rules.install(front, view)
+        calls = self.recorder()
+        installed = calls.install(front, view)
         metadata = metadata_of(installed.view, TOPIC)
         if self.segment_id not in self.rules.retention_expired(metadata, KEEPS_NOTHING, LATER):
             return ()
         replicas = tuple(sorted(metadata.segments[self.segment_id].replica_set))
         label = f"the coordinator finds that {self.place} has expired"
-        return [Outcome(label, (Expiring(self.segment_id, replicas), installed))]
+        return [done(label, (Expiring(self.segment_id, replicas), installed), calls)]
 
     def delist(
         self, held: Expiring, front: Frontend, view: View, expired: frozenset[str], *slots: Hashable
@@ -528,23 +617,23 @@ class _Retention(_Removal):
         """[HEA-23, HEA-29] Remove it from the control plane."""
         if not held.is_listed:
             return ()
-        plane = ControlPlane(self.rules, view)
-        removed, reply = ranges.delete_segment(front, self.segment_id, plane.tell)
+        plane, calls = ControlPlane(self.rules, view), self.recorder()
+        removed, reply = calls.delete_segment(front, self.segment_id, plane.tell)
         if not isinstance(reply, Ok):
             label = f"the coordinator is refused to remove {self.place}"
-            return [Outcome(label, (None, removed, plane.view, expired))]
+            return [done(label, (None, removed, plane.view, expired), calls)]
         names = zip(self.world.slots, slots, strict=True)
         gone = expired | {name for name, slot in names if self._is_in_it(slot)}
         left = replace(held, is_listed=False) if held.brokers else None
         label = f"the coordinator removes {self.place}"
-        return [Outcome(label, (left, removed, plane.view, gone))]
+        return [done(label, (left, removed, plane.view, gone), calls)]
 
     def remove(
         self, broker: Broker, held: Expiring, copy: Copy, _is_up: bool, _view: View
     ) -> Outcomes:
         """[HEA-23] Remove a copy, once the control plane does not list the segment any more."""
         label = f"{broker} removes its copy of {self.place}"
-        return [Outcome(label, (held.without(broker), self.rules.remove(copy)))]
+        return [self.removed(label, held.without(broker), broker, copy)]
 
     def _is_in_it(self, slot: Hashable) -> bool:
         """Whether a batch was stored in the segment, and its answer heard or under way."""

@@ -3,8 +3,9 @@
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import Rules
-from malachi_model.checker.search.model import Outcome, Step
+from malachi_model.checker.search.model import Step
 from malachi_model.checker.world.behaviours.parts import (
     Answered,
     Copies,
@@ -18,8 +19,14 @@ from malachi_model.checker.world.behaviours.parts import (
 from malachi_model.checker.world.behaviours.refreshing import last_segments
 from malachi_model.checker.world.behaviours.rules import ControlPlane, is_oldest_sealed
 from malachi_model.checker.world.behaviours.settings import World
-from malachi_model.checker.world.behaviours.stepping import Outcomes, being, is_left, step
-from malachi_model.checker.world.behaviours.storing import Place, places_of
+from malachi_model.checker.world.behaviours.stepping import (
+    Outcomes,
+    being,
+    done,
+    is_left,
+    step,
+)
+from malachi_model.checker.world.behaviours.storing import APPEND, Place, note_append, places_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.replies import Appended, Ok, Sealed
@@ -38,12 +45,20 @@ def restarting(world: World, rules: Rules) -> Iterator[Step]:
         left = f"{name}.restarts"
         own = (name, f"{name}.read", left, *slots, *fences)
         restart = _Restart(rules, name, len(slots))
-        yield step(f"{name} restarts", "restart", (*own, "control"), own, restart, {left: is_left})
+        yield step(
+            f"{name} restarts",
+            "restart",
+            (*own, "control"),
+            own,
+            restart,
+            {left: is_left},
+            makes=["restart"],
+        )
         for slot in slots:
             for place in places_of(world):
                 lands, parts = f"{slot} lands at {place.part}", (slot, place.part)
                 land = _Landing(rules, slot, place)
-                yield step(lands, "land", parts, parts, land, {slot: is_orphan})
+                yield step(lands, "land", parts, parts, land, {slot: is_orphan}, makes=APPEND)
 
 
 def expiring(world: World, rules: Rules) -> Iterator[Step]:
@@ -53,7 +68,15 @@ def expiring(world: World, rules: Rules) -> Iterator[Step]:
     for seq, place in enumerate(world.places):
         parts = (world.retainer, "control", place, "gone", "expiries", *world.slots)
         expire = _Expiring(rules, world.retainer, segment_of(seq))
-        yield step(f"{place} expires", "expire", parts, parts, expire, {"expiries": is_left})
+        yield step(
+            f"{place} expires",
+            "expire",
+            parts,
+            parts,
+            expire,
+            {"expiries": is_left},
+            makes=["delete_segment", "store_drop"],
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,10 +91,11 @@ class _Restart:
         """Forget everything but the options, and read the control plane anew."""
         *own, view = rest
         assert isinstance(view, View)
-        fresh = self.rules.restart(front, view)
+        calls = Recorder(self.rules, self.name)
+        fresh = calls.restart(front, view)
         begun = Reading(reading.left, is_recovering=bool(last_segments(fresh)))
         forgotten = (*map(_orphaned, own[: self.batches]), *(None for _ in own[self.batches :]))
-        return [Outcome(f"{self.name} restarts", (fresh, begun, left - 1, *forgotten))]
+        return [done(f"{self.name} restarts", (fresh, begun, left - 1, *forgotten), calls)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +116,8 @@ class _Landing:
         end = "is refused" if isinstance(reply, Sealed) else f"ends at {reply.last}"
         label = f"{self.slot} reaches {self.place.part} after the restart and {end}"
         stored = self.place.holding(held, segment_id, Copies(primary, copies.majority))
-        return [Outcome(label, (Failed(), stored))]
+        calls = Recorder(self.rules, self.slot.partition(".")[0])
+        return [done(label, (Failed(), stored), note_append(calls, slot.dispatch, reply))]
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,13 +142,15 @@ class _Expiring:
             return ()
         if not self.rules.may_expire(front, self.segment_id) or any(map(self._is_awaited, slots)):
             return ()
-        plane = ControlPlane(self.rules, view)
-        after, reply = self.rules.delete_segment(front, self.segment_id, plane.tell)
+        plane, calls = ControlPlane(self.rules, view), Recorder(self.rules, self.name)
+        after, reply = calls.delete_segment(front, self.segment_id, plane.tell)
         if not isinstance(reply, Ok):
             return ()
         removed, now = self.rules.remove_copies(copies), map(self._expired, slots)
         values = (after, plane.view, removed, gone | {self.segment_id}, left - 1, *now)
-        return [Outcome(f"s{self.segment_id.seq} expires, and {self.name} removes it", values)]
+        if removed is None:
+            calls.operate("store_drop", segment=self.segment_id)
+        return [done(f"s{self.segment_id.seq} expires, and {self.name} removes it", values, calls)]
 
     def _is_awaited(self, slot: Hashable) -> bool:
         """Whether an answer from the segment is on its way: it is waited for."""

@@ -37,10 +37,10 @@ from malachi_model.checker.world.behaviours.refreshing import refreshing
 from malachi_model.checker.world.behaviours.reshaping import reshaping
 from malachi_model.checker.world.behaviours.rolling import rolling
 from malachi_model.checker.world.behaviours.settings import Duty, World
+from malachi_model.checker.world.behaviours.showing import judged
 from malachi_model.checker.world.behaviours.writing import first_parts, writing
 from malachi_model.checker.world.entries import mistake
 from malachi_model.checker.world.goals import goals
-from malachi_model.checker.world.invariants import judged
 from malachi_model.checker.world.limits import limits
 from malachi_model.reference import refreshing as machine
 from malachi_model.reference import vnodes
@@ -59,13 +59,23 @@ BEHAVIOURS = (
 
 
 def model_of(
-    name: str, world: World, rules: Rules = REFERENCE, findings: Collection[str] = ()
+    name: str,
+    world: World,
+    rules: Rules = REFERENCE,
+    findings: Collection[str] = (),
+    tempting: Collection[str] = (),
 ) -> Model:
-    """The model of a world, run by these rules; its invariants let these findings pass."""
+    """Return the model of a scope, run by these rules.
+
+    Its invariants let the findings pass. Those in `tempting` judge it though they are known to be
+    false, or are left out of it.
+    """
     if world.script is not None:
         for line, reason in mistakes_in(world.script):
             raise mistake(name, line, reason)
-        return judged(scripted(name, world.script, world.faults, rules), rules, (), findings)
+        return judged(
+            scripted(name, world.script, world.faults, rules), world, rules, tempting, findings
+        )
     steps = [step for behaviour in BEHAVIOURS for step in behaviour(world, rules)]
     if world.is_reshaped:
         steps = [_watched(step, ("control", *world.places)) for step in steps]
@@ -80,7 +90,7 @@ def model_of(
         expected_dead=frozenset(world.dead_rules(is_raft=rules.is_raft)),
     )
     also = {"a_delivered_record_lies_below_the_edge"} if world.is_sure else ()
-    return with_progress(judged(model, rules, also, findings), world, findings)
+    return with_progress(judged(model, world, rules, {*also, *tempting}, findings), world, findings)
 
 
 def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:

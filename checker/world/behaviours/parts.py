@@ -7,6 +7,8 @@ do the same things are the same state.
 from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeVar
 
+from malachi_model.checker.invariants import projection
+from malachi_model.checker.invariants.projection import Remembering, blocks_in, segments_in
 from malachi_model.reference.calling import Healing, PendingRead
 from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.store import Log
@@ -14,7 +16,15 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Refusal, ReplicateReply
-from malachi_model.spec.truth import Acknowledged, Delivered
+from malachi_model.spec.truth import (
+    Acknowledged,
+    Asking,
+    Blocks,
+    Closing,
+    Delivered,
+    Listing,
+    Stored,
+)
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     START,
@@ -43,6 +53,16 @@ BROKERS = (Broker("b1"), Broker("b2"), Broker("b3"))
 def segment_of(seq: int) -> SegmentId:
     """The segment of the range with this sequence."""
     return SegmentId(RANGE, Sequence(seq))
+
+
+def blocks_of(view: View) -> Blocks:
+    """Return the ranges that a view lists for the topic."""
+    return blocks_in(view, TOPIC)
+
+
+def listing_of(view: View) -> Listing:
+    """Return the segments that a view lists for all ranges of the topic."""
+    return segments_in(view, TOPIC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +113,12 @@ class Fence:
     roll: Roll
     closed: Closed | None = None
 
+    @property
+    def closing(self) -> Closing:
+        """The answer, as invariants take it."""
+        assert self.closed is not None, "the fence is answered"
+        return Closing(self.roll.segment_id, self.roll.start_offset, *self.closed)
+
 
 @dataclass(frozen=True, slots=True)
 class Copies:
@@ -100,6 +126,12 @@ class Copies:
 
     primary: Log
     majority: Log
+
+
+@Remembering
+def stored_in(copies: Copies) -> Stored:
+    """Return the replicas of a segment as invariants take them."""
+    return Stored(projection.copy_of(copies.primary), projection.copy_of(copies.majority))
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,6 +222,12 @@ class FailingOver:
         """The same, one answer later."""
         heard = sorted((*self.answers, answer), key=lambda each: each.broker)
         return replace(self, answers=tuple(heard))
+
+    @property
+    def asking(self) -> Asking:
+        """What was asked and heard, as invariants take it."""
+        ends = tuple((each.broker, each.end_offset) for each in self.answers)
+        return Asking(self.segment_id, self.asked, self.failed, ends)
 
     def waits_for(self, broker: Broker) -> bool:
         """Whether a copy was asked and has not answered."""

@@ -3,14 +3,22 @@
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from malachi_model.checker.invariants.table import HEARING, lost
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import TOPIC, Answered, Batch, Failed, Held, Sent
-from malachi_model.checker.world.behaviours.rules import ControlPlane, out_of_reach, unmarked
+from malachi_model.checker.world.behaviours.rules import (
+    ControlPlane,
+    give_up,
+    out_of_reach,
+    unmarked,
+)
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Outcomes,
     being,
+    done,
     fault,
     is_under_way,
     is_unplanned,
@@ -26,6 +34,7 @@ from malachi_model.spec.truth import Acknowledged
 from malachi_model.spec.vocabulary import Dispatch, Offset, Record, SegmentId
 
 Overflow = Callable[..., bool]
+PLAN = ("produce_plan",)
 
 
 def producing(world: World, rules: Rules) -> Iterator[Step]:
@@ -67,12 +76,22 @@ class Producing:
         name, slot, is_free = self.name, self.slot, {self.slot: is_unplanned}
         both, told = (name, slot), (name, slot, "control")
         if self.world.is_reshaped:
-            yield step(f"{slot} is sent", "send", self.told, told, self.open, is_free)
+            yield step(f"{slot} is sent", "send", self.told, told, self.open, is_free, makes=PLAN)
         else:
             alone = tuple(part for part in self.told if part != "control")
-            yield step(f"{slot} is planned", "plan", alone, both, self.plan, is_free)
-            yield step(f"{slot} opens a segment", "open", self.told, told, self.open, is_free)
-        yield step(f"{slot} is answered", "hear", both, both, self.hear, {slot: being(Answered)})
+            yield step(f"{slot} is planned", "plan", alone, both, self.plan, is_free, makes=PLAN)
+            yield step(
+                f"{slot} opens a segment", "open", self.told, told, self.open, is_free, makes=PLAN
+            )
+        yield step(
+            f"{slot} is answered",
+            "hear",
+            both,
+            both,
+            self.hear,
+            {slot: being(Answered)},
+            makes=HEARING,
+        )
         if not self.world.is_reshaped:
             held = {slot: being(Held)}
             yield step(f"{slot} is held too long", "hold", both, (slot,), self.let_go, held)
@@ -80,40 +99,54 @@ class Producing:
                 written = (name, "control")
                 rule = self.unheard
                 yield fault(
-                    f"{slot} opens unheard", "open unheard", self.told, written, rule, is_free
+                    f"{slot} opens unheard",
+                    "open unheard",
+                    self.told,
+                    written,
+                    rule,
+                    is_free,
+                    makes=lost(*PLAN),
                 )
         if not self.world.has_brokers:
             yield from appending(self.world, self.rules, slot)
         if self.world.may(Fault.LOSS):
-            yield fault(f"{slot} is lost", "lose", both, both, self.lose, {slot: is_under_way})
+            yield fault(
+                f"{slot} is lost",
+                "lose",
+                both,
+                both,
+                self.lose,
+                {slot: is_under_way},
+                makes=["give_up"],
+            )
 
     def plan(self, front: Frontend, slot: Batch, *earlier: Batch) -> Outcomes:
         """Plan on a head that is cached or listed."""
         if not self._is_next(front, slot, earlier):
             return ()
         plane = out_of_reach(self.rules, front.view)
-        planned, sent = self._plan(front, slot, plane)
+        planned, sent, calls = self._plan(front, slot, plane)
         if plane.was_asked or not isinstance(sent, Sent):
             return ()
-        return [Outcome(self._phrase(sent.dispatch, "sends"), (planned, sent))]
+        return [done(self._phrase(sent.dispatch, "sends"), (planned, sent), calls)]
 
     def open(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
         """Plan on a head that the control plane has to be asked for, or on any at once."""
         if not self._is_next(front, slot, earlier):
             return ()
         plane = ControlPlane(self.rules, view)
-        planned, sent = self._plan(front, slot, plane)
+        planned, sent, calls = self._plan(front, slot, plane)
         if not plane.was_asked and not self.world.is_reshaped:
             return ()
         if not isinstance(sent, Sent):
             label = f"{self.name} cannot open a segment: its registration is refused"
             if self.world.is_reshaped and isinstance(sent, Refusal):
                 label = f"{self.name} cannot send {self.slot}: {sent.name}"
-            return [Outcome(label, (planned, slot, plane.view))]
+            return [done(label, (planned, slot, plane.view), calls)]
         if sent.dispatch.segment_id.seq >= self.world.segments:
             return ()
         verb = "is refused, adopts" if plane.view == view else "opens"
-        return [Outcome(self._phrase(sent.dispatch, verb), (planned, sent, plane.view))]
+        return [done(self._phrase(sent.dispatch, verb), (planned, sent, plane.view), calls)]
 
     def overflows(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> bool:
         """Whether the batch would open a segment but for their number."""
@@ -122,7 +155,7 @@ class Producing:
             front, slot, earlier
         ):
             return False
-        _, sent = self._plan(front, slot, ControlPlane(self.rules, view))
+        _, sent, _ = self._plan(front, slot, ControlPlane(self.rules, view))
         return isinstance(sent, Sent) and sent.dispatch.segment_id.seq >= most
 
     def unheard(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
@@ -130,29 +163,38 @@ class Producing:
         if not self._is_next(front, slot, earlier):
             return ()
         plane = ControlPlane(self.rules, view, Delivery.UNANSWERED)
-        planned, _ = self._plan(front, slot, plane)
+        planned, _, calls = self._plan(front, slot, plane)
         opened = metadata_of(plane.view, TOPIC).segments
         if plane.view == view or len(opened) > self.world.segments:
             return ()
-        return [
-            Outcome(f"{self.name} registers a segment and gets no answer", (planned, plane.view))
-        ]
+        label = f"{self.name} registers a segment and gets no answer"
+        return [done(label, (planned, plane.view), calls)]
 
     def hear(self, front: Frontend, slot: Answered) -> Outcomes:
         """[PRD-34] Take the primary's answer."""
-        dispatch = slot.dispatch
+        dispatch, calls = slot.dispatch, Recorder(self.rules, self.name)
+        fate: Batch = Failed()
         match slot.reply:
             case Appended(last):
-                heard, is_acknowledged = self.rules.adopt_answer(front, dispatch, last)
-                first = Offset(last - dispatch.count + 1)
-                done = Acknowledged(dispatch.segment_id, first, last, dispatch.records)
+                heard, is_acknowledged = calls.adopt_answer(front, dispatch, last)
+                if is_acknowledged:
+                    first = Offset(last - dispatch.count + 1)
+                    fate = Acknowledged(dispatch.segment_id, first, last, dispatch.records)
                 label = f"{self.name} hears that {self.slot} ends at {last}"
-                return [Outcome(label, (heard, done if is_acknowledged else Failed()))]
             case Sealed(end):
-                return [self._hear_refusal(front, slot, end)]
+                heard = calls.forget_sealed(front, dispatch.range_id, dispatch.segment_id, end)
+                label, fate = self._after_refusal(front, slot, end)
             case _:
-                heard = self.rules.give_up(front, dispatch.range_id, dispatch.count)
-                return [Outcome(f"{self.name} hears that {self.slot} failed", (heard, Failed()))]
+                heard = give_up(calls, front, dispatch)
+                label = f"{self.name} hears that {self.slot} failed"
+        calls.annotate(
+            records=dispatch.records,
+            answer=slot.reply,
+            acknowledged=fate if isinstance(fate, Acknowledged) else None,
+            is_again=slot.is_again,
+            is_held=isinstance(fate, Held),
+        )
+        return [done(label, (heard, fate), calls)]
 
     def let_go(self, front: Frontend, slot: Held) -> Outcomes:
         """[ROL-42] Fail a held batch whose fence brought no seal in time."""
@@ -167,8 +209,8 @@ class Producing:
         is_sent = isinstance(slot, Sent)
         where = "" if self.world.is_reshaped else " on its way"
         label = f"{self.slot} is lost{where}" if is_sent else f"the answer to {self.slot} is lost"
-        given_up = self.rules.give_up(front, slot.dispatch.range_id, slot.dispatch.count)
-        return [Outcome(label, (given_up, Failed()))]
+        calls = Recorder(self.rules, self.name)
+        return [done(label, (give_up(calls, front, slot.dispatch), Failed()), calls)]
 
     def _is_next(self, front: Frontend, slot: Batch, earlier: tuple[Batch, ...]) -> bool:
         if isinstance(slot, Held):
@@ -181,27 +223,27 @@ class Producing:
 
     def _plan(
         self, front: Frontend, slot: Batch, plane: ControlPlane
-    ) -> tuple[Frontend, Sent | Planned | Refusal]:
-        planned, reply = self.rules.produce_plan(front, TOPIC, self.records, plane.tell)
+    ) -> tuple[Frontend, Sent | Planned | Refusal, Recorder]:
+        calls = Recorder(self.rules, self.name)
+        planned, reply = calls.produce_plan(front, TOPIC, self.records, plane.tell)
         world = self.world
         if world.is_reshaped or self.name not in world.readers or not world.may(Fault.MUTENESS):
             planned = unmarked(planned)
         match reply:
             case Planned(_, (dispatch,)):
-                return planned, Sent(dispatch, is_again=slot is not None)
+                return planned, Sent(dispatch, is_again=slot is not None), calls
             case _:
-                return planned, reply
+                return planned, reply, calls
 
-    def _hear_refusal(self, front: Frontend, slot: Answered, end: Offset) -> Outcome:
+    def _after_refusal(self, front: Frontend, slot: Answered, end: Offset) -> tuple[str, Batch]:
         segment_id = slot.dispatch.segment_id
-        heard = self.rules.forget_sealed(front, segment_id.range_id, segment_id, end)
         label = f"{self.name} hears that {self.world.name_of(segment_id)} is sealed at {end}"
         if self.world.is_reshaped:
-            return Outcome(label, (heard, Failed()))
+            return label, Failed()
         is_own = is_own_fence(front, segment_id, NOW, WINDOW, self.rules)
         if self.rules.is_planned_again(is_own, slot.is_again):
-            return Outcome(f"{label}, and holds {self.slot}", (heard, Held(segment_id)))
-        return Outcome(f"{label}, and fails {self.slot}", (heard, Failed()))
+            return f"{label}, and holds {self.slot}", Held(segment_id)
+        return f"{label}, and fails {self.slot}", Failed()
 
     def _phrase(self, dispatch: Dispatch, verb: str) -> str:
         place = self.world.name_of(dispatch.segment_id)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from functools import partial
 from typing import cast
 
+from malachi_model.checker.invariants.projection import listing_in, sources_of
 from malachi_model.checker.search.model import Model, ProgressGoal
 from malachi_model.checker.wording import unknown
 from malachi_model.checker.world.behaviours.parts import (
@@ -23,16 +24,17 @@ from malachi_model.checker.world.behaviours.parts import (
     Reading,
     Reshaping,
     Sent,
+    blocks_of,
     copy_named,
+    listing_of,
 )
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.entries import mistake
-from malachi_model.checker.world.projection import blocks_of, listing_of, sources_of, stream_of
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.replies import Appended
-from malachi_model.spec.truth import Acknowledged
+from malachi_model.spec.truth import Acknowledged, edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Cursor, SegmentId, State
 
@@ -217,13 +219,18 @@ def of_pages(_: World) -> Iterator[ProgressGoal]:
     yield replace(possible, name=name, sentence=said, kind="inevitable")
 
 
-def is_at_the_end(front: Frontend, view: View, logs: Logs, past: Past, consumer: Consumer) -> bool:
+def is_at_the_end(front: Frontend, view: View, logs: Logs, _past: Past, consumer: Consumer) -> bool:
     """[RDG-32] The consumer stands on its range itself, and nothing is stored ahead of it."""
     cursor, sources = consumer.cursor, sources_of(front, consumer.range_id)
     if not isinstance(cursor, Cursor) or cursor.source < len(sources) - 1:
         return False
-    stream = stream_of(front, view, logs, past, consumer.range_id)
-    return not any(each.is_stored and (each.source, each.offset) >= cursor for each in stream)
+    return not any(
+        record.offset is not None and record.offset >= cursor.offset
+        for segment_id, segment in listing_in(view, consumer.range_id)
+        if cursor.source < len(sources) and segment_id in logs
+        for record in logs[segment_id].records
+        if (edge := edge_of(segment)) is None or (record.offset or 0) < edge
+    )
 
 
 GOALS: Mapping[str, Callable[[World], Iterator[ProgressGoal]]] = {

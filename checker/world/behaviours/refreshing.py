@@ -3,19 +3,22 @@
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 
+from malachi_model.checker.invariants.projection import Remembering
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import TOPIC, Reading
 from malachi_model.checker.world.behaviours.settings import Fault, World
-from malachi_model.checker.world.behaviours.stepping import Outcomes, fault, step
+from malachi_model.checker.world.behaviours.stepping import Outcomes, done, fault, step
 from malachi_model.checker.world.behaviours.storing import primaries
-from malachi_model.checker.world.projection import Remembering
 from malachi_model.reference import calling
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.truth import Listing, edge_of
 from malachi_model.spec.vocabulary import Offset, Segment, SegmentId
+
+REFRESH, RECOVER = ("refresh",), ("seed_range_state",)
 
 
 def refreshing(world: World, rules: Rules) -> Iterator[Step]:
@@ -33,13 +36,29 @@ def refreshing(world: World, rules: Rules) -> Iterator[Step]:
             {slot: is_free},
         )
         if world.is_reshaped:
-            yield step(f"{name} refreshes", "install", stored, both, refresh.install_all, read)
+            yield step(
+                f"{name} refreshes",
+                "install",
+                stored,
+                both,
+                refresh.install_all,
+                read,
+                makes=REFRESH + RECOVER,
+            )
             continue
-        yield step(f"{name} refreshes", "install", both, both, refresh.install, read)
-        yield step(f"{name} recovers", "recover", stored, both, refresh.recover, due)
+        yield step(f"{name} refreshes", "install", both, both, refresh.install, read, makes=REFRESH)
+        yield step(f"{name} recovers", "recover", stored, both, refresh.recover, due, makes=RECOVER)
         if world.may(Fault.MUTENESS):
             mute = refresh.hear_nothing
-            yield fault(f"{name} hears nothing", "recover mute", both, both, mute, due)
+            yield fault(
+                f"{name} hears nothing",
+                "recover mute",
+                both,
+                both,
+                mute,
+                due,
+                makes=["seed_unrecovered_range"],
+            )
 
 
 def is_free(reading: Reading) -> bool:
@@ -73,32 +92,38 @@ class _Refreshing:
     def install(self, front: Frontend, reading: Reading) -> Outcomes:
         """Install what was read."""
         assert reading.view is not None, "it was read"
-        installed = self.rules.install(front, reading.view)
+        calls = Recorder(self.rules, self.name)
+        installed = calls.install(front, reading.view)
         begun = Reading(reading.left, is_recovering=bool(last_segments(installed)))
-        return [Outcome(f"{self.name} installs what it read", (installed, begun))]
+        return [done(f"{self.name} installs what it read", (installed, begun), calls)]
 
     def install_all(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
         """Install what was read, and recover each range at once; every primary answers."""
         assert reading.view is not None, "it was read"
-        installed = self.rules.install(front, reading.view)
-        recovered = recover(self.rules, installed, primaries(self.world, stores))
-        return [Outcome(f"{self.name} installs what it read", (recovered, Reading(reading.left)))]
+        calls = Recorder(self.rules, self.name)
+        installed = calls.install(front, reading.view)
+        recovered = recover(calls, installed, primaries(self.world, stores))
+        return [
+            done(f"{self.name} installs what it read", (recovered, Reading(reading.left)), calls)
+        ]
 
     def recover(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
         """[RFR-29] Learn the end of the range from its last segment, or from that one's primary."""
         held = primaries(self.world, stores)
         (end,) = (end_of(each, held) for each in last_segments(front))
         label = f"{self.name} recovers that the range ends at {end}"
-        return [Outcome(label, (recover(self.rules, front, held), Reading(reading.left)))]
+        calls = Recorder(self.rules, self.name)
+        return [done(label, (recover(calls, front, held), Reading(reading.left)), calls)]
 
     def hear_nothing(self, front: Frontend, reading: Reading) -> Outcomes:
         """[RFR-29] Find the primary of the last segment mute."""
         ((segment_id, segment),) = last_segments(front)
         if edge_of(segment) is not None:
             return ()
-        waiting = self.rules.recover(front, ((segment_id, None),))
+        calls = Recorder(self.rules, self.name)
+        waiting = calls.recover(front, ((segment_id, None),))
         label = f"{self.name} finds the primary of s{segment_id.seq} mute"
-        return [Outcome(label, (waiting, Reading(reading.left)))]
+        return [done(label, (waiting, Reading(reading.left)), calls)]
 
 
 def recover(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Frontend:

@@ -4,14 +4,18 @@ from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from functools import partial
 
+from malachi_model.checker.invariants.table import RESHAPING, lost
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, Delivery, RangeIds, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import BROKERS, TOPIC, Fence, Reshaping, range_of
-from malachi_model.checker.world.behaviours.rolling import close
+from malachi_model.checker.world.behaviours.rolling import FENCE, close
 from malachi_model.checker.world.behaviours.rules import ControlPlane
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Outcomes,
+    carried,
+    done,
     fault,
     is_asked,
     is_closed,
@@ -19,7 +23,6 @@ from malachi_model.checker.world.behaviours.stepping import (
 )
 from malachi_model.checker.world.behaviours.storing import places_of, primaries
 from malachi_model.reference.controlplane import active_segment
-from malachi_model.reference.coordinating import orphaned_fence_plan
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.replies import CommandReply, Created, Refusal
@@ -35,7 +38,14 @@ def reshaping(world: World, rules: Rules) -> Iterator[Step]:
         yield from _Reshaping(world, rules, name, tuple(map(range_of, parents))).steps()
     if world.is_healed:
         reads = ("control", *world.places)
-        yield step("a coordinator heals", "heal", reads, ("control",), _Heal(world, rules))
+        yield step(
+            "a coordinator heals",
+            "heal",
+            reads,
+            ("control",),
+            _Heal(world, rules),
+            makes=["authority_command"],
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,21 +61,55 @@ class _Reshaping:
         """The steps, in the order of its life."""
         name, work = self.name, f"{self.name}.work"
         told, free, closed = (name, work, "control"), {work: has_no_fence}, {work: has_closed}
-        yield step(f"{name} looks for a head", "look", (name, work), (work,), self.look, free)
+        yield step(
+            f"{name} looks for a head",
+            "look",
+            (name, work),
+            (work,),
+            self.look,
+            free,
+            makes=["active_roll"],
+        )
         stored = (work, *self.world.places)
         yield step(
-            f"{name}'s fence arrives", "close", stored, stored, self.close, {work: has_asked}
+            f"{name}'s fence arrives",
+            "close",
+            stored,
+            stored,
+            self.close,
+            {work: has_asked},
+            makes=FENCE,
         )
         record, reshape = partial(self.tell, self.record), partial(self.tell, self.reshape)
-        yield step(f"{name} records a seal", "record", told, told, record, closed)
-        yield step(f"{name} reshapes", "reshape", told, told, reshape, free)
+        yield step(
+            f"{name} records a seal", "record", told, told, record, closed, makes=["record_seal"]
+        )
+        yield step(f"{name} reshapes", "reshape", told, told, reshape, free, makes=RESHAPING)
         if self.world.may(Fault.LOSS):
-            lost = {work: has_fence}
-            yield fault(f"{name}'s fence is lost", "lose fence", (work,), (work,), self.lose, lost)
+            under_way = {work: has_fence}
+            yield fault(
+                f"{name}'s fence is lost", "lose fence", (work,), (work,), self.lose, under_way
+            )
         if self.world.may(Fault.SILENCE):
             record, reshape = partial(self.fail, self.record), partial(self.fail, self.reshape)
-            yield fault(f"{name} records unheard", "record unheard", told, told, record, closed)
-            yield fault(f"{name} reshapes unheard", "reshape unheard", told, told, reshape, free)
+            yield fault(
+                f"{name} records unheard",
+                "record unheard",
+                told,
+                told,
+                record,
+                closed,
+                makes=lost("record_seal"),
+            )
+            yield fault(
+                f"{name} reshapes unheard",
+                "reshape unheard",
+                told,
+                told,
+                reshape,
+                free,
+                makes=lost(*RESHAPING),
+            )
 
     def look(self, front: Frontend, work: Reshaping) -> Outcomes:
         """[ROL-23] Find the head of the next parent and send its fence, if there is one."""
@@ -74,20 +118,22 @@ class _Reshaping:
             return ()
         if not work.is_under_way:
             work = Reshaping(work.left - 1, is_under_way=True)
-        roll = self.rules.active_roll(front, parent)
+        calls = Recorder(self.rules, self.name)
+        roll = calls.active_roll(front, parent)
         if roll is None:
             label = f"{self.name} finds no head in r{parent.seq}"
-            return [Outcome(label, (replace(work, ready=(*work.ready, parent)),))]
+            return [done(label, (replace(work, ready=(*work.ready, parent)),), calls)]
         label = f"{self.name} sends the fence of {self.world.name_of(roll.segment_id)}"
-        return [Outcome(label, (replace(work, fence=Fence(roll)),))]
+        return [done(label, (replace(work, fence=Fence(roll)),), calls)]
 
     def close(self, work: Reshaping, held: Hashable) -> Outcomes:
         """Close the head at its primary."""
         (place,) = places_of(self.world)
-        fence, closed, stored = close(self.rules, place, fence_of(work), held)
+        calls = Recorder(self.rules, self.name)
+        fence, closed, stored = close(calls, place, fence_of(work), held)
         where = self.world.name_of(fence.roll.segment_id)
         label = f"{self.name}'s fence closes {where} at {closed.end}"
-        return [Outcome(label, (replace(work, fence=fence), stored))]
+        return [done(label, (replace(work, fence=fence), stored), calls)]
 
     def lose(self, work: Reshaping) -> Outcomes:
         """Lose the fence or its answer; the caller gives up."""
@@ -103,9 +149,9 @@ class _Reshaping:
     def fail(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
         """Tell it, and hear nothing: the command or its answer is lost."""
         return [
-            Outcome(f"{label}, {delivery.value}", values)
+            carried(each, f"{each.label}, {delivery.value}", each.values)
             for delivery in (Delivery.LOST, Delivery.UNANSWERED)
-            for label, values in act(front, work, ControlPlane(self.rules, view, delivery))
+            for each in act(front, work, ControlPlane(self.rules, view, delivery))
         ]
 
     def record(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
@@ -113,24 +159,26 @@ class _Reshaping:
         fence = fence_of(work)
         assert fence.closed is not None, "it is recorded once it is answered"
         end, byte_size = fence.closed
-        recorded, reply = self.rules.record_seal(front, fence.roll, end, byte_size, NOW, plane.tell)
+        calls = Recorder(self.rules, self.name)
+        recorded, reply = calls.record_seal(front, fence.roll, end, byte_size, NOW, plane.tell)
         place = self.world.name_of(fence.roll.segment_id)
         after = replace(work, ready=(*work.ready, fence.roll.range_id), fence=None)
         if isinstance(reply, Refusal):
             after = Reshaping(work.left)
         label = f"{self.name} records that {place} ends at {end}"
-        return [Outcome(label, (recorded, after, plane.view))]
+        return [done(label, (recorded, after, plane.view), calls)]
 
     def reshape(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
         """Split the one parent, or merge the two."""
         if not self._is_due(work):
             return ()
-        reshaped, reply = self.rules.reshape(front, self.parents, plane.tell)
+        calls = Recorder(self.rules, self.name)
+        reshaped, reply = calls.reshape(front, self.parents, plane.tell)
         is_done = isinstance(reply, Created)
         after = Reshaping(0 if is_done else work.left, is_done=is_done)
         names = " and ".join(f"r{parent.seq}" for parent in self.parents)
         act = f"{self.name} {'splits' if len(self.parents) == 1 else 'merges'} {names}"
-        return [Outcome(f"{act}: {_in_words(reply)}", (reshaped, after, plane.view))]
+        return [done(f"{act}: {_in_words(reply)}", (reshaped, after, plane.view), calls)]
 
     def _is_due(self, work: Reshaping) -> bool:
         return work.is_under_way and self.rules.is_due(self.parents, work.ready)
@@ -152,13 +200,13 @@ class _Heal:
             for head, _ in filter(None, heads)
             if head in held and (latch := held[head].latch) is not None
         ]
-        after = view
-        for command in orphaned_fence_plan(metadata, fenced, NOW):
-            after, _ = self.rules.command(after, command)
+        after, calls = view, Recorder(self.rules)
+        for command in self.rules.orphaned_fence_plan(metadata, fenced, NOW):
+            after, _ = calls.command_as_other(after, command)
         if after == view:
             return ()
         names = ", ".join(self.world.name_of(head) for head, _, _ in fenced)
-        return [Outcome(f"a coordinator at {BROKERS[0]} seals {names}", (after,))]
+        return [done(f"a coordinator at {BROKERS[0]} seals {names}", (after,), calls)]
 
 
 def has_no_fence(work: Reshaping) -> bool:

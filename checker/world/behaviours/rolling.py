@@ -3,6 +3,8 @@
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 
+from malachi_model.checker.invariants.table import lost
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
@@ -17,6 +19,7 @@ from malachi_model.checker.world.behaviours.rules import PAST, ControlPlane, out
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import (
     Outcomes,
+    done,
     fault,
     is_asked,
     is_closed,
@@ -26,11 +29,14 @@ from malachi_model.checker.world.behaviours.stepping import (
 )
 from malachi_model.checker.world.behaviours.storing import Place, places_of
 from malachi_model.reference.controlplane import active_segment
-from malachi_model.reference.coordinating import FenceAnswer, failover_plan
+from malachi_model.reference.coordinating import FenceAnswer
 from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Latch, Log
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Fencing, Offset, SegmentId, State
+from malachi_model.spec.vocabulary import ByteSize, Fencing, Offset, SegmentId, State
+
+FENCE, RECORD = ("store_fence",), ("record_fence",)
 
 
 def rolling(world: World, rules: Rules) -> Iterator[Step]:
@@ -43,10 +49,19 @@ def rolling(world: World, rules: Rules) -> Iterator[Step]:
             yield from _Fencing(rules, name, place, segment_id).steps(world)
     for name in world.sweepers:
         sweep = _Sweep(rules, name)
-        yield step(f"{name} sweeps", "sweep", (name, "control"), (name,), sweep)
+        yield step(
+            f"{name} sweeps", "sweep", (name, "control"), (name,), sweep, makes=["request_rolls"]
+        )
     for place, segment_id in places if world.may(Fault.FAILOVER) else ():
         parts, failover = ("control", place.part), _Failover(rules, place, segment_id)
-        yield fault(f"{place.part} fails over", "fail over", parts, parts, failover)
+        yield fault(
+            f"{place.part} fails over",
+            "fail over",
+            parts,
+            parts,
+            failover,
+            makes=["authority_command"],
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,74 +79,90 @@ class _Fencing:
         slot = f"{name}/{place}"
         both, told = (name, slot), (name, slot, "control")
         free, asked, closed = {slot: is_nothing}, {slot: is_asked}, {slot: is_closed}
-        yield step(f"{name} fences {place}", "fence", both, both, self.send, free)
+        yield step(
+            f"{name} fences {place}", "fence", both, both, self.send, free, makes=["fences_to_send"]
+        )
         stored = (slot, place)
         if not world.has_brokers:
-            yield step(f"{slot} closes", "close", stored, stored, self.close, asked)
-        yield step(f"{slot} is recorded", "record", told, told, self.record, closed)
-        yield step(f"{slot} is settled", "settle", both, both, self.settle, closed)
-        yield step(f"{slot} is late", "wait", both, (name,), self.wait, free)
+            yield step(f"{slot} closes", "close", stored, stored, self.close, asked, makes=FENCE)
+        yield step(f"{slot} is recorded", "record", told, told, self.record, closed, makes=RECORD)
+        yield step(f"{slot} is settled", "settle", both, both, self.settle, closed, makes=RECORD)
+        yield step(f"{slot} is late", "wait", both, (name,), self.wait, free, makes=["wait"])
         if world.may(Fault.DELAY):
             under_way = {slot: is_something}
-            yield fault(f"{slot} is slow", "delay", both, (name,), self.wait, under_way)
+            yield fault(
+                f"{slot} is slow", "delay", both, (name,), self.wait, under_way, makes=["wait"]
+            )
         if world.may(Fault.LOSS):
             under_way = {slot: is_something}
             yield fault(f"{slot} is lost", "lose fence", (slot,), (slot,), self.lose, under_way)
         if world.may(Fault.SILENCE):
             unheard = self.record_unheard
-            yield fault(f"{slot} is unheard", "record unheard", told, told, unheard, closed)
+            yield fault(
+                f"{slot} is unheard",
+                "record unheard",
+                told,
+                told,
+                unheard,
+                closed,
+                makes=lost(*RECORD),
+            )
         if world.may(Fault.FAILURE):
-            yield fault(f"{slot} fails", "fail fence", both, both, self.fail, asked)
+            yield fault(
+                f"{slot} fails", "fail fence", both, both, self.fail, asked, makes=["forget_fence"]
+            )
 
     def send(self, front: Frontend, _fence: None) -> Outcomes:
         """[ROL-47] Send the owed fence, or send it again past its window."""
-        marked, rolls = self.rules.fences_to_send(front, NOW, WINDOW)
+        calls = Recorder(self.rules, self.name)
+        marked, rolls = calls.fences_to_send(front, NOW, WINDOW)
         if not rolls or rolls[0].segment_id != self.segment_id:
             return ()
         roll = replace(rolls[0], fence_sent_at=None)
         guess = self.rules.end_without_fence(front, roll)
         if guess is not None:
             label = f"{self.name} takes {guess[0]} for the end of {self.place.part}"
-            return [Outcome(label, (marked, Fence(roll, Closed(*guess))))]
+            return [done(label, (marked, Fence(roll, Closed(*guess))), calls)]
         was_sent = front.rolling[roll.range_id].fence_sent_at is not None
         label = f"{self.name} sends the fence of {self.place.part}{' again' if was_sent else ''}"
-        return [Outcome(label, (marked, Fence(roll)))]
+        return [done(label, (marked, Fence(roll)), calls)]
 
     def close(self, fence: Fence, held: Hashable) -> Outcomes:
         """Close the log at its primary."""
-        answered, closed, stored = close(self.rules, self.place, fence, held)
+        calls = Recorder(self.rules, self.name)
+        answered, closed, stored = close(calls, self.place, fence, held)
         label = f"{self.name}'s fence closes {self.place.part} at {closed.end}"
-        return [Outcome(label, (answered, stored))]
+        return [done(label, (answered, stored), calls)]
 
     def record(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
         """[ROL-46] Record what closing answered at the control plane."""
         plane = ControlPlane(self.rules, view)
-        recorded, end = self._record(front, fence, plane)
+        recorded, end, calls = self._record(front, fence, plane)
         if not plane.was_asked:
             return ()
         label = f"{self.name} records that {self.place.part} ends at {end}"
-        return [Outcome(label, (recorded, None, plane.view))]
+        return [done(label, (recorded, None, plane.view), calls)]
 
     def record_unheard(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
         """Record it, and hear nothing: the command or its answer is lost."""
         found: list[Outcome] = []
         for delivery in (Delivery.LOST, Delivery.UNANSWERED):
             plane = ControlPlane(self.rules, view, delivery)
-            recorded, _ = self._record(front, fence, plane)
+            recorded, _, calls = self._record(front, fence, plane)
             # Compared one by one: a view of unknown integers has no hash.
             if plane.was_asked and plane.view not in [each.values[-1] for each in found]:
                 label = f"{self.name} seals {self.place.part}, and the command is {delivery.value}"
-                found.append(Outcome(label, (recorded, None, plane.view)))
+                found.append(done(label, (recorded, None, plane.view), calls))
         return found
 
     def settle(self, front: Frontend, fence: Fence) -> Outcomes:
         """[ROL-46] Take an answer that the control plane need not hear."""
         plane = out_of_reach(self.rules, front.view)
-        settled, _ = self._record(front, fence, plane)
+        settled, _, calls = self._record(front, fence, plane)
         if plane.was_asked:
             return ()
         label = f"{self.name} hears of its fence of {self.place.part}, which it knows is sealed"
-        return [Outcome(label, (settled, None))]
+        return [done(label, (settled, None), calls)]
 
     def lose(self, fence: Fence) -> Outcomes:
         """Lose the request or the answer."""
@@ -141,7 +172,8 @@ class _Fencing:
     def fail(self, front: Frontend, fence: Fence) -> Outcomes:
         """[ROL-46] Answer the request with an error: the primary was never reached."""
         label = f"{self.name}'s fence of {self.place.part} fails"
-        return [Outcome(label, (self.rules.forget_fence(front, fence.roll), None))]
+        calls = Recorder(self.rules, self.name)
+        return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
     def wait(self, front: Frontend, _fence: Fence | None) -> Outcomes:
         """Let the window of a fence that was just sent pass, whether or not it is under way."""
@@ -155,24 +187,39 @@ class _Fencing:
         if rolling is front.rolling and awaited is front.fencing:
             return ()
         label = f"the window of {self.name}'s fence of {self.place.part} passes"
-        return [Outcome(label, (replace(front, rolling=rolling, fencing=awaited),))]
+        calls, later = (
+            Recorder(self.rules, self.name),
+            replace(front, rolling=rolling, fencing=awaited),
+        )
+        return [done(label, (calls.add("wait", {"range": range_id}, front, later),), calls)]
 
     def _record(
         self, front: Frontend, fence: Fence, plane: ControlPlane
-    ) -> tuple[Frontend, Offset]:
+    ) -> tuple[Frontend, Offset, Recorder]:
         assert fence.closed is not None, "it is recorded once it is answered"
         end, byte_size = fence.closed
-        record = self.rules.record_fence
-        return record(front, fence.roll, end, byte_size, NOW, plane.tell)[0], end
+        calls = Recorder(self.rules, self.name)
+        recorded, _ = calls.record_fence(front, fence.roll, end, byte_size, NOW, plane.tell)
+        return recorded, end, calls
+
+
+def fenced(
+    calls: Recorder, segment_id: SegmentId, log: Log, **known: object
+) -> tuple[Log, Offset, ByteSize]:
+    """Fence a copy, and record that. Returns the copy, its end and its bytes."""
+    after, end, byte_size = calls.rules.fence(log)
+    latch = Latch(end, byte_size)
+    calls.operate("store_fence", latch, segment=segment_id, start_offset=log.start, **known)
+    return after, end, byte_size
 
 
 def close(
-    rules: Rules, place: Place, fence: Fence, held: Hashable
+    calls: Recorder, place: Place, fence: Fence, held: Hashable
 ) -> tuple[Fence, Closed, Hashable]:
     """Close a log at its primary; returns the fence with the answer, the answer, and the store."""
     segment_id = fence.roll.segment_id
     copies = place.copies(held, segment_id, fence.roll.start_offset)
-    primary, end, byte_size = rules.fence(copies.primary)
+    primary, end, byte_size = fenced(calls, segment_id, copies.primary)
     closed, after = Closed(end, byte_size), Copies(primary, copies.majority)
     return Fence(fence.roll, closed), closed, place.holding(held, segment_id, after)
 
@@ -190,7 +237,8 @@ class _Sweep:
         if listed is None:
             return ()
         label = f"{self.name} is asked to roll s{listed[0].seq}"
-        return [Outcome(label, (self.rules.request_rolls(front, (listed,)),))]
+        calls = Recorder(self.rules, self.name)
+        return [done(label, (calls.request_rolls(front, (listed,)),), calls)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,8 +259,8 @@ class _Failover:
         majority, end, byte_size = self.rules.fence(copies.majority)
         _, *live = segment.replica_set
         answers = {self.segment_id: [FenceAnswer(broker, end, byte_size) for broker in live]}
-        after = view
-        for command in failover_plan(metadata, live, answers, NOW):
-            after, _ = self.rules.command(after, command)
+        after, calls = view, Recorder(self.rules)
+        for command in self.rules.failover_plan(metadata, live, answers, NOW, ()):
+            after, _ = calls.command_as_other(after, command)
         label = f"a failover seals {self.place.part} at {end}"
-        return [Outcome(label, (after, Copies(copies.primary, majority)))]
+        return [done(label, (after, Copies(copies.primary, majority)), calls)]

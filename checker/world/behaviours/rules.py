@@ -1,8 +1,8 @@
 """What only the deep scopes need beside `Rules`: overlays, and the control plane in one step."""
 
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, Delivery, Rules
-from malachi_model.checker.world.behaviours.parts import Copies
-from malachi_model.checker.world.projection import listing_of
+from malachi_model.checker.world.behaviours.parts import Copies, listing_of
 from malachi_model.reference import (
     store,
     vnodes,
@@ -28,6 +28,7 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
     Count,
+    Dispatch,
     Millis,
     Offset,
     SegmentId,
@@ -161,3 +162,14 @@ def unmarked(front: Frontend) -> Frontend:
     No step reads them then (RFR-35), and they would only tell equal states apart.
     """
     return replace(front, guessed=frozenset()) if front.guessed else front
+
+
+def give_up(calls: Recorder, front: Frontend, dispatch: Dispatch) -> Frontend:
+    """[PRD-18] Return the frontend after a batch failed, and record that."""
+    after = calls.rules.give_up(front, dispatch.range_id, dispatch.count)
+    return calls.add("give_up", {"segment": dispatch.segment_id}, front, after)
+
+
+def restart_without_journal(calls: Recorder, front: Frontend, view: View) -> Frontend:
+    """[RFR-28] Restart a frontend that installs each read at once, and so keeps no journal."""
+    return replace(calls.restart(front, view), journal=None)

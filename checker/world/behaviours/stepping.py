@@ -1,13 +1,15 @@
-"""How a behaviour declares a step: with what must hold for it, and whether it is a fault."""
+"""How a behaviour declares a step, and how the outcomes of a step carry their events."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from operator import call, not_
 from types import MappingProxyType, NoneType
 from typing import Any, TypeVar, cast
 
-from malachi_model.checker.search.model import Guard, Outcome, Rule, Step
+from malachi_model.checker.protocol.recorder import AnyEvent, Recorder
+from malachi_model.checker.search.model import After, Guard, Outcome, Parts, Rule, Step
+from malachi_model.checker.search.report import ModelError
 from malachi_model.checker.world.behaviours.parts import Answered, Fence, Held, Sent
 from malachi_model.spec.values import replace
 
@@ -27,10 +29,15 @@ def step(
     writes: tuple[str, ...],
     rule: Rule,
     conditions: Conditions = ALWAYS,
+    *,
+    makes: Iterable[str] = (),
 ) -> Step:
-    """A step whose rule runs only where these conditions hold."""
+    """Return a step whose rule runs only where these conditions hold.
+
+    `makes` names the kinds of its events. Invariants that take one of them judge the step.
+    """
     places = tuple((reads.index(part), holds) for part, holds in conditions.items())
-    conditional = Conditional(rule, len(reads), places)
+    conditional = Conditional(rule, len(reads), places, frozenset(makes))
     return Step(name, rule_name, reads, writes, conditional, _guard(conditions))
 
 
@@ -41,6 +48,8 @@ def fault(
     writes: tuple[str, ...],
     rule: Rule,
     conditions: Conditions = ALWAYS,
+    *,
+    makes: Iterable[str] = (),
 ) -> Step:
     """The same for something that goes wrong: it takes one of the faults that are left.
 
@@ -48,7 +57,7 @@ def fault(
     """
     left = {**conditions, "faults": is_left}
     both = (*reads, "faults"), (*writes, "faults")
-    made = step(name, rule_name, *both, rule, left)
+    made = step(name, rule_name, *both, rule, left, makes=makes)
     return replace(made, rule=replace(cast("Conditional", made.rule), is_fault=True))
 
 
@@ -61,6 +70,7 @@ class Conditional:
     """How many parts are read for the rule; what stands behind them is read for laws alone."""
     conditions: tuple[tuple[int, Condition], ...]
     """With each condition the place of its part among those that are read."""
+    makes: frozenset[str]
     is_fault: bool = False
     """Whether the last of them is the number of faults that are left."""
 
@@ -72,7 +82,54 @@ class Conditional:
         if not self.is_fault:
             return self.rule(*values[: self.reads])
         *read, left = values[: self.reads]
-        return [Outcome(label, (*written, left - 1)) for label, written in self.rule(*read)]
+        return [carried(each, each.label, (*each.values, left - 1)) for each in self.rule(*read)]
+
+
+class Done(Outcome):
+    """An outcome with the events that led to it. They are no part of the state."""
+
+    events: Sequence[AnyEvent]
+
+
+def done(label: str, values: tuple[Hashable, ...], calls: Recorder) -> Outcome:
+    """Return an outcome that carries the events of a recorder."""
+    outcome = Done(label, values)
+    outcome.events = calls.events
+    return outcome
+
+
+def carried(outcome: Outcome, label: str, values: tuple[Hashable, ...]) -> Outcome:
+    """Return an outcome with another label and other values, and the same events."""
+    if not isinstance(outcome, Done):
+        return Outcome(label, values)
+    other = Done(label, values)
+    other.events = outcome.events
+    return other
+
+
+def calls_of(step: Step) -> frozenset[str]:
+    """Return the kinds of events that a step declares."""
+    return step.rule.makes if isinstance(step.rule, Conditional) else frozenset()
+
+
+def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
+    """Return the events of the outcome of a step. If the search did not pass it, run the rule."""
+    outcome = getattr(after, "outcome", None)
+    if outcome is None:
+        outcomes = step.rule(*[before[name] for name in step.reads])
+        if len(outcomes) > 1:
+            written = tuple(after[name] for name in step.writes)
+            outcomes = [next((each for each in outcomes if each.values == written), None)]  # type: ignore[list-item]
+        outcome = outcomes[0] if outcomes else None
+        if outcome is None:
+            raise ModelError(f"no outcome of step {step.name} leads to the state that is judged")
+        if isinstance(after, After):
+            after.outcome = outcome
+    if isinstance(outcome, Done):
+        return outcome.events
+    if calls_of(step):
+        raise ModelError(f"step {step.name} declares events, and its outcome carries none")
+    return ()
 
 
 def _guard(conditions: Conditions) -> Guard | None:

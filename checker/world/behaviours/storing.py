@@ -4,14 +4,27 @@ from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import Answered, Copies, Sent, segment_of
 from malachi_model.checker.world.behaviours.settings import Fault, World
-from malachi_model.checker.world.behaviours.stepping import Outcomes, fault, step
+from malachi_model.checker.world.behaviours.stepping import Outcomes, done, fault, step
 from malachi_model.reference.store import NO_QUORUM, Log
 from malachi_model.spec.replies import Appended, ReplicateReply, Sealed
-from malachi_model.spec.vocabulary import Offset, SegmentId
+from malachi_model.spec.vocabulary import Dispatch, Offset, SegmentId
+
+APPEND = ("store_append",)
+
+
+def note_append(
+    calls: Recorder, sent: Dispatch, reply: object, call: str = "store_append"
+) -> Recorder:
+    """Record that a batch has reached its primary. Returns the recorder."""
+    calls.operate(
+        call, reply, segment=sent.segment_id, records=sent.records, base_offset=sent.base_offset
+    )
+    return calls
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,11 +74,13 @@ def appending(world: World, rules: Rules, slot: str) -> Iterator[Step]:
     for each in places:
         parts, append = (slot, each.part), _Append(world, rules, slot, each)
         name = f"{slot} arrives" if world.is_reshaped else f"{slot} reaches {each.part}"
-        yield step(name, "append", parts, parts, append.reach, {slot: each.takes})
+        yield step(name, "append", parts, parts, append.reach, {slot: each.takes}, makes=APPEND)
     for each in places if world.may(Fault.SHORTAGE) else ():
         parts, append = (slot, each.part), _Append(world, rules, slot, each)
         name = f"{slot} reaches {each.part} alone"
-        yield fault(name, "append short", parts, parts, append.fall_short, {slot: each.takes})
+        yield fault(
+            name, "append short", parts, parts, append.fall_short, {slot: each.takes}, makes=APPEND
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,9 +121,9 @@ class _Append:
         self, label: str, slot: Sent, reply: ReplicateReply, held: Hashable, copies: Copies
     ) -> Outcome:
         answered = Answered(slot.dispatch, reply, slot.is_again)
-        return Outcome(
-            label, (answered, self.place.holding(held, slot.dispatch.segment_id, copies))
-        )
+        stored = self.place.holding(held, slot.dispatch.segment_id, copies)
+        calls = Recorder(self.rules, self.slot.partition(".")[0])
+        return done(label, (answered, stored), note_append(calls, slot.dispatch, reply))
 
     def _phrase(self, slot: Sent, reply: Appended | Sealed) -> str:
         where = self.world.name_of(slot.dispatch.segment_id)

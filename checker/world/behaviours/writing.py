@@ -7,6 +7,8 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from malachi_model.checker.invariants.projection import listing_in
+from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, Rules
 from malachi_model.checker.search.model import Outcome, Step
 from malachi_model.checker.world.behaviours.parts import (
@@ -16,31 +18,49 @@ from malachi_model.checker.world.behaviours.parts import (
     Left,
     Logs,
     Past,
+    blocks_of,
     less,
     place,
     position_of,
     range_of,
 )
 from malachi_model.checker.world.behaviours.refreshing import recover
-from malachi_model.checker.world.behaviours.rules import ControlPlane
+from malachi_model.checker.world.behaviours.rolling import fenced
+from malachi_model.checker.world.behaviours.rules import ControlPlane, restart_without_journal
 from malachi_model.checker.world.behaviours.settings import World
-from malachi_model.checker.world.behaviours.stepping import Outcomes
-from malachi_model.checker.world.projection import blocks_of, listing_in
+from malachi_model.checker.world.behaviours.stepping import Outcomes, carried, done, step
+from malachi_model.checker.world.behaviours.storing import note_append
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.frontend import open as open_frontend
 from malachi_model.reference.store import Log, append_past_latch
 from malachi_model.reference.vnodes import View, metadata_of
-from malachi_model.spec.commands import CreateTopic, DeleteSegment, SealSegment
+from malachi_model.spec.commands import CreateTopic, DeleteSegment, DeleteTopic, SealSegment
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, Planned
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import ByteSize, Count, Dispatch, Record, SegmentId, State
+from malachi_model.spec.vocabulary import (
+    ByteSize,
+    Count,
+    Dispatch,
+    Offset,
+    Record,
+    SegmentId,
+    State,
+)
 
 PARTS = ("f2", "control", "logs", "past", "left")
 NAMES = {"expire": "retention expires", "fail over": "a head fails over"}
+JUDGED = {
+    "expire": ("store_drop",),
+    "remake": ("store_drop",),
+    "restart": ("restart",),
+    "recover": ("seed_range_state",),
+}
+"""By act, the events that invariants judge. The other acts make several calls that change the
+control plane or a log, and no state between those calls is kept."""
 
 
 class Topic(NamedTuple):
@@ -63,7 +83,7 @@ def writing(world: World, rules: Rules) -> Iterator[Step]:
     writer = _Writing(world, rules)
     for rule_name, act in writer.acts(world.future):
         name = NAMES.get(rule_name, f"f2 {rule_name}s")
-        yield Step(name, rule_name, PARTS, PARTS, act)
+        yield step(name, rule_name, PARTS, PARTS, act, makes=JUDGED.get(rule_name, ()))
     if world.future.own:
         parts = ("f1", "control", "logs", "left")
         yield Step(
@@ -105,7 +125,7 @@ class _Counted:
         if not getattr(left, self.count):
             return ()
         found, fewer = self.act(Topic(*topic), left), less(left, self.count)  # type: ignore[arg-type] # parts
-        return [Outcome(label, (*after[: len(topic)], fewer)) for label, after in found]
+        return [carried(each, each.label, (*each.values[: len(topic)], fewer)) for each in found]
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,52 +158,62 @@ class _Writing:
         """Produce the next record; it is acknowledged."""
         key, *later = left.keys
         record = Record(str(key).encode(), f"{len(later)}".encode())
-        for after, sent in self._plan(topic, record):
+        for after, sent, calls in self._plan(topic, record):
             log, reply = self.rules.append(_log_for(sent, after), sent.records)
             if isinstance(reply, Appended):
-                adopted, _ = self.rules.adopt_answer(after.front, sent, reply.last)
+                note_append(calls, sent, reply)
+                adopted, _ = calls.adopt_answer(after.front, sent, reply.last)
                 kept = (*after.past.get(sent.segment_id, ()), log.records[-1])
                 past = after.past.set(sent.segment_id, kept)
                 logs = after.logs.set(sent.segment_id, log)
                 label = f"f2 produces key {key} to {place(sent.segment_id)} at {reply.last}"
-                yield Outcome(label, Topic(adopted, after.view, logs, past))
+                yield done(label, Topic(adopted, after.view, logs, past), calls)
 
     def open(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Open a head for a batch that never arrives."""
-        for after, sent in self._plan(topic, Record(b"0", b"lost")):
+        for after, sent, calls in self._plan(topic, Record(b"0", b"lost")):
             if after.view != topic.view:
                 logs = after.logs.set(sent.segment_id, Log(sent.base_offset))
                 label = f"f2 opens {place(sent.segment_id)}, and its batch is lost"
-                yield Outcome(label, after._replace(logs=logs))
+                yield done(label, after._replace(logs=logs), calls)
 
     def fall_short(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Store a batch at the primary alone; nobody is told that it is safe."""
-        for after, sent in self._plan(topic, Record(b"0", b"short")):
+        for after, sent, calls in self._plan(topic, Record(b"0", b"short")):
             log = append_past_latch(_log_for(sent, after), sent.records)
             label = f"a batch reaches the primary of {place(sent.segment_id)} alone"
-            yield Outcome(label, after._replace(logs=after.logs.set(sent.segment_id, log)))
+            note_append(calls, sent, Appended(Offset(log.end - 1)), "store_force")
+            yield done(label, after._replace(logs=after.logs.set(sent.segment_id, log)), calls)
 
     def roll(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Close a head, and record it."""
         for head in _heads_of(topic.view):
-            seq = head.range_id.seq
-            yield Outcome(f"f2 rolls r{seq}", self._seal(self._refreshed(topic), seq))
+            seq, calls = head.range_id.seq, Recorder(self.rules, "f2")
+            yield done(f"f2 rolls r{seq}", _seal(calls, _refreshed(calls, topic), seq), calls)
 
     def reshape(self, topic: Topic, left: Left) -> Iterator[Outcome]:
         """Close the heads of the next parents, and split or merge them."""
-        return self._reshape("f2", self._refreshed(topic), left.shapes[0])
+        calls = Recorder(self.rules, "f2")
+        return self._reshape(calls, _refreshed(calls, topic), left.shapes[0])
 
     def reshape_here(self, topic: Topic, left: Left) -> Iterator[Outcome]:
         """The same by the frontend that reads, with whatever view it holds."""
-        return self._reshape("f1", topic, left.own[0])
+        return self._reshape(Recorder(self.rules, "f1"), topic, left.own[0])
 
     def expire(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """[HEA-22] Remove a sealed segment, and its copies at once or later."""
         for each in self._expirable(topic.view):
-            after = topic._replace(view=self.rules.command(topic.view, DeleteSegment(each))[0])
-            label = f"retention removes {place(each)}"
-            yield Outcome(f"{label} with its copies", after._replace(logs=topic.logs.delete(each)))
-            yield Outcome(label, after)
+            calls = Recorder(self.rules)
+            after = topic._replace(view=calls.command_as_other(topic.view, DeleteSegment(each))[0])
+            label, more = (
+                f"retention removes {place(each)}",
+                Recorder(self.rules, "", *calls.events),
+            )
+            more.operate("store_drop", segment=each)
+            yield done(
+                f"{label} with its copies", after._replace(logs=topic.logs.delete(each)), more
+            )
+            yield done(label, after, calls)
 
     def fail_over(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """[HEA-10] Seal a head at what a majority holds; its primary may hold more."""
@@ -191,61 +221,53 @@ class _Writing:
             start = metadata_of(topic.view, TOPIC).segments[head].start_offset
             end = max([start, *((each.offset or 0) + 1 for each in topic.past.get(head, ()))])
             seal = SealSegment(head, Count(end - start), ByteSize(0), NOW)
-            view = self.rules.command(topic.view, seal)[0]
-            after = topic._replace(front=self.rules.install(topic.front, view), view=view)
-            yield Outcome(f"a failover seals {place(head)} at {end}", after)
+            calls = Recorder(self.rules, "f2")
+            view = calls.command_as_other(topic.view, seal)[0]
+            after = topic._replace(front=calls.install(topic.front, view), view=view)
+            yield done(f"a failover seals {place(head)} at {end}", after, calls)
 
     def restart(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Forget everything, and read the control plane."""
-        born = Frontend(topic.front.options, topic.view)
-        yield Outcome("f2 restarts", topic._replace(front=born))
+        calls = Recorder(self.rules, "f2")
+        born = restart_without_journal(calls, topic.front, topic.view)
+        yield done("f2 restarts", topic._replace(front=born), calls)
 
     def recover(self, front: Frontend, view: View, logs: Logs, past: Past, left: Left) -> Outcomes:
         """Learn the ends of the ranges that it lists, as often as there is something to learn."""
-        recovered = recover(self.rules, replace(front, view=view), logs)
+        calls = Recorder(self.rules, "f2")
+        recovered = recover(calls, replace(front, view=view), logs)
         if recovered == front:
             return ()
-        return [Outcome("f2 recovers", (recovered, view, logs, past, left))]
+        return [done("f2 recovers", (recovered, view, logs, past, left), calls)]
 
     def remake(self, topic: Topic, _: Left) -> Iterator[Outcome]:
         """Delete the topic with all that it holds, and create it again."""
-        view = self.rules.remake(topic.view, self.world.bits)
-        yield Outcome("the topic is deleted and created again", Topic(topic.front, view, Map()))
+        view, calls = self.rules.remake(topic.view, self.world.bits), Recorder(self.rules)
+        for command in (DeleteTopic(TOPIC), CreateTopic(TOPIC, self.world.bits)):
+            calls.operate("authority_command", command=command)
+        for segment_id in sorted(topic.logs):
+            calls.operate("store_drop", segment=segment_id)
+        yield done("the topic is deleted and created again", Topic(topic.front, view, Map()), calls)
 
-    def _refreshed(self, topic: Topic) -> Topic:
-        """The same, where the frontend holds the newest view, as a refresh leaves it."""
-        if topic.front.view == topic.view:
-            return topic
-        return topic._replace(front=self.rules.install(topic.front, topic.view))
-
-    def _plan(self, topic: Topic, record: Record) -> Iterator[tuple[Topic, Dispatch]]:
+    def _plan(self, topic: Topic, record: Record) -> Iterator[tuple[Topic, Dispatch, Recorder]]:
         """Send a record to its head, unless that is refused."""
-        plane, front = ControlPlane(self.rules, topic.view), self._refreshed(topic).front
-        planned, reply = self.rules.produce_plan(front, TOPIC, (record,), plane.tell)
+        plane, calls = ControlPlane(self.rules, topic.view), Recorder(self.rules, "f2")
+        front = _refreshed(calls, topic).front
+        planned, reply = calls.produce_plan(front, TOPIC, (record,), plane.tell)
         if isinstance(reply, Planned):
-            yield topic._replace(front=planned, view=plane.view), reply.dispatches[0]
+            yield topic._replace(front=planned, view=plane.view), reply.dispatches[0], calls
 
-    def _reshape(self, name: str, topic: Topic, shape: tuple[int, ...]) -> Iterator[Outcome]:
+    def _reshape(self, calls: Recorder, topic: Topic, shape: tuple[int, ...]) -> Iterator[Outcome]:
         blocks, parents = dict(blocks_of(topic.view)), tuple(map(range_of, shape))
         if any(each not in blocks or blocks[each].state is State.SEALED for each in parents):
             return
         for seq in shape:
-            topic = self._seal(topic, seq)
+            topic = _seal(calls, topic, seq)
         plane = ControlPlane(self.rules, topic.view)
-        reshaped, _ = self.rules.reshape(topic.front, parents, plane.tell)
+        reshaped, _ = calls.reshape(topic.front, parents, plane.tell)
         names = " and ".join(f"r{seq}" for seq in shape)
-        label = f"{name} {'splits' if len(shape) == 1 else 'merges'} {names}"
-        yield Outcome(label, topic._replace(front=reshaped, view=plane.view))
-
-    def _seal(self, topic: Topic, seq: int) -> Topic:
-        """Close the head of a range that the frontend knows of, and record it."""
-        roll = self.rules.active_roll(topic.front, range_of(seq))
-        if roll is None or roll.segment_id not in topic.logs:
-            return topic
-        log, end, byte_size = self.rules.fence(topic.logs[roll.segment_id])
-        plane = ControlPlane(self.rules, topic.view)
-        front, _ = self.rules.record_seal(topic.front, roll, end, byte_size, NOW, plane.tell)
-        return Topic(front, plane.view, topic.logs.set(roll.segment_id, log), topic.past)
+        label = f"{calls.name} {'splits' if len(shape) == 1 else 'merges'} {names}"
+        yield done(label, topic._replace(front=reshaped, view=plane.view), calls)
 
     def _expirable(self, view: View) -> Iterator[SegmentId]:
         for range_id, _ in blocks_of(view):
@@ -255,6 +277,24 @@ class _Writing:
                 yield from self.rules.expirable(sealed)
             elif len(sealed) > 1:
                 yield sealed[-1]
+
+
+def _refreshed(calls: Recorder, topic: Topic) -> Topic:
+    """Return the topic after its frontend has installed the newest view."""
+    if topic.front.view == topic.view:
+        return topic
+    return topic._replace(front=calls.install(topic.front, topic.view))
+
+
+def _seal(calls: Recorder, topic: Topic, seq: int) -> Topic:
+    """Close the head of a range that the frontend knows of, and record it."""
+    roll = calls.active_roll(topic.front, range_of(seq))
+    if roll is None or roll.segment_id not in topic.logs:
+        return topic
+    log, end, byte_size = fenced(calls, roll.segment_id, topic.logs[roll.segment_id])
+    plane = ControlPlane(calls.rules, topic.view)
+    front, _ = calls.record_seal(topic.front, roll, end, byte_size, NOW, plane.tell)
+    return Topic(front, plane.view, topic.logs.set(roll.segment_id, log), topic.past)
 
 
 def _heads_of(view: View) -> list[SegmentId]:

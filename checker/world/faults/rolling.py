@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
+from malachi_model.checker.invariants.projection import listing_in
 from malachi_model.checker.world.faults.controlplane import registers_anywhere
-from malachi_model.checker.world.projection import listing_in
 from malachi_model.checker.world.seeding import change, defect
 from malachi_model.reference import rolling
 from malachi_model.reference.frontend import Frontend, without

@@ -1,0 +1,106 @@
+"""Renames the keys and brokers of a model, so that real hashes do what the model's own do.
+
+A model places a key at the number that it spells, and a script ranks brokers by their numbers. A
+broker hashes both. So a recording has other keys, and `b1` may be called `b1-17` in it.
+"""
+
+import string
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import fields, is_dataclass
+from functools import lru_cache
+from itertools import islice, product
+from typing import Any
+
+from malachi_model.reference import hashing
+from malachi_model.reference.frontend import Options, PositionFun
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, Record, SegmentId
+
+ALPHABET = string.digits + string.ascii_lowercase
+MOST_TRIES = 100_000
+RANKS = 1 << 27
+"""The number of values that a rank can have."""
+
+
+def record_like(record: Record, place: PositionFun, keyspace_size: int) -> Record:
+    """Return a record of the same size whose key is hashed to where `place` puts this one's.
+
+    A missing or empty key has no alternative of its length, so it takes a byte of a header. The
+    timestamp is dropped: no file has room for it.
+    """
+    key, headers, wanted = record.key, record.headers, place(record.key, keyspace_size)
+    if hashing.position_of(key, keyspace_size) != wanted:
+        if not key and headers and headers[0][1]:
+            key, headers = b"?", ((headers[0][0], headers[0][1][1:]), *headers[1:])
+        key = key and (_key_at(wanted, len(key), keyspace_size) or key)
+    return Record(key, record.value, headers, offset=record.offset)
+
+
+@lru_cache(maxsize=1024)
+def _key_at(position: int, length: int, keyspace_size: int) -> bytes | None:
+    keys = ("".join(each).encode() for each in islice(product(ALPHABET, repeat=length), MOST_TRIES))
+    return next(
+        (each for each in keys if hashing.position_of(each, keyspace_size) == position), None
+    )
+
+
+def brokers_like(
+    options: Options, brokers: Collection[Broker], segments: Collection[SegmentId]
+) -> dict[str, str]:
+    """Return a name for each broker, so that real ranks order them as the options do.
+
+    The ranks are cut into one band for each broker, and a name is looked for that falls into its
+    band for every segment. A broker for which none is found keeps its name.
+    """
+    if options.rank_fun is hashing.rank_of or len(brokers) < 2 or not segments:  # noqa: PLR2004
+        return {}
+    found = {}
+    for broker in brokers:
+        bands = [
+            (
+                each,
+                sum(options.rank_fun(each, it) < options.rank_fun(each, broker) for it in brokers),
+            )
+            for each in sorted(segments)
+        ]
+        found[str(broker)] = _name_in(broker, tuple(bands), len(brokers))
+    return found
+
+
+@lru_cache(maxsize=1024)
+def _name_in(broker: str, bands: tuple[tuple[SegmentId, int], ...], count: int) -> str:
+    rank = hashing.rank_of.__wrapped__
+    for number in range(MOST_TRIES):
+        name = Broker(f"{broker}-{number}")
+        if all(rank(each, name) * count // RANKS == band for each, band in bands):
+            return name
+    return broker
+
+
+def renamer(options: Options, keyspace_size: int, names: Mapping[str, str]) -> Callable[[Any], Any]:
+    """Return a function that renames every key and every broker inside a value."""
+    known: dict[int, tuple[object, object]] = {}
+
+    def renamed(value: Any) -> Any:  # noqa: ANN401 # any value
+        if isinstance(value, str):
+            return names.get(value, value)
+        if id(value) not in known:
+            known[id(value)] = value, inside(value)
+        return known[id(value)][1]
+
+    def inside(value: Any) -> Any:  # noqa: ANN401 # any value
+        if isinstance(value, Record):
+            return record_like(value, options.position_fun, keyspace_size)
+        if isinstance(value, Map | dict):
+            return type(value)({renamed(key): renamed(each) for key, each in value.items()})
+        if isinstance(value, tuple | list | frozenset):
+            make: Any = getattr(value, "_make", type(value))
+            return make(map(renamed, value))
+        if is_dataclass(value) and not isinstance(value, type):
+            return replace(
+                value, **{it.name: renamed(getattr(value, it.name)) for it in fields(value)}
+            )
+        return value
+
+    return renamed if names or options.position_fun is not hashing.position_of else lambda it: it

@@ -1,0 +1,254 @@
+"""Recognises a broken invariant as a known finding, in a search and in a recorded run.
+
+A scope lists the findings that occur in it, and a search lets only those pass. It sees a state and
+not the way to it, so it recognises a finding by what that leaves behind. A recorded run also has
+`Marks`, by which more findings are told apart. F36 breaks no invariant, but keeps a range closed:
+see `world/behaviours/progress.py`.
+"""
+
+from collections.abc import Callable, Mapping
+from itertools import combinations
+from typing import NamedTuple
+
+from malachi_model.checker.invariants.projection import block_in, listing_in
+from malachi_model.checker.invariants.states import Need, NotShownError, State, place_of
+from malachi_model.checker.invariants.subjects import Subject, effects_of
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.laws.producing import acknowledged_records_lie_below_the_edge
+from malachi_model.spec.replies import Eof, Records
+from malachi_model.spec.truth import Acknowledged, Expired, edge_of, entry_of, is_sealed_in
+from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
+
+Found = str | tuple[str, ...] | None
+"""The finding that a subject shows, several, or none."""
+REPLICAS = 3
+"""F39 takes a primary and two followers."""
+
+
+class Recogniser(NamedTuple):
+    """Tells which findings break one invariant for a subject."""
+
+    find: Callable[[Subject], Found]
+    in_searches: tuple[str, ...] = ()
+    """The findings that it recognises without marks."""
+    needs: tuple[Need, ...] = ()
+    """What it reads for them, beside what the invariant does."""
+
+
+def findings_in(invariant: str, subject: Subject) -> tuple[str, ...]:
+    """Return the names of the findings by which an invariant is broken for a subject."""
+    recogniser = RECOGNISERS.get(invariant)
+    try:
+        found = None if recogniser is None else recogniser.find(subject)
+    except NotShownError:
+        return ()
+    return (found,) if isinstance(found, str) else found or ()
+
+
+def _edge_in(view: View, segment_id: SegmentId) -> Offset | None:
+    segment = entry_of(listing_in(view, segment_id.range_id), segment_id)
+    return None if segment is None else edge_of(segment)
+
+
+# Acknowledged records
+
+
+def _refused_registration(state: State, segment_id: SegmentId) -> str | None:
+    """Return the finding by which a segment has a log that the control plane did not register.
+
+    Without marks, that shows as follows. The segment comes after a listed one, so it has not
+    expired. It is not listed, or was registered later at another start than its log has. It is F7
+    if both a roll and a failover closed the segment before it, and the log starts off that edge.
+    """
+    listing = listing_in(state.plane, segment_id.range_id)
+    listed = entry_of(listing, segment_id)
+    if state.marks is not None:
+        log, is_refused = state.log(segment_id), segment_id in state.marks.refused
+        if not is_refused or (listed and (log is None or listed.start_offset == log.start)):
+            return None
+        return ("F7" if state.marks.seconded else "F6") if state.is_raft else "F1"
+    earlier = [each for each, _ in listing if each < segment_id]
+    copies = [*state.copies(segment_id)]
+    if not earlier or not copies or (listed and listed.start_offset == copies[0].start):
+        return None
+    edge, start = _edge_in(state.plane, earlier[-1]), copies[0].start
+    closed = sum(copy.is_fenced for copy in state.copies(earlier[-1]))
+    return "F7" if closed > 1 and edge not in {None, start} else "F6"
+
+
+def _hiding(state: State, segment_id: SegmentId) -> str | None:
+    """Return the finding that hides what was acknowledged in a segment."""
+    marks = state.marks
+    if marks is not None and state.is_listed(segment_id):
+        if segment_id in marks.moved:
+            return "F32"
+    elif marks is not None and segment_id in state.gone:
+        return "F46"
+    elif marks is not None and segment_id.range_id.topic in marks.made_again:
+        return "F40"
+    return _refused_registration(state, segment_id)
+
+
+def _hiding_either(state: State, *pair: Acknowledged | Expired) -> set[str]:
+    """Return the findings that hide one of two batches, if these are in different segments."""
+    segments = {each.segment_id for each in pair if isinstance(each, Acknowledged)}
+    is_expired = state.marks is not None and any(isinstance(each, Expired) for each in pair)
+    if len(segments) < len(pair) and not is_expired:
+        return set()
+    return {found for each in segments if (found := _hiding(state, each)) is not None}
+
+
+def _is_hidden(state: State, batch: Acknowledged) -> bool:
+    listing = listing_in(state.plane, batch.segment_id.range_id)
+    return not acknowledged_records_lie_below_the_edge(listing, batch)
+
+
+def hidden_batch(it: Subject) -> Found:
+    """An acknowledged batch is in no listed segment, or above the edge of its own."""
+    return _hiding(it.after, it.segment_id)
+
+
+def other_owner(it: Subject) -> Found:
+    """A record is in a range that does not own its key."""
+    return "F11" if it.after.is_raft else "F10"
+
+
+def missing_from_queue(it: Subject) -> Found:
+    """An acknowledged record is not in the queue of its key: it is hidden, or in another range."""
+    state, batch = it.after, it["batch"]
+    if _is_hidden(state, batch):
+        return hidden_batch(it)
+    block = block_in(state.plane, it.range_id)
+    if block is None:
+        return None
+    positions = (state.position(each.key, block.keyspace_size) for each in batch.records)
+    is_owned = all(block.key_start <= each < block.key_end for each in positions)
+    return None if is_owned else other_owner(it)
+
+
+def shared_offsets(it: Subject) -> Found:
+    """Of every two batches that share an offset, one is hidden; or the range has begun again."""
+    causes = [
+        _hiding_either(it.after, one, other)
+        for one, other in combinations(it["batches"], 2)
+        if one.first <= other.last and other.first <= one.last
+    ]
+    if all(causes):
+        return tuple(sorted({each for some in causes for each in some}))
+    found = None if it.after.marks is None else used_ids(it)
+    return "F15" if found == "F47" else found
+
+
+def used_ids(it: Subject) -> Found:
+    """A range goes on below what has expired."""
+    listing = listing_in(it.after.plane, it.range_id)
+    again = [each for each, _ in listing if each in it.after.gone]
+    if again:
+        return "F16" if listing[0][0] < again[0] else "F47"
+    return "F15" if listing and it.after.expired_end(it.range_id) else None
+
+
+# Seals
+
+
+def own_length(it: Subject) -> Found:
+    """A seal came second: the counter is at the recorded edge, and the view at the fence's end."""
+    front, recorded = it.event.after, _edge_in(it.before.plane, it.segment_id)
+    if it.after.marks is not None and not it.after.is_raft:
+        is_refused = any(each in it.after.marks.refused for each, _ in it["listing"])
+        return "F5" if is_refused else None
+    is_own = _edge_in(front.view, it.segment_id) == it["closing"].end
+    is_at_edge = recorded is not None and front.offsets.get(it.range_id) == recorded
+    return "F8" if is_own and is_at_edge else None
+
+
+def cut_at_own_length(it: Subject) -> Found:
+    """A copy is cut and closed where the coordinator's own view says that the segment ends."""
+    copy, believed = it["after: Copy"], _edge_in(it.event.args["view"], it.segment_id)
+    is_sealed = _edge_in(it.before.plane, it.segment_id) is not None
+    return "F39" if is_sealed and copy and copy.is_fenced and copy.end == believed else None
+
+
+def cut_to_the_failovers_length(it: Subject) -> Found:
+    """A roll closed the primary and a failover both followers, and all three end too early.
+
+    The primary was cut to the longer follower, so the two longest copies agree.
+    """
+    ends = sorted(copy.end for _, copy in it["replicas"] if copy.is_fenced)
+    edge = _edge_in(it.after.plane, it.segment_id)
+    is_cut = edge is not None and len(ends) >= REPLICAS and ends[-2] == ends[-1] < edge
+    return "F39" if is_cut else None
+
+
+def short_leader(it: Subject) -> Found:
+    """After two seals of one segment, a copy leads it that ends too early."""
+    return "F30" if it.after.marks and it.after.marks.seconded else None
+
+
+# Pages
+
+
+def _has_found_nothing(it: Subject) -> bool:
+    return any(each.answer in {Eof(), Records(())} for each in effects_of(it.event, "read"))
+
+
+def _is_unlearned(it: Subject, source: RangeId) -> bool:
+    """Whether a frontend takes a range to end before what is listed of it."""
+    edges = [edge_of(segment) or 0 for _, segment in listing_in(it.before.plane, source)]
+    counter: int = it.event.before.offsets.get(source, 0)
+    return counter < max(edges, default=0)
+
+
+def passed_records(it: Subject) -> Found:
+    """A page has passed stored records: a store found nothing, or an end was not learned."""
+    if _has_found_nothing(it):
+        return "F14"
+    passage, marks = it["passage"], it.after.marks
+    passed = passage.sources[place_of(passage.asked).source : place_of(passage.page.cursor).source]
+    if marks is None or not any(_is_unlearned(it, each) for each in passed):
+        return None
+    if marks.viewed.get(it.event.frontend) not in {"split_range", "merge_ranges"}:
+        return "F42"
+    return "F41" if it.after.is_raft else "F12"
+
+
+def untold_loss(it: Subject) -> Found:
+    """A page has passed expired records without a skip."""
+    if _has_found_nothing(it):
+        return "F14"
+    view = it.event.before.view
+    return None if all(listing_in(view, each) for each in it["passage"].sources[:-1]) else "F19"
+
+
+def lost_after_delivery(it: Subject) -> Found:
+    """A consumer was given what is not in the log."""
+    state = it.after
+    if state.marks is not None and it.range_id.topic in state.marks.made_again:
+        return "F18"
+    for each in state.delivered_in(it.range_id):
+        offset = each.record.offset or 0
+        is_safe = each.record in state.acknowledged(it.range_id, range(offset, offset + 1))
+        if not is_safe and is_sealed_in(listing_in(state.plane, it.range_id), each.segment_id):
+            return "F31"
+    return None
+
+
+OF_REGISTRATIONS: tuple[tuple[str, ...], tuple[Need, ...]] = ("F6", "F7"), ("control", "copies")
+RECOGNISERS: Mapping[str, Recogniser] = {
+    "acknowledged_records_lie_below_the_edge": Recogniser(hidden_batch, *OF_REGISTRATIONS),
+    "no_two_acknowledged_batches_share_an_offset": Recogniser(shared_offsets, *OF_REGISTRATIONS),
+    "a_recorded_seal_sets_the_counter_to_the_edge": Recogniser(own_length, ("F8",)),
+    "a_cut_copy_ends_at_the_edge": Recogniser(cut_at_own_length, ("F39",)),
+    "a_sealed_length_is_what_closing_answered": Recogniser(cut_to_the_failovers_length, ("F39",)),
+    "an_acknowledged_record_stands_in_the_queue_of_its_key": Recogniser(missing_from_queue),
+    "an_expired_id_is_not_given_again": Recogniser(used_ids),
+    "a_record_lies_in_the_range_that_owns_its_key": Recogniser(other_owner),
+    "a_sealed_segment_is_led_by_a_copy_that_holds_it": Recogniser(short_leader),
+    "a_page_delivers_what_is_stored_between_its_cursors": Recogniser(passed_records),
+    "a_page_lists_what_it_passed_and_is_no_longer_stored": Recogniser(untold_loss),
+    "a_page_lists_every_loss_that_it_passed": Recogniser(untold_loss),
+    "a_consumer_stands_within_the_log": Recogniser(lost_after_delivery),
+    "a_delivered_record_lies_below_the_edge": Recogniser(lost_after_delivery),
+    "a_queue_grows_at_its_back_alone": Recogniser(lost_after_delivery),
+}
+"""By the name of the invariant."""

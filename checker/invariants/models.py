@@ -1,0 +1,175 @@
+"""Lets a search judge a model by the invariants of the table: as `Law` and `StepLaw`."""
+
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import Any, NamedTuple
+
+from malachi_model.checker.invariants.bindings import Binding, Test, bindings_of
+from malachi_model.checker.invariants.findings import RECOGNISERS, findings_in
+from malachi_model.checker.invariants.projection import Remembering
+from malachi_model.checker.invariants.states import Need, State
+from malachi_model.checker.invariants.subjects import Selection, Subject, Transition
+from malachi_model.checker.invariants.table import REMOVING
+from malachi_model.checker.protocol.recorder import AnyEvent
+from malachi_model.checker.search.model import Law, Parts, Step, StepLaw
+from malachi_model.spec.premises import Judgement, clause_cited, in_words, premise_of
+
+
+class Ability(NamedTuple):
+    """What the steps of one rule show."""
+
+    calls: frozenset[str]
+    """The kinds of their events that are judged."""
+    reads: frozenset[Need]
+    writes: frozenset[Need]
+
+
+@dataclass(frozen=True)
+class Source:
+    """What a model shows to invariants."""
+
+    steps: Sequence[Step]
+    parts: Mapping[Need, tuple[str, ...]]
+    """For each need that the model meets, the parts that meet it."""
+    state: Callable[[Parts, Parts | None], State]
+    """Takes some parts, and after a step also the parts before it."""
+    calls: Callable[[Step], frozenset[str]]
+    events: Callable[[Step, Parts, Parts], Iterable[AnyEvent]]
+
+    @cached_property
+    def abilities(self) -> Mapping[str, Ability]:
+        """By the name of a rule, what all its steps read, and what some of them call and write."""
+        found: dict[str, Ability] = {}
+        for step in self.steps:
+            new = Ability(self.calls(step), self._met(step.reads), self._met(step.writes))
+            old = found.get(step.rule_name, new)
+            found[step.rule_name] = Ability(
+                old.calls | new.calls, old.reads & new.reads, old.writes | new.writes
+            )
+        return found
+
+    def _met(self, names: Collection[str]) -> frozenset[Need]:
+        return frozenset(
+            need for need, parts in self.parts.items() if not parts or {*parts} & {*names}
+        )
+
+
+def transition(source: Source, step: Step, before: Parts, after: Parts) -> Transition:
+    """Return an outcome of a step, with those of its events that its rule declares."""
+    calls = source.abilities[step.rule_name].calls
+    events = source.events(step, before, after) if calls else ()
+    made = Transition(events, source.state(before, None), source.state(after, before))
+    made.events = [each for each in made.events if each[0] in calls]
+    return made
+
+
+class _Last(Remembering[[Source, Step, Parts, Parts], Transition]):
+    """Keeps the last transition: all invariants judge it, one after the other."""
+
+    _last: tuple[Any, ...] = (None, None, None, None, None)
+
+    def of(self, source: Source, step: Step, before: Parts, after: Parts) -> Transition:
+        """Return the transition of an outcome."""
+        last = self._last
+        if last[0] is not after or last[1] is not before or last[2] is not step:
+            last = self._last = after, before, step, self.__wrapped__(source, step, before, after)
+        return last[3]  # type: ignore[no-any-return] # hot
+
+
+transition_of = _Last(transition).of
+
+
+def connected(
+    source: Source, invariant: Judgement, findings: Collection[str] = ()
+) -> Law | StepLaw | None:
+    """Return an invariant as a search judges it; None if the model shows too little for it.
+
+    It passes where it is broken by one of the findings.
+    """
+    bindings = sorted(bindings_of(invariant), key=lambda each: each.judges != "question")
+    if not bindings:
+        return None
+    binding, name = bindings[0], invariant.__name__
+    recogniser = RECOGNISERS.get(name)
+    known = [each for each in recogniser.in_searches if each in findings] if recogniser else []
+    said = name, clause_cited(invariant), in_words(invariant)
+    if binding.judges in {"state", "question"} and all(it in source.parts for it in binding.needs):
+        needs = (*binding.needs, *(recogniser.needs if recogniser and known else ()))
+        reads = tuple(dict.fromkeys(part for it in needs for part in source.parts.get(it, ())))
+        is_of_each = needs == ("frontends",)
+        ask = partial(_of_states, source, binding.select, reads, is_of_each)
+        return Law(*said, reads, *_questions(binding, known, ask), is_of_each=is_of_each)
+    rules = frozenset(rule for rule, able in source.abilities.items() if _is_for(binding, able))
+    if not rules:
+        return None
+    ask_steps = partial(_of_steps, source, binding.select)
+    return StepLaw(*said, rules, *_questions(binding, known, ask_steps))
+
+
+def _is_for(binding: Binding, able: Ability) -> bool:
+    """Whether an invariant judges the steps of a rule.
+
+    Where no state shows batches, an invariant of batches judges the steps that acknowledge one.
+    """
+    needs = frozenset(binding.needs)
+    match binding.judges:
+        case "event":
+            return needs <= able.reads and bool(binding.calls & able.calls)
+        case "change":
+            is_removed = bool(REMOVING & able.calls and needs & {"copies", "logs"})
+            return needs <= able.reads and bool(needs & able.writes) and not is_removed
+        case _:
+            return (
+                "batches" in needs and needs - {"batches"} <= able.reads and "past" in able.writes
+            )
+
+
+def _questions(
+    binding: Binding, known: Sequence[str], ask: Callable[[Test, bool], Judgement]
+) -> tuple[Judgement, Judgement, tuple[tuple[str, Judgement], ...]]:
+    """Return whether an invariant holds, whether its precondition is met, and each finding."""
+    invariant, name = binding.invariant, binding.invariant.__name__
+    holds = binding.test(invariant, otherwise=True)
+    is_met = binding.test(premise_of(invariant).is_met, otherwise=False)
+
+    def passes(subject: Subject) -> bool:
+        return holds(subject) or any(each in known for each in findings_in(name, subject))
+
+    def shows(finding: str, subject: Subject) -> bool:
+        return not holds(subject) and finding in findings_in(name, subject)
+
+    return (
+        ask(passes if known else holds, True),
+        ask(is_met, False),
+        tuple((each, ask(partial(shows, each), False)) for each in known),
+    )
+
+
+def _of_states(
+    source: Source,
+    select: Selection,
+    reads: tuple[str, ...],
+    is_of_each: bool,
+    test: Test,
+    of_all: bool,
+) -> Judgement:
+    """Return the question whether all subjects of a state pass a test, or else whether any does."""
+    together, state = all if of_all else any, source.state
+
+    def question(*values: Hashable) -> bool:
+        shown = state(dict(zip(reads, values)), None)  # noqa: B905 # one value of many frontends
+        return together(map(test, select(Transition((), shown, shown))))
+
+    return (lambda *fronts: together(map(question, fronts))) if is_of_each else question
+
+
+def _of_steps(source: Source, select: Selection, test: Test, of_all: bool) -> Judgement:
+    """Return the same question about the subjects of an outcome of a step."""
+    together = all if of_all else any
+
+    def question(step: Step, before: Parts, after: Parts) -> bool:
+        found = transition_of(source, step, before, after)[select]
+        return together(map(test, found)) if found else of_all
+
+    return question

@@ -1,0 +1,178 @@
+"""Converts frontends, views and logs to the values of `spec.truth`, which invariants take."""
+
+from collections.abc import Callable, Hashable, Mapping
+from typing import TYPE_CHECKING, Generic, ParamSpec, TypeVar
+
+from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.controlplane import ranges_of, segments_of
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View, metadata_of, route, topic_of
+from malachi_model.spec.commands import Command
+from malachi_model.spec.maps import Map
+from malachi_model.spec.truth import (
+    Blocks,
+    Catalog,
+    Copy,
+    Known,
+    Listing,
+    Seen,
+    Shard,
+    Viewed,
+    Wish,
+)
+from malachi_model.spec.vocabulary import PolicyName, Range, RangeId, TopicName, TopicPolicy
+
+_CACHE_IGNORES = ("id",)  # it is the key of a memo
+
+MOST_KEPT = 1 << 16
+Given = ParamSpec("Given")
+Answer = TypeVar("Answer")
+
+
+class Remembering(Generic[Given, Answer]):
+    """Caches a function of immutable values by the identity of its first argument.
+
+    Hashing a frontend costs more than most of these functions, and a search passes the same
+    objects again and again.
+    """
+
+    def __init__(self, function: Callable[Given, Answer]) -> None:
+        self.__wrapped__ = function
+        self._known: dict[Hashable, tuple[object, Answer]] = {}
+        """Each result with its first argument, which is kept so that its id is not reused."""
+
+    def _answer(self, first: object, *rest: Hashable) -> Answer:
+        key = (id(first), rest) if rest else id(first)
+        known = self._known.get(key)
+        if known is not None:
+            return known[1]
+        if len(self._known) >= MOST_KEPT:
+            self._known.clear()
+        answer = self.__wrapped__(first, *rest)  # type: ignore[call-arg,arg-type] # none is named
+        self._known[key] = first, answer
+        return answer
+
+    if TYPE_CHECKING:
+
+        def __call__(self, *values: Given.args, **_: Given.kwargs) -> Answer:
+            """Return what the function returns."""
+
+    else:
+        __call__ = _answer
+
+    def cache_clear(self) -> None:
+        """Forget every result."""
+        self._known.clear()
+
+
+@Remembering
+def topics_in(view: View) -> tuple[TopicName, ...]:
+    """Return the topics that a view lists, sorted."""
+    return tuple(sorted({topic for shard in view.vnodes.values() for topic in shard.topics}))
+
+
+@Remembering
+def blocks_in(view: View, topic: TopicName) -> Blocks:
+    """Return the ranges that a view lists for a topic."""
+    return ranges_of(metadata_of(view, topic), topic)
+
+
+@Remembering
+def ranges_in(view: View) -> tuple[RangeId, ...]:
+    """Return the ids of all ranges that a view lists."""
+    return tuple(each for topic in topics_in(view) for each, _ in blocks_in(view, topic))
+
+
+def block_in(view: View, range_id: RangeId) -> Range | None:
+    """Return a range as a view lists it."""
+    return metadata_of(view, range_id.topic).ranges.get(range_id)
+
+
+@Remembering
+def listing_in(view: View, range_id: RangeId) -> Listing:
+    """Return the segments that a view lists for a range."""
+    return segments_of(metadata_of(view, range_id.topic), range_id)
+
+
+@Remembering
+def segments_in(view: View, topic: TopicName) -> Listing:
+    """Return the segments that a view lists for all ranges of a topic."""
+    listed = metadata_of(view, topic).segments.items()
+    return tuple(sorted(pair for pair in listed if pair[0].range_id.topic == topic))
+
+
+def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
+    """Return the ancestors of a range and the range itself, as a frontend lists them."""
+    block = block_in(front.view, range_id)
+    return () if block is None else (*block.parents, range_id)
+
+
+@Remembering
+def seen_by(front: Frontend, range_id: RangeId) -> Seen:
+    """Return what a frontend remembers of one range."""
+    return Seen(
+        counter=front.offsets.get(range_id),
+        sequence=front.sequences.get(range_id),
+        head=front.heads.get(range_id),
+        owed=front.rolling.get(range_id),
+        awaited=front.fencing.get(range_id),
+        listing=listing_in(front.view, range_id),
+        journal=tuple(each for each in front.journal or () if _is_about(each, range_id)),
+        is_recovered=range_id not in front.unrecovered,
+        is_guessed=range_id in front.guessed,
+    )
+
+
+def _is_about(command: Command, range_id: RangeId) -> bool:
+    """Whether a command names a segment of this range, or no segment."""
+    segment_id = getattr(command, "segment_id", None)
+    return segment_id is None or segment_id.range_id == range_id
+
+
+@Remembering
+def copy_of(log: Log) -> Copy:
+    """Return one replica's log as a `Copy`."""
+    latch = log.latch
+    return Copy(log.start, log.records, None if latch is None else (latch.end, latch.byte_size))
+
+
+@Remembering
+def catalog_of(view: View) -> Catalog:
+    """Return what a view lists, by vnode."""
+    return Map(
+        (vnode, Shard(each.topics, each.ranges, each.segments, each.committed))
+        for vnode, each in view.vnodes.items()
+    )
+
+
+def known_by(front: Frontend) -> Known:
+    """Return what a frontend holds of the control plane."""
+    return Known(catalog_of(front.view), front.heads, front.journal)
+
+
+def viewed_in(read: PendingRead) -> Viewed:
+    """Return a read, with the commands since it began that went to vnodes which answered it."""
+    since = tuple(
+        each
+        for each in read.since
+        if (topic := topic_of(each)) is None or route(read.view, topic) not in read.unread
+    )
+    return Viewed(catalog_of(read.view), read.unread, since)
+
+
+def wish_of(
+    policies: Mapping[PolicyName, TopicPolicy], front: Frontend, topic: TopicName | None
+) -> Wish:
+    """Return how a frontend must place a segment of a topic; without one, by its own options."""
+    options = front.options
+    known = None if topic is None else metadata_of(front.view, topic).topics.get(topic)
+    policy = None if known is None or known.policy is None else policies.get(known.policy)
+    return Wish(
+        options.brokers,
+        options.replication_factor,
+        options.spread_by if policy is None else policy.spread_by,
+        options.broker_attributes,
+        options.min_domains,
+        options.placement_policy != "soft",
+    )

@@ -1,0 +1,170 @@
+"""Judges a run that is given as a stream of events, with the control plane and stores after each.
+
+    judge = RunJudge(mode="raft")
+    for event, before, after in steps:
+        for broken in judge.take(event, before, after):
+            print(broken.invariant.__name__, broken.findings)
+
+An event is a call of a frontend (`Event`), or what a store or somebody else does (`OuterEvent`). A
+refresh is one event, as `Recorder` makes it. The work for a step depends on what it changes, and
+not on the length of the run.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+from functools import cache, partial
+from typing import NamedTuple
+
+from malachi_model.checker.invariants import harm
+from malachi_model.checker.invariants.answering import UNANSWERED, Answers
+from malachi_model.checker.invariants.bindings import Binding, Test, all_invariants, bindings_of
+from malachi_model.checker.invariants.findings import findings_in
+from malachi_model.checker.invariants.history import (
+    History,
+    Moment,
+)
+from malachi_model.checker.invariants.moments import RunState
+from malachi_model.checker.invariants.states import Need
+from malachi_model.checker.invariants.subjects import Transition
+from malachi_model.checker.protocol.environment import Mode
+from malachi_model.checker.protocol.recorder import AnyEvent
+from malachi_model.spec.maps import Map
+from malachi_model.spec.premises import Judgement, is_tempting
+from malachi_model.spec.vocabulary import (
+    PolicyName,
+    TopicPolicy,
+)
+
+UNMET: Mapping[Need, str] = {
+    "callers": "it is about what the caller of a frontend decides, which no event of a call shows",
+    "reads": "it is about the reads that a caller keeps, which no event of a call shows",
+    "frontends": "it is about a frontend at any moment, and a run shows it only in its calls",
+}
+"""The needs that a stream of events does not meet, and why."""
+SAID_TWICE: Mapping[str, str] = {
+    "no_two_acknowledged_records_share_an_offset": "no_two_acknowledged_batches_share_an_offset",
+    "no_offset_is_given_twice": "no_two_acknowledged_batches_share_an_offset",
+    "only_sealed_segments_are_removed": "only_a_sealed_segment_is_removed",
+    "a_refresh_replays_what_was_commanded_since_the_read": (
+        "what_the_read_can_take_survives_the_refresh"
+    ),
+}
+"""Invariants that are forms of another one for a deep scope. A run is judged by the other."""
+OF_AUTHORITATIVE = frozenset(
+    {
+        "a_command_brings_the_control_planes_own_view",
+        "a_command_changes_the_view_only_by_its_answer",
+    }
+)
+"""In the other modes a caller's own view comes back (RNG-41, RNG-43)."""
+TOLD = ("batch", "batches", "position", "delivered", "cursor", "standing", "before: Queue")
+"""The parameters that hold what clients were told. Their invariants are reported first."""
+
+
+class Violation(NamedTuple):
+    """An invariant that an event breaks."""
+
+    invariant: Judgement
+    findings: tuple[str, ...]
+    """The known findings that explain it; empty if none does."""
+
+
+def why_not_judged(name: str) -> str | None:
+    """Return why no stream of events is judged by an invariant; None if one is."""
+    if name in harm.INVARIANTS:
+        return UNANSWERED.get(name)
+    if name in SAID_TWICE:
+        return f"{SAID_TWICE[name]} says the same"
+    bindings = [it for it in bindings_of(all_invariants()[name]) if it.judges != "question"]
+    if not bindings:
+        return "it takes values that no event shows"
+    return next((UNMET[each] for each in bindings[0].needs if each in UNMET), None)
+
+
+@cache
+def _plan(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], ...]:
+    """Return the bindings that judge a run: first those about what clients were told."""
+    chosen = [
+        each
+        for name, invariant in all_invariants().items()
+        if why_not_judged(name) is None and (name in tempting or not is_tempting(invariant))
+        if mode == "authoritative" or name not in OF_AUTHORITATIVE
+        for each in bindings_of(invariant)
+        if each.judges != "question"
+    ]
+    chosen.sort(key=_rank)
+    return tuple((each, each.test(each.invariant, otherwise=True)) for each in chosen)
+
+
+@cache
+def _asked(
+    mode: Mode, tempting: frozenset[str], news: tuple[Need, ...], *kinds: str
+) -> tuple[tuple[Binding, Test], ...]:
+    """Return the bindings that judge a step with some changes and some kinds of events."""
+    return tuple(
+        (each, holds)
+        for each, holds in _plan(mode, tempting)
+        if not (each.calls.isdisjoint(kinds) if each.calls else {*news}.isdisjoint(each.needs))
+    )
+
+
+def _rank(binding: Binding) -> tuple[bool, bool, int]:
+    told = (TOLD.index(key) for key in binding.keys if key in TOLD)
+    return binding.judges == "event", "replicas" in binding.needs, max(told, default=len(TOLD))
+
+
+class RunJudge:
+    """Judges the events of one run in their order. It reports each invariant once."""
+
+    def __init__(
+        self,
+        mode: Mode,
+        policies: Mapping[PolicyName, TopicPolicy] = Map(),
+        tempting: Collection[str] = (),
+        *,
+        judges_harm: bool = True,
+    ) -> None:
+        """`tempting` names invariants that are known to be false, and are judged all the same.
+
+        Without `judges_harm` the invariants of harm are left to an observer that knows more.
+        """
+        self.history = History(mode == "raft", policies)
+        self._answers = Answers(self.history) if judges_harm else None
+        self.broken: set[Judgement] = set()
+        self._asked = partial(_asked, mode, frozenset(tempting))
+
+    def take(
+        self,
+        event: AnyEvent,
+        before: Moment,
+        after: Moment,
+        also: Iterable[AnyEvent] = (),
+        made_up: Collection[int] = (),
+        *,
+        is_opaque: bool = False,
+    ) -> list[Violation]:
+        """Judge one event, and return the invariants that it breaks for the first time.
+
+        `also` are outer events that the same step amounts to, such as the end of a failover.
+        `made_up` are the places of those effects whose answers no control plane or store gave. Of
+        such a call only the states are judged, and the page that a consumer gets. With `is_opaque`
+        the event does not show the true state of its frontend, so only the states are judged.
+        """
+        state = RunState(self.history, after, event, before, is_made_up=bool(made_up))
+        state.follow(made_up)
+        is_judged = not is_opaque and (not made_up or event.call == "read_consume")
+        events = [event, *also] if is_judged else [*also]
+        earlier = RunState(self.history, before, event, before, is_made_up=bool(made_up))
+        step, found = Transition(events, earlier, state), list[Violation]()
+        for binding, holds in self._asked(state.news, *[kind for kind, _ in step.events]):
+            for subject in step[binding.select]:
+                if not holds(subject) and binding.invariant not in self.broken:
+                    self.broken.add(binding.invariant)
+                    name = binding.invariant.__name__
+                    found.append(Violation(binding.invariant, findings_in(name, subject)))
+        harmed = () if self._answers is None else harm.broken_by(self._answers.of(earlier, state))
+        findings = next((each.findings for each in found if each.findings), ())
+        for name in filter(harmed.__contains__, harm.INVARIANTS if harmed else ()):
+            if harm.INVARIANTS[name] not in self.broken:
+                self.broken.add(harm.INVARIANTS[name])
+                found.append(Violation(harm.INVARIANTS[name], findings))
+        return found
