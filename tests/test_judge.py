@@ -3,7 +3,6 @@
 import json
 from dataclasses import fields
 from functools import cache
-from itertools import islice
 
 import pytest
 
@@ -22,7 +21,6 @@ from malachi_model.reference.frontend import Frontend
 from tests.cluster_logs import (
     HIGH,
     departing,
-    endless_log,
     judged,
     run_of,
     run_with_holes,
@@ -273,7 +271,7 @@ def test_small_windows_lose_verdicts_and_raise_no_alarm(monkeypatch):
     windows = {"VERSIONS": controlplane, "WAITING": judging, "COPIES": stores}
     for name, module in (windows | dict.fromkeys(("SEGMENTS", "CLAIMS"), segments)).items():
         monkeypatch.setattr(module, name, 3)
-    header, *events = islice(endless_log(100), 900)
+    header, *events = stored("endless")[0]  # the first 900 lines of `endless_log(100)`
 
     for order in (events, sorted(events, key=lambda each: each["node"])):
         report = judged([header, *order, {"footer": {}}])

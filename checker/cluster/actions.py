@@ -221,7 +221,8 @@ class Actions:
         is_any_down = bool(self.cluster.surroundings.down)
         yield from (f"{name} fails over", 15) if is_any_down else ()
         yield f"{name} looks for orphaned fences"
-        yield from (f"{name} heals",) if is_any_down else ()
+        if is_any_down and self.cluster.is_turn_of("healing"):
+            yield f"{name} heals"
         if dice.one_in(3):
             yield f"{name} cuts overruns"
 

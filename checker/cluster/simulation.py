@@ -13,7 +13,7 @@ from malachi_model.checker.cluster.members import BROKERS, Member
 from malachi_model.checker.cluster.schedule import Dice, Schedule
 from malachi_model.checker.cluster.trace import Entry, Harm, Note, Run, Seen, Snapshot, Stored
 from malachi_model.checker.conform.oracles import BLANK
-from malachi_model.checker.invariants.facts import Consuming, Fact, OnDisks
+from malachi_model.checker.invariants.facts import Consuming, Fact, OnDisks, Retaining
 from malachi_model.checker.invariants.happenings import Applied, Copied, Happening
 from malachi_model.checker.invariants.harm import INVARIANTS, broken_by
 from malachi_model.checker.invariants.observer import History, observe
@@ -265,12 +265,14 @@ class Simulation(Traced):
         super().keep(change)
 
     def report(self, fact: Fact) -> None:
-        """Report to the observer, which judges a read only if it is the turn of that."""
+        """Report to the observer, which judges reads and retention only if it is their turn."""
         if type(fact) is Consuming:
             pages = (page for each in fact.ranges for page in each.pages)
             self.run.judged["delivered"] += sum(len(page.records) for page in pages)
             if fact.consumer and not self.is_turn_of("reads"):
                 fact = replace(fact, is_judged=False)
+        elif type(fact) is Retaining and not self.is_turn_of("retention"):
+            return
         self.facts.append(fact)
 
     # Faults

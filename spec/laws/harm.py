@@ -21,7 +21,10 @@ from malachi_model.spec.answers import (
 )
 from malachi_model.spec.laws import placing
 from malachi_model.spec.premises import after, everywhere, where
-from malachi_model.spec.vocabulary import Skip
+from malachi_model.spec.vocabulary import RangeId, Skip
+
+Reached = dict[tuple[RangeId, RangeId], int]
+"""By the range of a stream and a range that stores records, the highest offset delivered."""
 
 # Records
 
@@ -37,8 +40,12 @@ def no_acknowledged_record_is_lost(holding: Holding) -> bool:
 @where("a record is due", lambda consumed: bool(consumed.due))
 def no_acknowledged_record_is_hidden(consumed: Consumed) -> bool:
     """[ROL-35] Some range serves its key, and no consumer is led past it. (S5, S16)"""
+    reached = _reached(consumed)
     return not any(
-        all(_has_passed(consumed, stream, record) for stream in _streams_of(consumed, record))
+        all(
+            _has_passed(consumed, reached, stream, record)
+            for stream in _streams_of(consumed, record)
+        )
         for record in _undelivered(consumed)
     )
 
@@ -98,10 +105,10 @@ def a_consumer_is_never_stuck(consumed: Consumed) -> bool:
 @where("a record has expired", lambda consumed: bool(consumed.expired))
 def every_loss_is_told(consumed: Consumed) -> bool:
     """[RDG-20] A consumer that is led past an expired record gets a skip that covers it. (S17)"""
-    delivered = set(_delivered(consumed))
+    delivered, reached = set(_delivered(consumed)), _reached(consumed)
     return all(
         any(_covers(skip, record) for skip in stream.skips)
-        or not _has_passed(consumed, stream, record)
+        or not _has_passed(consumed, reached, stream, record)
         for record in consumed.expired
         if record.value not in delivered
         for stream in _streams_of(consumed, record)
@@ -236,21 +243,26 @@ def _streams_of(consumed: Consumed, record: Written) -> Iterator[Stream]:
     return (each for each in consumed.streams if record.position in each.positions)
 
 
-def _has_passed(consumed: Consumed, stream: Stream, record: Written) -> bool:
+def _reached(consumed: Consumed) -> Reached:
+    reached: Reached = {}
+    for stream in consumed.streams:
+        values = {each.value for each in stream.records}
+        for each in (one for one in consumed.written if one.value in values):
+            key = stream.range_id, each.range_id
+            reached[key] = max(each.offset, reached.get(key, each.offset))
+    return reached
+
+
+def _has_passed(consumed: Consumed, reached: Reached, stream: Stream, record: Written) -> bool:
     """Whether a stream went on behind a record: in its range, or in one that took over.
 
     A range that had expired whole before anybody here heard of it is not counted: finding F19.
     """
-    values = {each.value for each in stream.records}
-    offsets = [
-        each.offset
-        for each in consumed.written
-        if each.range_id == record.range_id and each.value in values
-    ]
+    highest = reached.get((stream.range_id, record.range_id), -1)
     has_left = record.range_id < stream.range_id and stream.ended == "caught up"
     if has_left:
-        return bool(offsets) or record in consumed.due
-    return max(offsets, default=-1) >= record.offset
+        return highest >= 0 or record in consumed.due
+    return highest >= record.offset
 
 
 def _covers(skip: Skip, record: Written) -> bool:
