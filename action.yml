@@ -2,7 +2,7 @@ name: malachi-model
 description: Check the invariants of Malachi's broker protocol, or test a broker against it.
 inputs:
   command:
-    description: "`check`, or `conform run`."
+    description: "`check`, `conform run` or `conform live`."
     default: check
   arguments:
     description: "Options and arguments, as in a shell: `roll faults`, or `-- python3 adapter.py`."
@@ -68,6 +68,7 @@ runs:
         ACCEPT: ${{ inputs.accept }}
       run: |
         mkdir -p "$RUNNER_TEMP/malachi-reports"
+        export MALACHI_LIVE_OUT=$RUNNER_TEMP/malachi-reports
         # Both are written by whoever writes the workflow, and are split as a shell splits them.
         eval "command=($COMMAND) arguments=($ARGUMENTS)"
         "$RUNNER_TEMP/malachi-model/bin/malachi-model" "${command[@]}" \

@@ -112,8 +112,9 @@ def progress_line() -> Iterator[Callable[[str], None] | None]:
     from rich.live import Live  # noqa: PLC0415 - as above
 
     # No thread refreshes the line: a process with threads cannot fork its searches.
-    with Live("starting", console=Console(stderr=True), auto_refresh=False, transient=True) as line:
-        yield lambda text: line.update(text, refresh=True)
+    console = Console(stderr=True, markup=False)
+    with Live("starting", console=console, auto_refresh=False, transient=True) as line:
+        yield lambda text: line.update(printable(text), refresh=True)
 
 
 def _now_and_then() -> Callable[[str], None]:

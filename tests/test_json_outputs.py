@@ -37,6 +37,7 @@ ELSEWHERE = {
     "findings": "tests/test_released.py",
     "cluster": "tests/test_cluster.py",
     "conform history": "tests/test_history_kinds.py",
+    "conform live": "tests/test_live_demo.py",
     "judge": "tests/test_judge_input.py",
     "mutants": "tests/test_mutants.py",
 }

@@ -132,8 +132,8 @@ class History:
                 self._open[event.id] = event, line
             case Committed():
                 self._open[event.id] = event, self._positions.own_before(event)
-            case Fault():
-                self._verdict.faults += 1
+            case Fault(fields):
+                self._verdict.faults += fields.get("phase") != "end"
 
     def _stream(self, asked: Consume | Commit) -> Stream:
         name = asked.topic, asked.stream

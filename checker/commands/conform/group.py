@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from malachi_model.checker.commands.conform.history import history
+from malachi_model.checker.commands.conform.live import demo_server, live
 from malachi_model.checker.commands.conform.run import limit, misspoken, run, today, unstarted
 from malachi_model.checker.commands.conform.trace import trace
 from malachi_model.checker.commands.options import Once
@@ -52,6 +53,8 @@ def conform() -> None:
 conform.add_command(run)
 conform.add_command(history)
 conform.add_command(trace)
+conform.add_command(live)
+conform.add_command(demo_server)
 conform.add_command(replay)
 
 

@@ -1,0 +1,270 @@
+"""Carries out `conform live` and `conform demo-server`: checks the options, runs, and reports."""
+
+import asyncio
+import os
+import re
+import ssl
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from secrets import token_urlsafe
+from tempfile import TemporaryDirectory
+from typing import BinaryIO, NoReturn
+
+from malachi_model.checker.commands.options import Format
+from malachi_model.checker.exits import CommandError, Exit
+from malachi_model.checker.judge.history import events
+from malachi_model.checker.judge.verdict import judge
+from malachi_model.checker.live import page, reports, running
+from malachi_model.checker.live.connections import PASSWORD, Access, Address, reason_of
+from malachi_model.checker.live.demo import servers
+from malachi_model.checker.live.faults import read_plan
+from malachi_model.checker.live.recorder import text_of
+from malachi_model.checker.live.running import Ran, Settings, Watcher
+from malachi_model.checker.output import (
+    complain,
+    deliver,
+    progress_line,
+    say,
+    writable,
+    write_file,
+    write_json,
+)
+from malachi_model.checker.protocol.terms import printable
+from malachi_model.checker.search.report import REQUEST
+
+ADDRESS = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]{1,253})):([0-9]{1,5})")
+PORTS = range(1, 1 << 16)
+DEMO = Settings(seconds=10, rate=300, patience=10)
+DEMO_LOGINS = 10**6
+LONGEST_TEXT = 1000
+"""With this, a page of every range stays below the longest frame that is read."""
+Run = Callable[[BinaryIO, Watcher], Awaitable[Ran]]
+
+
+@dataclass(frozen=True, slots=True)
+class Asked:
+    """The command line of `conform live`."""
+
+    addresses: tuple[str, ...]
+    seconds: float | None
+    rate: int | None
+    faults: Path | None
+    seed: int
+    text: str
+    user: str | None
+    tls: bool
+    ca: Path | None
+    cert: Path | None
+    key: Path | None
+    server_name: str | None
+    maps: tuple[str, ...]
+    logins: int
+    timeout: float
+    patience: float | None
+    demo: bool
+    generation: str | None
+    wrong: str | None
+    out: Path
+    junit: Path | None
+    markdown: Path | None
+    form: Format
+
+    def check(self) -> None:
+        """Raise CommandError for options that do not go together."""
+        if self.demo == bool(self.addresses):
+            raise CommandError("give either the HOST:PORT of one or more nodes, or --demo")
+        of_tls = {
+            "ca": self.ca,
+            "cert": self.cert,
+            "key": self.key,
+            "server-name": self.server_name,
+        }
+        of_nodes = {"user": self.user, "map": self.maps, "faults": self.faults, **of_tls}
+        for options, is_allowed, why in (
+            (of_nodes, not self.demo, "is not for --demo"),
+            ({"generation": self.generation, "wrong": self.wrong}, self.demo, "needs --demo"),
+            (of_tls, self.tls, "needs --tls"),
+            ({"key": self.key}, self.cert, "needs --cert"),
+        ):
+            for name in (name for name, value in options.items() if value and not is_allowed):
+                raise CommandError(f"--{name} {why}")
+        if len(self.text) > LONGEST_TEXT:
+            raise CommandError(f"--text may have {LONGEST_TEXT:,} characters")
+
+    def settings(self) -> Settings:
+        """Return the settings of the run. Raises CommandError."""
+        default = DEMO if self.demo else Settings()
+        return Settings(
+            seconds=self.seconds or default.seconds,
+            rate=default.rate if self.rate is None else self.rate,
+            seed=self.seed,
+            patience=self.patience or default.patience,
+            text=text_of(self.text),
+            plan=read_plan(self.faults) if self.faults else None,
+            awaits_faults=self.demo or self.seconds is None,
+        )
+
+    def access(self) -> Access:
+        """Return how the nodes are reached. Raises CommandError."""
+        if self.user is None and self.cert is None:
+            raise CommandError(f"a login is needed: give --user and set {PASSWORD}, or give --cert")
+        mapped = {}
+        for advertised, _, reached in (each.partition("=") for each in self.maps):
+            mapped[address_of(advertised, "--map")] = address_of(reached, "--map")
+        tls = client_tls(self.ca, self.cert, self.key) if self.tls else None
+        password = "" if self.user is None else password_of_user()
+        return Access(self.user, password, tls, self.server_name, mapped, self.timeout, self.logins)
+
+
+def address_of(text: str, where: str = "an address") -> Address:
+    """Return the address `HOST:PORT`. An error does not repeat what may hold a password."""
+    found = ADDRESS.fullmatch(text)
+    if found is None or int(found[3]) not in PORTS:
+        shown = "..." if "@" in text else text[:80]
+        raise CommandError(f"{where} has {shown!r}: write HOST:PORT, such as node1:4040")
+    return Address(found[1] or found[2], int(found[3]))
+
+
+def password_of_user() -> str:
+    """Return the password that goes with --user. Raises CommandError."""
+    if not os.environ.get(PASSWORD):
+        raise CommandError(f"--user needs the password in the environment variable {PASSWORD}")
+    return os.environ[PASSWORD]
+
+
+def client_tls(
+    ca: Path | None, cert: Path | None = None, key: Path | None = None
+) -> ssl.SSLContext:
+    """Return a context that verifies servers. Raises CommandError."""
+    try:
+        context = ssl.create_default_context(cafile=ca)
+    except OSError as error:
+        raise CommandError(f"{ca} is no certificate in PEM ({reason_of(error)})") from None
+    return with_certificate(context, cert, key) if cert else context
+
+
+def with_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> ssl.SSLContext:
+    """Return a context that shows a certificate. Raises CommandError."""
+
+    def refuse() -> NoReturn:
+        raise CommandError(f"{key or cert} has a passphrase: give a key without one")
+
+    try:
+        context.load_cert_chain(cert, key, refuse)
+    except OSError as error:
+        said = f"{cert} and {key or 'the key in it'} are no certificate and its key in PEM"
+        raise CommandError(f"{said} ({reason_of(error)})") from None
+    return context
+
+
+def server_tls(cert: Path, key: Path | None) -> ssl.SSLContext:
+    """Return the context of a demo node. Raises CommandError."""
+    return with_certificate(ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), cert, key)
+
+
+def test(asked: Asked) -> Exit:
+    """Run `conform live`."""
+    asked.check()
+    settings = asked.settings()
+    run: Run = partial(_test_demo, asked, settings)
+    if not asked.demo:
+        run = partial(running.run, list(map(address_of, asked.addresses)), asked.access(), settings)
+    for each in filter(None, (asked.junit, asked.markdown)):
+        if not each.parent.is_dir():
+            raise CommandError(f"{each} cannot be written: there is no folder {each.parent}")
+    history = writable(asked.out) / f"{settings.topic}.jsonl"
+    with REQUEST:
+        ran = _recorded(run, history)
+        demo = f"the demo with the defect {asked.wrong}" if asked.wrong else "the demo" * asked.demo
+        result = reports.Result(
+            ran, judge(events(history)), history, history.with_suffix(".html"), demo
+        )
+        _report(asked, result)
+    if ran.problems:
+        raise CommandError("; ".join(ran.problems), result.exit)
+    return result.exit
+
+
+def _recorded(run: Run, history: Path) -> Ran:
+    """Do a run. One that never begins leaves no file."""
+
+    async def watched(file: BinaryIO) -> Ran:
+        with progress_line() as show:
+            return await run(file, Watcher(show or (lambda _: None), complain, _is_interrupted))
+
+    try:
+        with history.open("wb") as file:
+            return asyncio.run(watched(file))
+    except asyncio.CancelledError:
+        raise KeyboardInterrupt from None
+    except OSError as error:
+        raise CommandError(f"{history} cannot be written: {error.strerror or error}") from None
+    finally:
+        if history.exists() and not history.stat().st_size:
+            history.unlink()
+
+
+def _is_interrupted() -> bool:
+    return REQUEST.is_made
+
+
+async def _test_demo(asked: Asked, settings: Settings, file: BinaryIO, watcher: Watcher) -> Ran:
+    access = Access("demo", token_urlsafe(), timeout=asked.timeout, logins=DEMO_LOGINS)
+    login = "demo", access.password
+    wanted = servers.Wanted((asked.generation or "G3").upper(), asked.wrong, login, seed=asked.seed)
+    if asked.tls:
+        with TemporaryDirectory() as folder:
+            cert, key = servers.make_certificate(Path(folder))
+            access = replace(access, tls=client_tls(cert))
+            wanted = replace(wanted, tls=server_tls(cert, key))
+    async with servers.started(wanted) as demo:
+        settings = replace(settings, plan=demo.plan(settings.seconds))
+        return await running.run(demo.addresses, access, settings, file, watcher)
+
+
+def _report(asked: Asked, result: reports.Result) -> None:
+    if asked.form == "json":
+        write_json("conform-live", reports.content(result))
+    else:
+        is_in_action = os.environ.get("GITHUB_ACTIONS") == "true"
+        for line in (
+            *(reports.annotations(result) if is_in_action else ()),
+            *reports.lines(result),
+        ):
+            say(printable(line))
+    for path, text in (
+        (result.page, page.html),
+        (asked.junit, reports.junit),
+        (asked.markdown, reports.markdown),
+    ):
+        if path is not None:
+            write_file(path, text(result))
+
+
+def serve(
+    port: int,
+    generation: str | None,
+    wrong: str | None,
+    user: str | None,
+    cert: Path | None,
+    key: Path | None,
+) -> Exit:
+    """Run `conform demo-server`."""
+    if key and not cert:
+        raise CommandError("--key needs --cert")
+    login = None if user is None else (user, password_of_user())
+    tls = server_tls(cert, key) if cert else None
+    wanted = servers.Wanted((generation or "G3").upper(), wrong, login, tls, port)
+
+    async def until_interrupted() -> None:
+        async with servers.started(wanted) as demo:
+            say(" ".join(map(str, demo.addresses)))
+            deliver()
+            while not _is_interrupted() and not demo.cluster.crash.done():  # noqa: ASYNC110
+                await asyncio.sleep(running.TICK)
+
+    with REQUEST:
+        asyncio.run(until_interrupted())
+    return Exit.OK

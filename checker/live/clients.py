@@ -1,0 +1,63 @@
+"""What the workload needs of a client, whichever generation of the protocol it speaks."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+
+from malachi_model.checker.live.codec import Fields, Key
+from malachi_model.checker.live.connections import Node, Nodes
+from malachi_model.checker.live.recorder import Recorder
+
+GROUP = "conform"
+WHOLE = "all-ranges"
+"""The history's name for the stream of a reader that reads every range of the topic."""
+NO_TOPIC = "no_such_topic"
+PAGES = 3
+"""A member of the group reads so many pages of a stream before the next member takes over."""
+
+
+class Reader(ABC):
+    """A consumer that reads the whole topic from its beginning."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.got: set[str] = set()
+        """The values that it was given."""
+
+    @abstractmethod
+    async def read(self, most: int, *, is_final: bool = False) -> bool:
+        """Read on in every range, and return whether all were empty. Raises CallError."""
+
+
+class Client(ABC):
+    """Makes calls to one topic, and records them."""
+
+    repeats_after_splits = False
+    """Whether a reader is given old records again when its range is split or merged."""
+
+    def __init__(self, nodes: Nodes, recorder: Recorder) -> None:
+        self.nodes, self.recorder, self.topic = nodes, recorder, recorder.topic
+
+    async def ask(self, node: Node, key: Key, **fields: object) -> Fields:
+        """Make a request about the topic that the history has no word for. Raises CallError."""
+        await self.recorder.pace()
+        return await node.ask(key, topic=self.topic, **fields)
+
+    @abstractmethod
+    async def produce(self, name: str, records: Sequence[Fields]) -> None:
+        """Send records once. Raises CallError unless all are acknowledged."""
+
+    @abstractmethod
+    def reader(self, name: str) -> Reader:
+        """Return a new reader."""
+
+    @abstractmethod
+    def auditors(self) -> list[Reader]:
+        """Return new readers that together ask every node that may serve the records."""
+
+    @abstractmethod
+    async def take_turn(self, name: str, most: int) -> None:
+        """Be the group's member for a few pages: resume, read and commit. Raises CallError."""
+
+    @abstractmethod
+    async def active_ranges(self) -> list[int]:
+        """Return the numbers of the topic's active ranges. Raises CallError."""

@@ -1,0 +1,336 @@
+"""Malachi's client protocol: the layout of each frame, for clients and for servers.
+
+A payload is a dict with the fields of its layout. All integers are unsigned and big-endian.
+"""
+
+import re
+from collections.abc import Mapping
+from enum import IntEnum
+from struct import Struct
+from typing import Any, NamedTuple, Protocol
+
+Fields = dict[str, Any]
+LENGTH, REQUEST, RESPONSE = Struct(">I"), Struct(">HI"), Struct(">IH")
+"""A frame begins with its length. Then come key and correlation, or correlation and code."""
+LONGEST_TOKEN = 64
+WORD = re.compile(r"[a-z_]+")
+
+
+class FrameError(Exception):
+    """Bytes do not fit their layout."""
+
+
+class Key(IntEnum):
+    """What a request asks for."""
+
+    AUTH = 0
+    CREATE_TOPIC = 1
+    PRODUCE = 2
+    FETCH = 3
+    COMMIT = 4
+    SUBSCRIBE = 5
+    STREAM_ACK = 6
+    LEAVE_GROUP = 7
+    MTLS_AUTH = 12
+    CLUSTER_STATE = 24
+    TOPIC_ROUTES = 25
+    OPEN_STREAM = 26
+    APPEND = 27
+    CLOSE_STREAM = 28
+    OPEN_CONSUME = 29
+    CONSUME_ACK = 30
+    FETCH_RANGE = 31
+    JOIN_GROUP = 32
+    GROUP_HEARTBEAT = 33
+    COMMIT_OFFSETS = 34
+
+
+class Push(IntEnum):
+    """The kinds of frames that a server sends on a stream of G3."""
+
+    APPEND_ACK = 0
+    MOVED = 1
+    RECORDS = 2
+
+
+class Start(IntEnum):
+    """Where a read of G3 begins."""
+
+    EARLIEST = 0
+    LATEST = 1
+    TOKEN = 2
+    COMMIT = 3
+
+
+class Cursor:
+    """Bytes that are read from front to back."""
+
+    __slots__ = ("at", "data")
+
+    def __init__(self, data: bytes) -> None:
+        self.data, self.at = data, 0
+
+    def take(self, size: int) -> bytes:
+        """Return the next bytes."""
+        start = self.at
+        self.at += size
+        if self.at > len(self.data):
+            raise FrameError("it ends too early")
+        return self.data[start : self.at]
+
+
+class Layout(Protocol):
+    """How a value is written and read."""
+
+    def write(self, value: Any) -> bytes:  # noqa: ANN401 - each layout has its own type
+        """Return the bytes of a value."""
+
+    def read(self, cursor: Cursor) -> Any:  # noqa: ANN401 - as above
+        """Return the next value. Raises FrameError."""
+
+
+class Integer(NamedTuple):
+    """An integer of `size` bytes. With `only`, reading refuses all others."""
+
+    size: int
+    only: range | None = None
+
+    def write(self, value: int) -> bytes:
+        """Return the bytes of a value."""
+        return value.to_bytes(self.size)
+
+    def read(self, cursor: Cursor) -> int:
+        """Return the next value."""
+        value = int.from_bytes(cursor.take(self.size))
+        if self.only is not None and value not in self.only:
+            raise FrameError(f"a field cannot be {value}")
+        return value
+
+
+U8, U16, U32, U64 = Integer(1), Integer(2), Integer(4), Integer(8)
+FLAG, POSITIVE = Integer(1, range(2)), Integer(4, range(1, 1 << 32))
+
+
+class Bytes(NamedTuple):
+    """Bytes after their length."""
+
+    length: Integer = U32
+
+    def write(self, value: bytes) -> bytes:
+        """Return the bytes of a value."""
+        return self.length.write(len(value)) + value
+
+    def read(self, cursor: Cursor) -> bytes:
+        """Return the next value."""
+        return cursor.take(self.length.read(cursor))
+
+
+class Text:
+    """A string. Bytes that are no UTF-8 survive as surrogates."""
+
+    def write(self, value: str) -> bytes:
+        """Return the bytes of a value."""
+        return BYTES.write(value.encode(errors="surrogateescape"))
+
+    def read(self, cursor: Cursor) -> str:
+        """Return the next value."""
+        return BYTES.read(cursor).decode(errors="surrogateescape")
+
+
+class Maybe(NamedTuple):
+    """The byte 0 for None, or the byte 1 and a value."""
+
+    inner: Layout
+
+    def write(self, value: object) -> bytes:
+        """Return the bytes of a value."""
+        return b"\0" if value is None else b"\1" + self.inner.write(value)
+
+    def read(self, cursor: Cursor) -> object:
+        """Return the next value."""
+        return self.inner.read(cursor) if FLAG.read(cursor) else None
+
+
+class List(NamedTuple):
+    """Items after their count."""
+
+    item: Layout
+    length: Integer = U16
+
+    def write(self, value: list[object]) -> bytes:
+        """Return the bytes of a value."""
+        return self.length.write(len(value)) + b"".join(map(self.item.write, value))
+
+    def read(self, cursor: Cursor) -> list[object]:
+        """Return the next value."""
+        return [self.item.read(cursor) for _ in range(self.length.read(cursor))]
+
+
+class Row:
+    """Named fields, one after the other."""
+
+    def __init__(self, **fields: Layout) -> None:
+        self.fields = fields
+
+    def write(self, value: Mapping[str, object]) -> bytes:
+        """Return the bytes of a value."""
+        return b"".join([each.write(value[name]) for name, each in self.fields.items()])
+
+    def read(self, cursor: Cursor) -> Fields:
+        """Return the next value."""
+        return {name: each.read(cursor) for name, each in self.fields.items()}
+
+
+class Kinds:
+    """The byte `kind`, and then the fields of the row with that index."""
+
+    def __init__(self, *rows: Row) -> None:
+        self.rows, self._kind = rows, Integer(1, range(len(rows)))
+
+    def write(self, value: Fields) -> bytes:
+        """Return the bytes of a value."""
+        return U8.write(value["kind"]) + self.rows[value["kind"]].write(value)
+
+    def read(self, cursor: Cursor) -> Fields:
+        """Return the next value."""
+        kind = self._kind.read(cursor)
+        return {"kind": kind, **self.rows[kind].read(cursor)}
+
+
+class Batch(NamedTuple):
+    """A list of entries after its codec, count and sizes. Compressed ones are refused."""
+
+    entry: Row
+
+    def write(self, value: list[Fields]) -> bytes:
+        """Return the bytes of a value."""
+        entries = b"".join(map(self.entry.write, value))
+        return b"\0" + U32.write(len(value)) + U32.write(len(entries)) + BYTES.write(entries)
+
+    def read(self, cursor: Cursor) -> list[Fields]:
+        """Return the next value."""
+        if U8.read(cursor):
+            raise FrameError("a batch is compressed")
+        count, inflated, size = U32.read(cursor), U32.read(cursor), U32.read(cursor)
+        end = cursor.at + size
+        entries = [self.entry.read(cursor) for _ in range(count)]
+        if inflated != size or cursor.at != end:
+            raise FrameError("a batch has another size than it says")
+        return entries
+
+
+BYTES = Bytes()
+STR, BINARY = Maybe(Text()), Maybe(BYTES)
+TOKEN = Bytes(Integer(1, range(LONGEST_TOKEN + 1)))
+RECORD = Row(
+    key=BINARY, value=BYTES, timestamp=U64, headers=List(Row(name=BINARY, value=BINARY), U32)
+)
+RECORDS = List(RECORD, U32)
+POS = Row(source=U16, offset=U64)
+START = Kinds(Row(), Row(), Row(token=TOKEN), Row(group=STR))
+SEG = Maybe(Row(segment_number=U32, primary=STR))
+ENTRIES = Batch(Row(pos=POS, flags=FLAG, record=RECORD))
+PAGE = Row(next=TOKEN, ack=POS, skip=U32, backlog=U64, expired=U64, exact=FLAG, batch=ENTRIES)
+MEMBER: Mapping[str, Layout] = {"topic": STR, "group": STR, "member": STR}
+ROUTED: Mapping[str, Layout] = {"topic": STR, "range": U32, "routes_version": U64}
+FETCHED = Row(records=RECORDS, cursor=STR)
+ASSIGNED = Row(generation=U64, session_ms=U32, ranges=List(U32))
+BROKER = Row(id=STR, host=STR, port=U16, status=U8)
+RANGE = Row(range=U32, key_start=U64, key_end=U64, state=U8, seg=SEG)
+NOTHING, ERROR = Row(), Row(reason=STR)
+PUSH = Kinds(
+    Row(stream=U32, n=U64, appends=U32, bytes=U32, errors=List(Row(sequence=U64, reason=STR))),
+    Row(stream=U32, reason=STR, routes_version=U64, targets=List(Row(range=U32, seg=SEG))),
+    Row(stream=U32, page=PAGE),
+)
+LAYOUTS: Mapping[int, tuple[Row, Row]] = {
+    Key.AUTH: (Row(user=STR, password=STR), Row(token=STR)),
+    Key.CREATE_TOPIC: (Row(topic=STR, bits=U8), NOTHING),
+    Key.PRODUCE: (Row(topic=STR, records=RECORDS), Row(count=U32)),
+    Key.FETCH: (Row(topic=STR, cursor=STR, group=STR, member=STR, max=U32, wait_ms=U32), FETCHED),
+    Key.COMMIT: (Row(topic=STR, group=STR, cursor=STR), NOTHING),
+    Key.SUBSCRIBE: (Row(**MEMBER, window=U32, max=U32), FETCHED),
+    Key.STREAM_ACK: (Row(**MEMBER, cursor=STR, count=U32), NOTHING),
+    Key.LEAVE_GROUP: (Row(**MEMBER), NOTHING),
+    Key.MTLS_AUTH: (NOTHING, Row(token=STR)),
+    Key.CLUSTER_STATE: (
+        NOTHING,
+        Row(version=U64, streams_on=U8, brokers=List(BROKER), vnodes=List(U32)),
+    ),
+    Key.TOPIC_ROUTES: (Row(topic=STR), Row(topic=STR, version=U64, bits=U8, ranges=List(RANGE))),
+    Key.OPEN_STREAM: (
+        Row(
+            **ROUTED,
+            codec=FLAG,
+            window_appends=POSITIVE,
+            window_bytes=POSITIVE,
+            producer_id=STR,
+            label=STR,
+        ),
+        Row(stream=U32, segment=U32, appends=U32, bytes=U32, routes_version=U64),
+    ),
+    Key.APPEND: (
+        Row(stream=U32, sequence=U64, batch=Batch(Row(flags=FLAG, record=RECORD))),
+        NOTHING,
+    ),
+    Key.CLOSE_STREAM: (Row(stream=U32), NOTHING),
+    Key.OPEN_CONSUME: (
+        Row(**ROUTED, start=START, window=POSITIVE, max=U32, max_bytes=U32, accept=U8),
+        Row(stream=U32, token=TOKEN),
+    ),
+    Key.CONSUME_ACK: (Row(stream=U32, pos=POS, window=U32), NOTHING),
+    Key.FETCH_RANGE: (
+        Row(**ROUTED, start=START, max=U32, max_bytes=U32, wait_ms=U32, accept=U8),
+        Row(page=PAGE),
+    ),
+    Key.JOIN_GROUP: (Row(**MEMBER), ASSIGNED),
+    Key.GROUP_HEARTBEAT: (Row(**MEMBER, generation=U64), ASSIGNED),
+    Key.COMMIT_OFFSETS: (
+        Row(**MEMBER, generation=U64, positions=List(Row(range=U32, token=TOKEN))),
+        NOTHING,
+    ),
+}
+"""For each key, the payload of its request and of its success."""
+
+
+def framed(body: bytes) -> bytes:
+    """Return a body after its length."""
+    return LENGTH.pack(len(body)) + body
+
+
+def request(key: int, correlation: int, fields: Fields) -> bytes:
+    """Return the frame of a request."""
+    return framed(REQUEST.pack(key, correlation) + LAYOUTS[key][0].write(fields))
+
+
+def success(layout: Layout, correlation: int, fields: Fields) -> bytes:
+    """Return the frame of a success, or with `PUSH` that of a push."""
+    return framed(RESPONSE.pack(correlation, 0) + layout.write(fields))
+
+
+def error(correlation: int, reason: str) -> bytes:
+    """Return the frame of an error."""
+    return framed(RESPONSE.pack(correlation, 1) + ERROR.write({"reason": reason}))
+
+
+def split(head: Struct, body: bytes) -> tuple[int, int, bytes]:
+    """Return the two integers of `REQUEST` or `RESPONSE`, and the payload. Raises FrameError."""
+    if len(body) < head.size:
+        raise FrameError("it is shorter than a header")
+    first, second = head.unpack_from(body)
+    return first, second, body[head.size :]
+
+
+def decoded(layout: Row | Kinds, payload: bytes) -> Fields:
+    """Return the fields of a payload, which has to end where its layout ends. Raises FrameError."""
+    cursor = Cursor(payload)
+    fields = layout.read(cursor)
+    if cursor.at != len(payload):
+        raise FrameError("it goes on after its last field")
+    return fields
+
+
+def word_of(reason: str) -> str:
+    """Return the first word of an error, such as `sealed` of `{:sealed, 4}`."""
+    found = WORD.match(reason.removeprefix("{:"))
+    return found[0] if found else ""

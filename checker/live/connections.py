@@ -1,0 +1,345 @@
+"""Connections to the nodes of a cluster: TLS, the login and its limit, requests and pushes."""
+
+import asyncio
+import os
+import ssl
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+from time import monotonic
+from typing import Literal, NamedTuple
+
+from malachi_model.checker.exits import CommandError
+from malachi_model.checker.judge.anomalies import brief
+from malachi_model.checker.live import codec
+from malachi_model.checker.live.codec import Fields, FrameError, Key
+
+PASSWORD = "MALACHI_PASSWORD"  # noqa: S105 - the name of the variable
+LOGIN_BYTES, FRAME_BYTES = 1 << 16, 32 << 20
+"""The longest answer to a login, and to anything else. A page is asked for with far less."""
+LOGIN_WINDOW = 61.0
+"""The server counts logins for a minute; one second more allows for their way there."""
+RETRY_SECONDS, BUSY_SECONDS = 0.25, 5.0
+"""How long a node is left alone after a connection failed, and after it said that it is busy."""
+BUSY = frozenset({"rate_limit_exceeded", "connection_limit_exceeded", "global_limit_exceeded"})
+"""The only refusals of a login after which another one is tried."""
+TLS_ALERT = b"\x15\x03"
+ADVICE: Mapping[str, str] = {
+    "invalid_credentials": f"check --user and {PASSWORD}",
+    "account_locked": "wait until the lock ends, by default 5 minutes",
+    "rate_limit_exceeded": "wait a minute",
+    "mtls_auth_disabled": f"give --user and {PASSWORD}",
+}
+Lane = Literal["writes", "reads"]
+"""A node gets two connections, since a server reads nothing while a stream's window is full."""
+OnPush = Callable[[Fields | None], None]
+"""Takes each push of a stream, and None when the stream has failed."""
+
+
+class CallError(Exception):
+    """A call did not succeed, and may have had its effect."""
+
+
+class UnsentError(CallError):
+    """A call was never sent."""
+
+
+class RefusedError(CallError):
+    """The server answered with an error."""
+
+    @property
+    def word(self) -> str:
+        """Return the first word of the reason."""
+        return codec.word_of(str(self))
+
+
+class Address(NamedTuple):
+    """Where a node listens."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """How the nodes are reached."""
+
+    user: str | None
+    """None: the client certificate names the user."""
+    password: str = field(repr=False)
+    tls: ssl.SSLContext | None = None
+    server_name: str | None = None
+    mapped: Mapping[Address, Address] = field(default_factory=dict)
+    timeout: float = 10
+    logins: int = 10
+    """How many logins a node allows in a minute."""
+
+    def quoted(self, text: str) -> str:
+        """Return what a server or a command said: short, and without the password."""
+        return brief(text.replace(self.password, "***") if self.password else text)
+
+
+class Connection:
+    """One connection. Requests may overlap: answers are matched by their correlation."""
+
+    def __init__(
+        self, node: "Node", reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        self._node, self._writer = node, writer
+        self._correlation = 0
+        self._waiting: dict[int, tuple[Key, asyncio.Future[Fields], OnPush | None]] = {}
+        self._streams: dict[int, OnPush] = {}
+        self._longest = LOGIN_BYTES
+        self.ended = ""
+        """Why it is closed; empty while it is open."""
+        self._listener = asyncio.create_task(self._listen(reader))
+
+    def send(
+        self, key: Key, fields: Fields, on_push: OnPush | None = None
+    ) -> asyncio.Future[Fields]:
+        """Send a request, and return its future answer. `on_push` hears a stream that it opens."""
+        if self.ended:
+            raise UnsentError(self.ended)
+        self._correlation += 1
+        answer: asyncio.Future[Fields] = asyncio.get_running_loop().create_future()
+        self._waiting[self._correlation] = key, answer, on_push
+        correlation = self._correlation
+        answer.add_done_callback(lambda _: self._waiting.pop(correlation))
+        self._writer.write(codec.request(key, correlation, fields))
+        return answer
+
+    async def wait(self, answer: asyncio.Future[Fields]) -> Fields:
+        """Return an answer. Raises CallError; silence closes the connection."""
+        seconds = self._node.access.timeout
+        silent = f"no answer in {seconds:g} s"
+        timer = asyncio.get_running_loop().call_later(seconds, self.close, silent)
+        try:
+            return await answer
+        finally:
+            timer.cancel()
+
+    async def ask(self, key: Key, on_push: OnPush | None = None, /, **fields: object) -> Fields:
+        """Send a request and return its answer. Raises CallError."""
+        return await self.wait(self.send(key, fields, on_push))
+
+    def forget(self, on_push: OnPush) -> None:
+        """Ignore further pushes of a stream."""
+        self._streams = {own: each for own, each in self._streams.items() if each != on_push}
+
+    def close(self, why: str) -> None:
+        """Close it. The outcome of each call under way is unknown."""
+        if self.ended:
+            return
+        self.ended = why
+        self._node.rest(RETRY_SECONDS, why)
+        self._writer.transport.abort()
+        self._listener.cancel()
+        for _, answer, _ in self._waiting.values():
+            if not answer.done():
+                answer.set_exception(CallError(why))
+        for on_push in self._streams.values():
+            on_push(None)
+
+    async def _listen(self, reader: asyncio.StreamReader) -> None:
+        head = b""
+        try:
+            while True:
+                head = await reader.readexactly(codec.LENGTH.size)
+                if (size := int.from_bytes(head)) > self._longest:
+                    raise FrameError(f"it would have {size:,} bytes")  # noqa: TRY301
+                self._take(*codec.split(codec.RESPONSE, await reader.readexactly(size)))
+                self._longest = FRAME_BYTES
+        except FrameError as error:
+            if head.startswith(TLS_ALERT):
+                self._node.give_up("wants TLS: add --tls")
+            else:
+                said = f"sends a frame that is not of Malachi's protocol ({error})"
+                self._node.give_up(f"{said}: is this the client port of a node?")
+            self.close("the answer was unreadable")
+        except (asyncio.IncompleteReadError, OSError) as error:
+            self.close(reason_of(error))
+
+    def _take(self, correlation: int, code: int, payload: bytes) -> None:
+        if code > 1 or correlation > self._correlation or not (code or correlation):
+            raise FrameError("it answers no request")
+        key, answer, on_push = self._waiting.get(correlation, (Key.AUTH, None, None))
+        is_awaited = answer is not None and not answer.done()
+        if code:
+            reason = codec.decoded(codec.ERROR, payload)["reason"] or "nil"
+            self._refused(correlation, RefusedError(reason), answer if is_awaited else None)
+        elif answer is not None and is_awaited:
+            answer.set_result(codec.decoded(codec.LAYOUTS[key][1], payload))
+            if on_push is not None:
+                self._streams[correlation] = on_push
+        elif correlation in self._streams:
+            self._streams[correlation](codec.decoded(codec.PUSH, payload))
+
+    def _refused(
+        self, correlation: int, error: RefusedError, answer: asyncio.Future[Fields] | None
+    ) -> None:
+        if error.word == "permission_denied":
+            self._node.give_up("answers permission_denied: the user needs `produce` and `consume`")
+        if answer is not None:
+            answer.set_exception(error)
+        elif correlation in self._streams:
+            self._streams.pop(correlation)(None)
+        elif not correlation:
+            self.close(self._node.access.quoted(str(error)))
+
+
+class Node:
+    """One node, and the connections to it."""
+
+    def __init__(self, nodes: "Nodes", address: Address, certified: str) -> None:
+        self._nodes, self.access = nodes, nodes.access
+        self.address, self.name = address, str(address)
+        self._certified = nodes.access.server_name or certified
+        self._connections: dict[Lane, Connection] = {}
+        self._logins: deque[float] = deque(maxlen=nodes.access.logins)
+        self._lock = asyncio.Lock()
+        self._rests_until, self._why = 0.0, ""
+
+    @property
+    def login_at(self) -> float:
+        """Return the time from which it may be sent another login."""
+        is_full = len(self._logins) == self._logins.maxlen
+        return max(self._rests_until, self._logins[0] + LOGIN_WINDOW if is_full else 0)
+
+    @property
+    def is_resting(self) -> bool:
+        """Return whether a connection has failed, and no new one can be made now."""
+        is_whole = not any(each.ended for each in self._connections.values())
+        return not is_whole and (self._lock.locked() or self.login_at > monotonic())
+
+    def rest(self, seconds: float, why: str) -> None:
+        """Make no new connection for a while."""
+        self._rests_until, self._why = max(self._rests_until, monotonic() + seconds), why
+
+    def give_up(self, why: str) -> None:
+        """End the run: the user has to change something."""
+        self._nodes.trouble = self._nodes.trouble or f"{self.name} {why}"
+
+    async def connection(self, lane: Lane) -> Connection:
+        """Return a connection that is logged in. Raises UnsentError."""
+        found = self._connections.get(lane)
+        if found is not None and not found.ended and not self._lock.locked():
+            return found
+        async with self._lock:  # one login at a time, so that a wrong password is sent once
+            if lane not in self._connections or self._connections[lane].ended:
+                await self._connect(lane)
+        return self._connections[lane]
+
+    async def ask(self, key: Key, /, **fields: object) -> Fields:
+        """Send a request over the connection for reads, and return its answer."""
+        return await (await self.connection("reads")).ask(key, **fields)
+
+    async def _connect(self, lane: Lane) -> None:
+        access = self.access
+        if self._nodes.trouble:
+            raise UnsentError("the run has ended")
+        if monotonic() < self.login_at:
+            is_limited = self.login_at > self._rests_until
+            raise UnsentError(
+                f"{access.logins} logins a minute are used" if is_limited else self._why
+            )
+        try:
+            async with asyncio.timeout(access.timeout):
+                streams = await asyncio.open_connection(
+                    *self.address, ssl=access.tls, server_hostname=access.tls and self._certified
+                )
+        except (OSError, ValueError) as error:
+            self.rest(RETRY_SECONDS, reason_of(error))
+            raise UnsentError(self._why) from error
+        self._logins.append(monotonic())
+        connection = self._connections[lane] = Connection(self, *streams)
+        key = Key.MTLS_AUTH if access.user is None else Key.AUTH
+        try:
+            await connection.ask(key, user=access.user, password=access.password)
+        except CallError as error:
+            connection.close(access.quoted(str(error)))
+            if isinstance(error, RefusedError) and error.word in BUSY:
+                self.rest(BUSY_SECONDS, error.word)
+            elif isinstance(error, RefusedError):
+                self.give_up(self._explained(error))
+            raise UnsentError(connection.ended) from error
+
+    async def check(self, advice: str = "check the address, and that the node runs") -> None:
+        """Log in for the first time. Raises CommandError."""
+        try:
+            await self.connection("reads")
+        except UnsentError as error:
+            said = f"{self.name} {self._explained(error.__cause__ or error, advice)}"
+            raise CommandError(self._nodes.trouble or said) from None
+
+    def _explained(self, error: BaseException, advice: str = "") -> str:
+        """Return why a connection or a login failed, and what to do."""
+        said, is_plain = self.access.quoted(reason_of(error)), self.access.tls is None
+        match error:
+            case RefusedError():
+                return f"refuses the login with {said}: {ADVICE.get(error.word, 'see its log')}"
+            case ssl.SSLCertVerificationError():
+                return (
+                    f"has a certificate that fails the check ({said}): see --ca and --server-name"
+                )
+            case CallError():
+                lacking = "--tls" if is_plain else "--cert"
+                return f"does not answer the login ({said}): is it Malachi? It may want {lacking}"
+            case ssl.SSLError() | ConnectionResetError() if not is_plain:
+                return f"fails the TLS handshake ({said}): leave out --tls if the node has none"
+            case _:
+                return f"cannot be reached ({said}): {advice}"
+
+    def close(self) -> None:
+        """Close its connections."""
+        for each in self._connections.values():
+            each.close("the run has ended")
+
+
+class Nodes:
+    """The nodes of a cluster."""
+
+    def __init__(self, addresses: Sequence[Address], access: Access) -> None:
+        self.access = access
+        self.trouble = ""
+        """Why the run cannot go on, such as a refused password. No login follows it."""
+        self.known: dict[Address, Node] = {}
+        self.in_use = list(dict.fromkeys(map(self.at, addresses)))
+        self._turns = count()
+
+    def at(self, address: Address) -> Node:
+        """Return the node with an address, which may be mapped to another."""
+        target = self.access.mapped.get(address, address)
+        if target not in self.known:
+            self.known[target] = Node(self, target, address.host)
+        return self.known[target]
+
+    def next(self) -> Node:
+        """Return each node in turn, but pass over those that are resting."""
+        ready = [each for each in self.in_use if not each.is_resting] or self.in_use
+        return ready[next(self._turns) % len(ready)]
+
+    def close(self) -> None:
+        """Close every connection."""
+        for each in self.known.values():
+            each.close()
+
+
+def reason_of(error: BaseException) -> str:
+    """Return a few words for the failure of a connection."""
+    match error:
+        case ssl.SSLCertVerificationError():
+            return error.verify_message
+        case ssl.SSLError():
+            return (error.reason or "TLS failed").lower().replace("_", " ")
+        case TimeoutError():
+            return "no connection in time"
+        case OSError(errno=int(number)) if number > 0:
+            return os.strerror(number).lower()
+        case asyncio.IncompleteReadError():
+            return "the connection was closed"
+        case _:
+            return getattr(error, "strerror", None) or str(error) or "the connection was closed"

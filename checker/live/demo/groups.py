@@ -1,0 +1,55 @@
+"""Who is in a consumer group, and which member holds which range. Commits are the cluster's."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from time import monotonic
+
+SESSION_MS = 30_000
+EPOCH = 1 << 32
+"""The high half of a generation counts how often the group was opened anew."""
+
+
+@dataclass(slots=True)
+class Membership:
+    """One group of one topic."""
+
+    generation: int = 0
+    heard: dict[str, float] = field(default_factory=dict)
+    """When each member last showed that it lives."""
+    holders: dict[int, tuple[str, int]] = field(default_factory=dict)
+    """For each range its member, and the generation in which that got it."""
+
+    def join(self, member: str, ranges: Sequence[int]) -> list[int]:
+        """Add a member or note that it lives, and return its ranges."""
+        self.assign(ranges)
+        if not self.heard:
+            self.generation = (self.generation // EPOCH + 1) * EPOCH
+        self.heard[member] = monotonic()
+        self.assign(ranges)
+        return [number for number, (holder, _) in self.holders.items() if holder == member]
+
+    def leave(self, member: str, ranges: Sequence[int]) -> None:
+        """Remove a member."""
+        self.heard.pop(member, None)
+        self.assign(ranges)
+
+    def assign(self, ranges: Sequence[int]) -> None:
+        """Evict silent members, and deal the ranges out among the others."""
+        oldest = monotonic() - SESSION_MS / 1000
+        self.heard = {member: at for member, at in self.heard.items() if at > oldest}
+        members = sorted(self.heard, reverse=True)
+        dealt = {each: members[at % len(members)] for at, each in enumerate(ranges) if members}
+        kept = {each: held for each, held in self.holders.items() if dealt.get(each) == held[0]}
+        if len(kept) != len(dealt) or len(kept) != len(self.holders):
+            self.generation += 1
+            self.holders = {at: kept.get(at, (who, self.generation)) for at, who in dealt.items()}
+
+    def refusal(self, member: str, generation: int, ranges: Sequence[int]) -> str:
+        """Return why a member may not commit these ranges, or nothing."""
+        if member not in self.heard:
+            return "unknown_member"
+        held = [self.holders.get(each, (None, 0)) for each in ranges]
+        if any(holder != member for holder, _ in held):
+            return "not_assigned"
+        since = max([self.generation // EPOCH * EPOCH, *(at for _, at in held)])
+        return "" if since <= generation <= self.generation else "stale_generation"

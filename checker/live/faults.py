@@ -1,0 +1,274 @@
+"""Faults: the user's commands from a TOML file, and the seeded schedule on which they run."""
+
+import asyncio
+import os
+import re
+import signal
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from random import Random
+from tempfile import TemporaryFile
+from typing import NamedTuple
+
+from malachi_model.checker.exits import CommandError
+from malachi_model.checker.inputs import UnreadableError, read_toml
+from malachi_model.checker.live.clients import Client
+from malachi_model.checker.live.connections import PASSWORD, CallError
+from malachi_model.checker.live.recorder import text_of
+from malachi_model.checker.wording import unknown
+
+TIMES: Mapping[str, float] = {"every": 10, "lasts": 5, "timeout": 120}
+"""The settings of a file that are seconds, with their defaults."""
+LONGEST = 86_400
+LASTING = frozenset({"kill", "pause", "cut", "cut-off", "cut_off"})
+"""Faults with these names need an `undo`."""
+RANGE = re.compile(r"\bRANGE\b")
+MOST_RANGES = 8
+"""A topic with so many active ranges is not split further: it has as many keys."""
+UNDO_TRIES, RANGE_TRIES = 3, 6
+
+Action = Callable[[Mapping[str, str]], Awaitable[None]]
+"""Does something to `NODE`, or to `RANGE` of `TOPIC`. Raises FaultError."""
+
+
+class FaultError(Exception):
+    """A command failed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """Something that is done to a cluster, and undone after a while."""
+
+    name: str
+    do: Action
+    undo: Action | None = None
+    needs_range: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """Which faults happen to which nodes, one at a time."""
+
+    faults: Sequence[Fault]
+    nodes: Sequence[str]
+    every: float
+    """The mean time from the end of a fault to the next one."""
+    lasts: float
+
+
+class Turn(NamedTuple):
+    """One fault of a schedule."""
+
+    after: float
+    fault: Fault
+    node: str
+    lasts: float
+
+
+def schedule(plan: Plan, seed: int) -> Iterator[Turn]:
+    """Yield faults without end. Each kind comes once before any comes again."""
+    random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
+    while True:
+        for fault in random.sample(plan.faults, len(plan.faults)):
+            after, lasts = (each * random.uniform(0.5, 1.5) for each in (plan.every, plan.lasts))
+            yield Turn(after, fault, random.choice(plan.nodes), lasts)
+
+
+# The file
+
+
+def read_plan(path: Path) -> Plan:
+    """Return the plan of a fault file. Raises CommandError."""
+    try:
+        content = read_toml(path)
+    except UnreadableError as error:
+        raise CommandError(error.located(path)) from None
+    try:
+        return _plan_of(content)
+    except ValueError as error:
+        raise CommandError(f"{path}: {error} (docs/live.md has examples)") from None
+
+
+def _plan_of(content: Mapping[str, object]) -> Plan:
+    tables = {name: each for name, each in content.items() if isinstance(each, dict)}
+    for name in sorted(content.keys() - tables.keys() - {"nodes", *TIMES}):
+        raise ValueError(unknown("setting", name, ["nodes", *TIMES]))
+    times = {}
+    for name, default in TIMES.items():
+        value = content.get(name, default)
+        if (
+            isinstance(value, bool)
+            or not isinstance(value, int | float)
+            or not 0 < value <= LONGEST
+        ):
+            raise ValueError(f"`{name}` has to be seconds, above 0 and up to a day")
+        times[name] = value
+    nodes = content.get("nodes")
+    if not isinstance(nodes, list) or not nodes or not all(map(_is_text, nodes)):
+        raise ValueError('`nodes` has to list the names that $NODE takes, such as ["n1", "n2"]')
+    if not tables:
+        raise ValueError("there is no fault: add a table such as [kill], with `do` and `undo`")
+    faults = [_fault_of(name, table, times["timeout"]) for name, table in tables.items()]
+    return Plan(faults, nodes, times["every"], times["lasts"])
+
+
+def _fault_of(name: str, table: Mapping[str, object], timeout: float) -> Fault:
+    for each in sorted(table.keys() - {"do", "undo"}):
+        raise ValueError(f"in [{name}], {unknown('setting', each, ['do', 'undo'])}")
+    for each in ("do", "undo") if name in LASTING or "undo" in table else ("do",):
+        if not _is_text(table.get(each)):
+            raise ValueError(f"[{name}] needs `{each}`, a shell command in a string")
+    do, undo = (
+        partial(run_command, str(table[each]), timeout) if each in table else None
+        for each in ("do", "undo")
+    )
+    assert do is not None, "it was checked"
+    return Fault(name, do, undo, name == "split" or bool(RANGE.search(str(table["do"]))))
+
+
+def _is_text(value: object) -> bool:
+    return isinstance(value, str) and bool(value.strip()) and "\0" not in value
+
+
+async def run_command(command: str, seconds: float, variables: Mapping[str, str]) -> None:
+    """Run a shell command with these variables, and without the password. Raises FaultError.
+
+    It has a session of its own, so that Ctrl-C does not cut an undo short. Its output goes to a
+    file: a pipe would stay open as long as a node runs that it has started.
+    """
+    environment = {name: each for name, each in os.environ.items() if name != PASSWORD}
+    with TemporaryFile() as output:
+        try:
+            process = await asyncio.create_subprocess_shell(
+                command,
+                env=environment | dict(variables),
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
+        except OSError as error:
+            raise FaultError(f"no shell ({error.strerror})") from None
+        try:
+            code = await asyncio.wait_for(process.wait(), seconds)
+        except TimeoutError:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            await process.wait()
+            raise FaultError(f"no end in {seconds:g} s") from None
+        if code:
+            output.seek(max(0, output.seek(0, os.SEEK_END) - 4096))
+            last = text_of(output.read()).strip().splitlines()[-1:]
+            raise FaultError(f"exit code {code}", *last)
+
+
+# A run
+
+
+class Faults:
+    """Runs the faults of a plan, and notes them in the history.
+
+    Commands and their output may hold secrets, so neither goes into the history.
+    """
+
+    def __init__(self, plan: Plan, client: Client, complain: Callable[[str], None]) -> None:
+        self._plan, self._client, self._complain = plan, client, complain
+        self.done: Counter[str] = Counter()
+        self._failed: dict[str, str] = {}
+        self.is_round_over = not plan.faults
+        """Whether each fault has had a whole turn."""
+        self.now = ""
+        """The fault that is under way."""
+        self.left = ""
+        """The fault that could not be undone."""
+
+    @property
+    def problems(self) -> Iterator[str]:
+        """Yield why the run was not the test that the plan asks for."""
+        if self.left:
+            yield self.left
+        for name, why in self._failed.items():
+            if not self.done[name]:
+                yield f"the fault {name} failed each time ({why}): try its command by hand"
+
+    @property
+    def untried(self) -> list[str]:
+        """Return the faults whose turn never came."""
+        names = dict.fromkeys(each.name for each in self._plan.faults)
+        return [each for each in names if not self.done[each] and each not in self._failed]
+
+    async def run(self, seed: int, seconds: float, stop: asyncio.Event) -> None:
+        """Run faults until told to stop. The first begins within a third of `seconds`."""
+        for number, turn in enumerate(schedule(self._plan, seed)):
+            if await is_set_within(stop, turn.after if number else min(turn.after, seconds / 3)):
+                return
+            await self._take(turn, stop)
+            self.is_round_over = number + 1 >= len(self._plan.faults)
+            if self.left:
+                return
+
+    async def _take(self, turn: Turn, stop: asyncio.Event) -> None:
+        fault, variables = turn.fault, {"NODE": turn.node, "TOPIC": self._client.topic}
+        about: dict[str, object] = {"fault": fault.name, "node": turn.node}
+        if fault.needs_range:
+            ranges = await self._active_ranges()
+            if not 0 < len(ranges) < MOST_RANGES:
+                self._failed[fault.name] = f"the cluster names {len(ranges)} active ranges"
+                return
+            variables["RANGE"], about["range"] = str(ranges[0]), ranges[0]
+        self.now = f"{fault.name} {turn.node}"
+        self._client.recorder.note(**about, phase="begin")
+        error = ""
+        try:
+            error = await self._try(fault.do, variables, self.now)
+            if error:
+                self._failed[fault.name] = error
+            else:
+                self.done[fault.name] += 1
+                await is_set_within(stop, turn.lasts if fault.undo else 0)
+        finally:  # also after a failure, since a command may fail when half of its work is done
+            left = await self._undo(fault, variables, UNDO_TRIES if not error else 1)
+            if left and not error:
+                self.left = f"{self.now} could not be undone ({left}): undo it by hand"
+            self.now = ""
+            failure = {"error": error or f"undo: {left}"} if error or left else {}
+            self._client.recorder.note(**about, phase="end", **failure)
+
+    async def _active_ranges(self) -> list[int]:
+        """Return the topic's ranges. The fault before may have left a node that cannot tell."""
+        for number in range(RANGE_TRIES):
+            await asyncio.sleep(number / 20)
+            with suppress(CallError):
+                if ranges := await self._client.active_ranges():
+                    return ranges
+        return []
+
+    async def _undo(self, fault: Fault, variables: Mapping[str, str], tries: int) -> str:
+        error = ""
+        for number in range(tries) if fault.undo else ():
+            assert fault.undo is not None, "there is no try without it"
+            await asyncio.sleep(number / 2)
+            if not (error := await self._try(fault.undo, variables, f"the undo of {self.now}")):
+                break
+        return error
+
+    async def _try(self, action: Action, variables: Mapping[str, str], what: str) -> str:
+        """Return why an action failed, or nothing."""
+        try:
+            await action(variables)
+        except FaultError as error:
+            said = (self._client.nodes.access.quoted(each) for each in error.args)
+            self._complain(": ".join([f"{what} failed", *said]))
+            return str(error.args[0])
+        return ""
+
+
+async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
+    """Wait for an event for some time, and return whether it is set."""
+    with suppress(TimeoutError):
+        await asyncio.wait_for(event.wait(), seconds)
+    return event.is_set()

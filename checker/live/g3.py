@@ -1,0 +1,327 @@
+"""The client of G3: it routes each key to a range, and speaks to that range's primary."""
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from malachi_model.checker.judge.history import START, UNKNOWN
+from malachi_model.checker.live.appends import NOT_STORED, AppendStream
+from malachi_model.checker.live.clients import GROUP, NO_TOPIC, PAGES, WHOLE, Client, Reader
+from malachi_model.checker.live.codec import Fields, Key, Start
+from malachi_model.checker.live.connections import (
+    Address,
+    CallError,
+    Node,
+    Nodes,
+    RefusedError,
+    UnsentError,
+)
+from malachi_model.checker.live.positions import BEGINNING, position_in
+from malachi_model.checker.live.recorder import Recorder, shown
+from malachi_model.reference.hashing import position_of
+
+ALIVE = ACTIVE = 0
+PAGE_BYTES = 1 << 20
+UNCOMPRESSED = 1
+"""The value of `accept` that asks for plain pages."""
+NOT_COMMITTED = frozenset(
+    {
+        *("unknown_member", "not_assigned", "stale_generation", "not_owner"),
+        *("invalid_position", "permission_denied"),
+    }
+)
+
+
+class Route(NamedTuple):
+    """An active range."""
+
+    number: int
+    keys: range
+    primary: Node | None
+    """None while it has no segment: any node may be asked then."""
+
+
+@dataclass(frozen=True, slots=True)
+class Routes:
+    """The active ranges of the topic."""
+
+    version: int
+    bits: int
+    ranges: tuple[Route, ...]
+
+    def of(self, key: bytes) -> Route:
+        """Return the range of a key."""
+        position = position_of(key, 1 << self.bits)
+        for each in self.ranges:
+            if position in each.keys:
+                return each
+        raise UnsentError("no active range has the key")
+
+
+class G3(Client):
+    """Speaks the keys 24 to 34."""
+
+    def __init__(self, nodes: Nodes, recorder: Recorder) -> None:
+        super().__init__(nodes, recorder)
+        self._brokers: dict[str | None, Node] = {}
+        self._routes: Routes | None = None
+        self._routing = asyncio.Lock()
+        self._streams: dict[tuple[Node, int], AppendStream] = {}
+        self._committed: set[tuple[Node, int]] = set()
+        """The ranges for which each node has acknowledged a commit."""
+
+    # Routes
+
+    async def find_brokers(self, node: Node) -> list[Node]:
+        """Ask a node for the addresses of all, and return those that it calls alive."""
+        brokers, alive = (await node.ask(Key.CLUSTER_STATE))["brokers"], []
+        for each in brokers:
+            if each["host"] and each["port"]:
+                host = each["host"].encode("ascii", "backslashreplace").decode()
+                self._brokers[each["id"]] = self.nodes.at(Address(host, each["port"]))
+            elif len(brokers) == 1:
+                self._brokers[each["id"]] = node
+            if each["status"] == ALIVE and each["id"] in self._brokers:
+                alive.append(self._brokers[each["id"]])
+        self.nodes.in_use = list(dict.fromkeys(self._brokers.values())) or self.nodes.in_use
+        return alive
+
+    async def routes(self) -> Routes:
+        """Return the routes, which are read again after a call has failed. Raises CallError."""
+        async with self._routing:
+            if self._routes is None:
+                await self.recorder.pace()
+                node = self.nodes.next()
+                await self.find_brokers(node)
+                found = await node.ask(Key.TOPIC_ROUTES, topic=self.topic)
+                ranges = tuple(
+                    Route(
+                        each["range"],
+                        range(each["key_start"], each["key_end"]),
+                        each["seg"] and self._brokers.get(each["seg"]["primary"]),
+                    )
+                    for each in found["ranges"]
+                    if each["state"] == ACTIVE
+                )
+                self._routes = Routes(found["version"], found["bits"], ranges)
+            return self._routes
+
+    @contextmanager
+    def _relying_on(self, routes: Routes) -> Iterator[None]:
+        """Forget routes if the block fails."""
+        try:
+            yield
+        except CallError:
+            if self._routes is routes:
+                self._routes = None
+            raise
+
+    def _routed(self, routes: Routes, route: Route) -> Fields:
+        return {"topic": self.topic, "range": route.number, "routes_version": routes.version}
+
+    async def active_ranges(self) -> list[int]:
+        """Return the active ranges of fresh routes."""
+        self._routes = None
+        return sorted(each.number for each in (await self.routes()).ranges)
+
+    # Appends
+
+    async def produce(self, name: str, records: Sequence[Fields]) -> None:
+        """Send one append to each range that has a key of the records."""
+        routes = await self.routes()
+        batches: dict[Route, list[Fields]] = {}
+        for each in records:
+            batches.setdefault(routes.of(each["key"]), []).append(each)
+        for route, batch in batches.items():
+            node, asked = route.primary or self.nodes.next(), {"records": shown(batch)}
+            stream = self._streams.setdefault((node, route.number), AppendStream(node))
+            with self._relying_on(routes):
+                async with self.recorder.call(name, "produce", node, asked, NOT_STORED):
+                    await stream.append(self._routed(routes, route), batch)
+
+    # Reads
+
+    async def fetch(
+        self, name: str, routes: Routes, route: Route, token: bytes | None, most: int, asked: Fields
+    ) -> Fields:
+        """Return the page after a token. `asked` has the fields of the call in the history.
+
+        Its `cursor` makes the history's cursor from the position after the page.
+        """
+        node, asked = route.primary or self.nodes.next(), {**asked, "range": route.number}
+        cursor_of = asked.pop("cursor")
+        start = {"kind": Start.EARLIEST if token is None else Start.TOKEN, "token": token}
+        limits = {"max": most, "max_bytes": PAGE_BYTES, "wait_ms": 0, "accept": UNCOMPRESSED}
+        with self._relying_on(routes):
+            async with self.recorder.call(name, "consume", node, asked, None) as answer:
+                routed = self._routed(routes, route)
+                page: Fields = (await node.ask(Key.FETCH_RANGE, **routed, start=start, **limits))[
+                    "page"
+                ]
+                page["records"] = shown(each["record"] for each in page["batch"][page["skip"] :])
+                page["position"] = page["ack"]["source"], page["ack"]["offset"]
+                answer.update(records=page["records"], cursor=cursor_of(page["position"]))
+                if page["expired"] or not page["exact"]:
+                    answer["skipped"] = page["expired"] if page["exact"] else UNKNOWN
+        return page
+
+    def reader(self, name: str) -> Reader:
+        """Return a reader of all ranges."""
+        return RangeReader(self, name)
+
+    def auditors(self) -> list[Reader]:
+        """Return one reader: only its primary serves a range."""
+        return [RangeReader(self, "auditor")]
+
+    # The group
+
+    async def take_turn(self, name: str, most: int) -> None:
+        """Join through one node, go on from the commit in each assigned range, and leave."""
+        node, member = self.nodes.next(), {"group": GROUP, "member": "member"}
+        assigned = await self.ask(node, Key.JOIN_GROUP, **member)
+        try:
+            routes = await self.routes()
+            for route in routes.ranges:
+                if route.number in assigned["ranges"]:
+                    await self._resume(name, node, assigned["generation"], routes, route, most)
+        finally:
+            with suppress(CallError):
+                await self.ask(node, Key.LEAVE_GROUP, **member)
+
+    async def _resume(
+        self, name: str, node: Node, generation: int, routes: Routes, route: Route, most: int
+    ) -> None:
+        about = {"group": GROUP, "stream": f"range-{route.number}"}
+        token, position = await self._where(name, routes, route, about)
+        for _ in range(PAGES):
+            asked = {**about, "from": position, "cursor": tuple}
+            page = await self.fetch(name, routes, route, token, most, asked)
+            if not page["records"]:
+                return
+            token, position = page["next"], page["position"]
+            asked = {**about, "cursor": position}
+            async with self.recorder.call(name, "commit", node, asked, NOT_COMMITTED):
+                member = {"group": GROUP, "member": "member", "generation": generation}
+                positions = [{"range": route.number, "token": token}]
+                await node.ask(Key.COMMIT_OFFSETS, topic=self.topic, **member, positions=positions)
+            self._committed.add((node, route.number))
+
+    async def _where(
+        self, name: str, routes: Routes, route: Route, about: Fields
+    ) -> tuple[bytes, tuple[int, int] | None]:
+        """Return the token of the group's commit and its position. Only a stream tells them."""
+        node, start = route.primary or self.nodes.next(), {"kind": Start.COMMIT, "group": GROUP}
+        limits = {"window": 1, "max": 1, "max_bytes": 1, "accept": UNCOMPRESSED}
+        with self._relying_on(routes):
+            async with self.recorder.call(name, "committed", node, about, None) as answer:
+                routed = self._routed(routes, route)
+                opened = await node.ask(Key.OPEN_CONSUME, **routed, start=start, **limits)
+                _, position = position_in(opened["token"], self.topic) or (0, None)
+                # The beginning also means "no commit", which is right for a node that heard none.
+                is_due = position != BEGINNING or (node, route.number) in self._committed
+                answer["cursor"] = position if is_due else None
+        with suppress(RefusedError):  # it may have moved meanwhile
+            await self.ask(node, Key.CLOSE_STREAM, stream=opened["stream"])
+        return opened["token"], position
+
+
+class Place(NamedTuple):
+    """How far a reader has come in some keys."""
+
+    keys: range
+    token: bytes | None
+    said: str
+    """The range that answered the token, and its position."""
+
+
+class RangeReader(Reader):
+    """Reads the ranges in turn, and takes a parent's token along into its children.
+
+    The history shows all that as one reading, so that the judge sees what happens at a split.
+    """
+
+    def __init__(self, client: G3, name: str) -> None:
+        super().__init__(name)
+        self._client, self._first_name, self._beginnings = client, name, 1
+        self._places: dict[int, Place] = {}
+        self._cursor = START
+
+    def _begin_again(self) -> None:
+        """Become a new reader. A token is not good in the range that a merge has made."""
+        self._beginnings += 1
+        self.name = f"{self._first_name}.{self._beginnings}"
+        self._places, self._cursor, self.got = {}, START, set()
+
+    def _follow(self, routes: Routes) -> None:
+        places = {}
+        for route in routes.ranges:
+            held = (
+                place
+                for number, place in self._places.items()
+                if number <= route.number
+                and place.keys.start <= route.keys.start
+                and route.keys.stop <= place.keys.stop
+            )
+            if (place := next(held, None)) is None and self._places:
+                self._begin_again()
+                self._follow(routes)
+                return
+            places[route.number] = (place or Place(route.keys, None, ""))._replace(keys=route.keys)
+        self._places = places
+
+    async def read(self, most: int, *, is_final: bool = False) -> bool:
+        """Read a page of each range. The last is final if asked, and if the others are empty."""
+        try:
+            routes = await self._client.routes()
+        except RefusedError as error:
+            if error.word != NO_TOPIC:
+                raise
+            return await self._read_nothing(is_final=is_final)
+        if not routes.ranges:
+            raise UnsentError("the topic has no active range")
+        self._follow(routes)
+        is_empty = True
+        for route in routes.ranges:
+            is_last = is_final and is_empty and route is routes.ranges[-1]
+            is_empty &= await self._read_range(routes, route, most, is_final=is_last)
+        return is_empty
+
+    async def _read_range(self, routes: Routes, route: Route, most: int, *, is_final: bool) -> bool:
+        place = self._places[route.number]
+
+        def cursor_of(position: tuple[int, int]) -> str:
+            said = f"{route.number}:{position[0]}.{position[1]}"
+            self._places[route.number] = place._replace(said=said)
+            self._cursor = " ".join(f"{at}={one.said}" for at, one in sorted(self._places.items()))
+            return self._cursor
+
+        asked = {**self._asked(is_final=is_final), "cursor": cursor_of}
+        try:
+            page = await self._client.fetch(self.name, routes, route, place.token, most, asked)
+        except RefusedError as error:
+            if error.word == "invalid_position":
+                self._begin_again()
+            raise
+        self._places[route.number] = self._places[route.number]._replace(token=page["next"])
+        self.got.update(each["value"] for each in page["records"])
+        return not page["records"] and not page["backlog"]
+
+    async def _read_nothing(self, *, is_final: bool) -> bool:
+        """Record the answer that the topic does not exist as an empty page, as G1 gives it."""
+        client, asked = self._client, self._asked(is_final=is_final)
+        node = client.nodes.next()
+        async with client.recorder.call(self.name, "consume", node, asked, None) as answer:
+            try:
+                await node.ask(Key.TOPIC_ROUTES, topic=client.topic)
+            except RefusedError as error:
+                if error.word != NO_TOPIC:
+                    raise
+            else:
+                raise UnsentError("the nodes disagree on whether the topic exists")
+            answer.update(records=[], cursor=self._cursor, error=NO_TOPIC)
+        return True
+
+    def _asked(self, *, is_final: bool) -> Fields:
+        return {"stream": WHOLE, "from": self._cursor, **({"final": True} if is_final else {})}

@@ -1,0 +1,120 @@
+"""A run as one page of HTML that needs nothing else, and has no script."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from importlib.resources import files
+from itertools import groupby
+from math import ceil, floor, log10
+from typing import NamedTuple
+
+from jinja2 import Environment, StrictUndefined
+
+from malachi_model.checker.conform.reports.summary import plain
+from malachi_model.checker.judge import report
+from malachi_model.checker.judge.anomalies import Anomaly
+from malachi_model.checker.live.reports import Result
+from malachi_model.checker.live.timeline import Timeline
+
+LIVES, ERRORS = 200, 30
+"""The page shows so many anomalies of each kind, and so many errors."""
+WIDTH, HEIGHT = 1000, 180
+Values = Sequence[float | None]
+
+
+class Chart(NamedTuple):
+    """Lines over the time of a run."""
+
+    title: str
+    lines: list[tuple[str, str, str]]
+    """The label, the style and the path of each."""
+    ticks: list[tuple[float, str]]
+    """The height and the label of each line of the grid."""
+
+
+def html(result: Result) -> str:
+    """Return the page. Whatever a server or a user wrote is text in it."""
+    shown = list(_first_of_each_kind(result.verdict.anomalies))
+    timeline = Timeline(result.history, result.ran.seconds, shown)
+    environment = Environment(
+        autoescape=True,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+        finalize=lambda value: plain(value) if type(value) is str else value,
+    )
+    source = files("malachi_model.checker.live").joinpath("page.html.jinja").read_text("utf-8")
+    step = _round_step(timeline.seconds / 8)
+    return environment.from_string(source).render(
+        result=result,
+        timeline=timeline,
+        doubts=[*result.ran.problems, *result.caveats, *report.reasons(result.verdict)],
+        summary=[*result.verdict.notes, *report.summary(result.verdict)],
+        charts=[_throughput(timeline), _latency(timeline)],
+        errors=timeline.errors.most_common(ERRORS),
+        outcomes=report.OUTCOMES,
+        times=[at * step for at in range(int(timeline.seconds / step) + 1)],
+        x=lambda seconds: round(seconds / timeline.seconds * WIDTH, 1),
+        width=WIDTH,
+        height=HEIGHT,
+    )
+
+
+def _first_of_each_kind(anomalies: Sequence[Anomaly]) -> Iterator[Anomaly]:
+    for _, same in groupby(sorted(anomalies, key=lambda each: each.kind), lambda each: each.kind):
+        yield from list(same)[:LIVES]
+
+
+def _round_step(least: float) -> float:
+    """Return the next of 1, 2, 5, 10, 20 and so on."""
+    unit = 10.0 ** floor(log10(least))
+    return next(each * unit for each in (1, 2, 5, 10) if each * unit >= least)
+
+
+def _throughput(timeline: Timeline) -> Chart:
+    per_second = timeline.buckets / timeline.seconds
+    series = {
+        (label, outcome): [
+            timeline.calls[outcome][at] * per_second for at in range(timeline.buckets)
+        ]
+        for outcome, label in (("ok", "succeeded"), ("fail", "refused"), ("lost", "unknown"))
+    }
+    step = _round_step(max(1, *(max(each) for each in series.values())) / 4)
+    ticks = [(at / 4, f"{at * step:,g}") for at in range(5)]
+    shares = {name: [each / step / 4 for each in values] for name, values in series.items()}
+    return _chart("Throughput: calls a second", shares, ticks)
+
+
+def _latency(timeline: Timeline) -> Chart:
+    series: dict[tuple[str, str], list[float | None]] = {}
+    for op in ("produce", "consume"):
+        buckets = [sorted(timeline.latencies[op, at]) for at in range(timeline.buckets)]
+        for label, style, share in (("median", op, 0.5), ("slowest", f"{op} slowest", 1)):
+            series[f"{op}, {label}", style] = [
+                log10(max(0.1, each[ceil(share * len(each)) - 1])) if each else None
+                for each in buckets
+            ]
+    known = [each for values in series.values() for each in values if each is not None] or [0]
+    low, high = floor(min(known)), floor(max(known)) + 1
+    ticks = [((at - low) / (high - low), f"{10.0**at:,g}") for at in range(low, high + 1)]
+    shares = {
+        name: [None if each is None else (each - low) / (high - low) for each in values]
+        for name, values in series.items()
+    }
+    return _chart("Latency of the calls that succeeded: milliseconds", shares, ticks)
+
+
+def _chart(
+    title: str, shares: Mapping[tuple[str, str], Values], ticks: list[tuple[float, str]]
+) -> Chart:
+    lines = [(label, style, _path(values)) for (label, style), values in shares.items()]
+    return Chart(title, lines, [(round(HEIGHT * (1 - at), 1), label) for at, label in ticks])
+
+
+def _path(shares: Values) -> str:
+    """Return a line through shares of the height, with a gap where there is none."""
+    steps, is_drawing = [], False
+    for at, share in enumerate(shares):
+        if share is not None:
+            point = f"{(at + 0.5) / len(shares) * WIDTH:.1f} {HEIGHT * (1 - share):.1f}"
+            steps.append(f"L{point}" if is_drawing else f"M{point}h0")
+        is_drawing = share is not None
+    return "".join(steps)

@@ -1,0 +1,152 @@
+"""The result of a run: as text, JSON, JUnit, Markdown and annotations."""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import get_args
+
+from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
+
+from malachi_model.checker.conform.reports.markdown import ANNOTATIONS, data_of, escaped
+from malachi_model.checker.conform.reports.summary import plain
+from malachi_model.checker.exits import Exit
+from malachi_model.checker.judge import report
+from malachi_model.checker.judge.anomalies import Kind, Verdict
+from malachi_model.checker.live.running import Ran
+from malachi_model.checker.wording import counted
+
+RESULTS = {**report.RESULTS, Exit.USAGE: "not carried out as asked", Exit.UNFINISHED: "interrupted"}
+PROMISES: dict[Kind, str] = {
+    "lost": "no acknowledged record is lost",
+    "duplicated": "no record is delivered twice",
+    "reordered": "the records of a key are delivered in order",
+    "phantom": "only what was sent is delivered",
+    "position": "a group is answered a position that it committed",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """A run, and the verdict on its history."""
+
+    ran: Ran
+    verdict: Verdict
+    history: Path
+    page: Path
+    demo: str = ""
+    """What the demo was, if the cluster was one."""
+
+    @property
+    def exit(self) -> Exit:
+        """Return the exit code. 0 needs every reader at the end, and every fault tried."""
+        if self.verdict.anomalies:
+            return Exit.BROKEN
+        if self.ran.problems:
+            return Exit.USAGE
+        if self.ran.is_interrupted:
+            return Exit.UNFINISHED
+        is_open = self.ran.gaps or self.verdict.exit() is not Exit.OK
+        return Exit.UNDETERMINED if is_open else Exit.OK
+
+    @property
+    def word(self) -> str:
+        """Return the verdict in a few words."""
+        return report.listed(self.counts) or RESULTS[self.exit]
+
+    @property
+    def counts(self) -> Counter[Kind]:
+        """Return how many anomalies of each kind there are."""
+        return Counter(each.kind for each in self.verdict.anomalies)
+
+    @property
+    def setting(self) -> str:
+        """Return what was tested."""
+        ran = self.ran
+        where = self.demo or ", ".join(ran.nodes)
+        faults = ", ".join(f"{count} {name}" for name, count in sorted(ran.faults.items()))
+        said = f"{where}, protocol {ran.generation}, {ran.seconds:.0f} s, seed {ran.seed}"
+        return f"{said}; faults: {faults or 'none'}"
+
+    @property
+    def caveats(self) -> list[str]:
+        """Return what kept the run from showing all that it should."""
+        interrupted = ["the run was interrupted: the topic was not read to the end"]
+        return [*(interrupted if self.ran.is_interrupted else ()), *self.ran.gaps]
+
+    @property
+    def remains(self) -> str:
+        """Return what the run leaves in the cluster."""
+        left = f"the topic {self.ran.topic} is left behind: no request deletes a topic"
+        return "" if self.demo else left
+
+
+def lines(result: Result) -> Iterator[str]:
+    """Yield the report for people."""
+    yield result.setting
+    *judged, _ = report.lines(result.verdict)
+    yield from (*judged, *result.caveats, *filter(None, [result.remains]))
+    yield f"history: {result.history}"
+    yield f"page: {result.page}"
+    sent, delivered = counted(result.verdict.produced, "record"), result.verdict.delivered
+    yield f"{sent} sent, {delivered:,} delivered; {result.word}"
+
+
+def content(result: Result) -> dict[str, object]:
+    """Return the report for programs."""
+    ran = result.ran
+    return {
+        "result": RESULTS[result.exit],
+        "topic": ran.topic,
+        "generation": ran.generation,
+        "nodes": ran.nodes,
+        "seed": ran.seed,
+        "seconds": round(ran.seconds, 3),
+        "faults": ran.faults,
+        "undecided": result.caveats,
+        "problems": ran.problems,
+        "history": str(result.history),
+        "page": str(result.page),
+        "judged": {"schema": "malachi-model/conform-history/1", **report.content(result.verdict)},
+    }
+
+
+def junit(result: Result) -> str:
+    """Return a suite with a test for each kind of anomaly, and one for the run itself."""
+    suite = TestSuite("malachi-model conform live")
+    suite.add_property("setting", plain(result.setting))
+    suite.add_property("topic", result.ran.topic)
+    doubts = plain("; ".join([*result.caveats, *report.reasons(result.verdict)]))
+    whole = TestCase("the run is carried out", classname="live", time=round(result.ran.seconds, 3))
+    whole.result = [Error(plain(each), "error/run") for each in result.ran.problems]
+    suite.add_testcase(whole)
+    for kind in get_args(Kind):
+        case = TestCase(PROMISES[kind], classname="live", time=0)
+        found = [each for each in result.verdict.anomalies if each.kind == kind]
+        if found:
+            failure = Failure(f"{len(found):,} {kind}", kind)
+            shown = (f"{each.first.spot}: {each.text}" for each in found[: report.SHOWN])
+            failure.text = "\n".join(map(plain, shown))
+            case.result = [failure]
+        elif doubts or result.ran.problems:
+            case.result = [Skipped(doubts or "the run was not carried out as asked")]
+        elif kind == "position" and not result.verdict.calls.get("committed"):
+            case.result = [Skipped("no request of this protocol asks for a position")]
+        suite.add_testcase(case)
+    xml = JUnitXml()
+    xml.add_testsuite(suite)
+    xml.update_statistics()  # type: ignore[no-untyped-call] # junitparser has some types
+    return str(xml.tostring().decode())  # type: ignore[no-untyped-call] # see above
+
+
+def markdown(result: Result) -> str:
+    """Return a summary for CI."""
+    setting, *said = lines(result)
+    items = "".join(f"- {escaped(each)}\n" for each in (*result.ran.problems, *said))
+    return f"## Live test: {result.word}\n\nTested: {escaped(setting)}.\n\n{items}"
+
+
+def annotations(result: Result) -> Iterator[str]:
+    """Yield the commands by which GitHub marks the first anomalies."""
+    for each in result.verdict.anomalies[:ANNOTATIONS]:
+        yield f"::error title={each.kind}::{data_of(plain(each.text))}"
