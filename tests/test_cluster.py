@@ -266,12 +266,13 @@ def test_a_consumer_that_is_told_that_a_stored_record_is_gone_is_noticed(capsys)
 
 def test_a_long_run_judges_less_often_and_still_finds_harm_that_lasts(monkeypatch):
     def is_lasting(each):
-        return each.invariant == "no_acknowledged_record_is_lost"
+        return each.invariant == "no_loss_is_told_that_did_not_happen"
 
-    whole = next(run for run in map(run_of, range(200)) if any(map(is_lasting, run.harm)))
+    runs = (run_of(seed, faults=()) for seed in range(200))
+    whole = next(run for run in runs if any(map(is_lasting, run.harm)))
     monkeypatch.setattr(simulation, "FEW", 1)
 
-    thin = run_of(whole.schedule.seed)
+    thin = run_of(whole.schedule.seed, faults=())
 
     assert thin.judged["answers"] < whole.judged["answers"]
     assert any(map(is_lasting, thin.harm))

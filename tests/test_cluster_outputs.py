@@ -1,6 +1,6 @@
 """The event logs and histories of correct runs agree with what `cluster` itself has found."""
 
-from itertools import pairwise
+from itertools import islice, pairwise
 
 import pytest
 
@@ -8,7 +8,7 @@ from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.schedule import FAULTS
 from malachi_model.checker.cluster.trace import Stored
 from malachi_model.checker.exits import Exit
-from tests.cluster_logs import anomalies_in, has_emptied_a_range, judged, run_of
+from tests.cluster_logs import anomalies_in, endless_log, has_emptied_a_range, judged, run_of
 
 
 @pytest.mark.parametrize("faults", [FAULTS, tuple(set(FAULTS) - {"expire"})], ids=["all", "kept"])
@@ -42,3 +42,7 @@ def test_a_copy_that_healing_replaces_is_logged_as_dropped():
     runs = (run_of(seed, faults=("stop", "move", "delay")) for seed in range(300))
 
     assert judged(log_of(next(filter(is_replacing, runs)))).impossible == []
+
+
+def test_the_endless_log_of_the_benchmarks_has_no_impossible_event():
+    assert judged(islice(endless_log(20), 900)).impossible == []

@@ -33,8 +33,8 @@ ROLES: tuple[tuple[str, Subject | None], ...] = (
     ("checker/world/faults/* checker/world/formatting.py checker/world/limits.py", None),
     ("spec/laws/* spec/premises.py spec/truth.py spec/ideal.py */behaviours/progress.py", "law"),
     ("spec/* reference/* checker/world/behaviours/* checker/world/fencecore.py", "code"),
-    ("checker/world/clients/*", "code"),
-    ("checker/world/*", "law"),
+    ("checker/system/* checker/world/clients/*", "code"),
+    ("checker/world/* checker/invariants/*", "law"),
 )
 """What a file decides, by the first pattern that fits. Only `code` can be compared by running it:
 a law or a suite that accepts more than before still accepts every run of the reference."""
