@@ -4,7 +4,7 @@ A frontend sends nothing by itself. Its caller sends batches and fences, hands t
 refreshes, recovers and repairs. Every model of the cluster takes those decisions from here.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from malachi_model.reference import producing, ranges, refreshing, rolling
@@ -175,6 +175,11 @@ def last_segments(metadata: Metadata) -> tuple[tuple[SegmentId, Segment], ...]:
     return tuple((segment_id, metadata.segments[segment_id]) for segment_id in last.values())
 
 
+def recovered_end(segment: Segment, answers: Mapping[Broker, Offset]) -> Offset | None:
+    """[RFR-29] Return where a head ends: where its primary says, or None if that is mute."""
+    return answers.get(segment.replica_set[0]) if segment.replica_set else None
+
+
 def recover(front: Frontend, ends: Ends, calls: Calls = CALLS) -> Frontend:
     """[RFR-29] Seed each range with its end, or as unrecovered where its primary was mute."""
     for (range_id, seq), end in ends:
@@ -241,6 +246,11 @@ def is_unlisted(reply: CommandReply) -> bool:
 def may_remove_copies(is_listed: bool) -> bool:
     """[HEA-23] Whether the copies of an expired segment may be deleted: not while it is listed."""
     return not is_listed
+
+
+def orphans(_metadata: Metadata, _stored: Iterable[SegmentId]) -> tuple[SegmentId, ...]:
+    """[HEA-23] Return which unlisted copies retention sweeps away: none."""
+    return ()
 
 
 def is_removal_repeated(_reply: CommandReply) -> bool:

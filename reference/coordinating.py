@@ -87,7 +87,7 @@ def failover_plan(
             each.broker: each for each in answers.get(segment_id, ()) if each.broker in candidates
         }
         if 2 * len(heard) > len(segment.replica_set):
-            plan.extend(_seal_at_highest(segment_id, segment, heard.values(), now))
+            plan.extend(seal_at_highest(segment_id, segment, heard.values(), now))
     return tuple(plan)
 
 
@@ -192,7 +192,7 @@ def _candidates(
     )
 
 
-def _seal_at_highest(
+def seal_at_highest(
     segment_id: SegmentId, segment: Segment, heard: Collection[FenceAnswer], now: Millis
 ) -> tuple[Command, Command]:
     """[HEA-10, HEA-11] Ties go to the lowest broker name."""

@@ -85,6 +85,10 @@ class Frontend:
     """Commands that changed the view since it was last taken, oldest first; none when off."""
     guessed: frozenset[RangeId] = frozenset()
     """The ranges whose counter began with an adopted head, and whose end nobody has told since."""
+    durable: Map[RangeId, Offset] = Map()
+    """Only in the repaired protocol: up to where a majority is known to hold each range."""
+    closed: Map[RangeId, tuple[SegmentId, Offset]] = Map()
+    """Only in the repaired protocol: the last segment that refused a batch, and its end."""
 
 
 def open(  # noqa: A001 - the source's own name

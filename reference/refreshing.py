@@ -112,11 +112,11 @@ def _drop_stale_head(front: Frontend, range_id: RangeId, head: Head) -> Frontend
 
 def _replay(view: View, command: Command) -> View:
     if isinstance(command, CommitOffset):
-        command = _never_back(view, command)
+        command = never_back(view, command)
     return vnodes.command(view, command)[0]
 
 
-def _never_back(view: View, command: CommitOffset) -> CommitOffset:
+def never_back(view: View, command: CommitOffset) -> CommitOffset:
     """[RFR-10, RFR-33] A replayed commit moves no position of its group back."""
     held = metadata_of(view, command.topic).committed.get((command.group, command.topic))
     if held is None:

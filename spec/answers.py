@@ -140,4 +140,13 @@ class Closure:
     """Whether its primary is taken for dead, or a copy is damaged."""
 
 
-Answer = Response | Closure | Receipt | Timeout | Holding | Spread | Consumed | Lookup | Retained
+@dataclass(frozen=True, slots=True)
+class Retry:
+    """A frontend sends a batch after a sealed segment has refused an earlier one."""
+
+    is_same_segment: bool
+
+
+Answer = (
+    Retry | Response | Closure | Receipt | Timeout | Holding | Spread | Consumed | Lookup | Retained
+)

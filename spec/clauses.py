@@ -7,7 +7,10 @@ from functools import cache
 from importlib.resources import files
 from types import MappingProxyType
 
-CHAPTERS = ("ranges", "placing", "producing", "rolling", "refreshing", "healing", "reading")
+CHAPTERS = (
+    *("ranges", "placing", "producing", "rolling", "refreshing", "healing", "reading"),
+    "repairs",
+)
 """In reading order; each is the name of a page beside this module."""
 
 _HEADINGS = re.compile(r"^(?=#{1,3} )", re.MULTILINE)

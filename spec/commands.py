@@ -131,6 +131,15 @@ class SetSegmentReplicas:
 
 
 @dataclass(frozen=True, slots=True)
+class ReplaceSegmentReplicas(SetSegmentReplicas):
+    """Only in the repaired protocol: replace the replica set, if it is still the expected one."""
+
+    expected: tuple[Broker, ...]
+    moves: int
+    """How often the segment had been given other replicas before."""
+
+
+@dataclass(frozen=True, slots=True)
 class CommitOffset:
     """Move a consumer group to these positions."""
 

@@ -184,8 +184,12 @@ class Actions:
 
     def restore(self, name: str) -> Iterator[str]:
         """Give back the replicas that segments were left without."""
-        for each, replicas in list(self.emptied.items()):
+        for each, old in list(self.emptied.items()):
             if (segment := self.listed.segments.get(each)) and not segment.replica_set:
+                holders = sorted(
+                    one for one, log in self.cluster.copies(each).items() if log.records
+                )
+                replicas = old if set(holders) <= set(old) else holders
                 yield f"{name} tries to move {place(each)} to {' '.join(replicas)}"
 
     def migrate(self, _name: str, dice: Dice) -> Lines:

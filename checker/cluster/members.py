@@ -24,7 +24,9 @@ from malachi_model.checker.protocol.environment import (
     Installed,
     PolicyEffect,
 )
-from malachi_model.checker.protocol.operations import OPERATIONS
+from malachi_model.checker.protocol.operations import OPERATIONS, operations_of
+from malachi_model.checker.protocol.repairs import repaired
+from malachi_model.checker.protocol.rules import RAFT
 from malachi_model.checker.protocol.terms import MalformedError, Term, field
 from malachi_model.checker.protocol.values import LoggedView
 from malachi_model.reference import vnodes
@@ -88,8 +90,9 @@ class Member(Protocol):
 class Local:
     """The reference, or a faulty broker."""
 
-    def __init__(self, faulty: FaultyBroker | None = None) -> None:
-        self._operations = OPERATIONS if faulty is None else faulty.operations()
+    def __init__(self, faulty: FaultyBroker | None = None, repairs: Collection[str] = ()) -> None:
+        plain = operations_of(repaired(RAFT, repairs))
+        self._operations = plain if faulty is None else faulty.operations()
         self.name = "reference" if faulty is None else faulty.name
         self.ops: Collection[str] = OPERATIONS
         self.own: Collection[str] = () if faulty is None else faulty.calls

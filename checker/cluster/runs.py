@@ -114,8 +114,8 @@ def come_to_rest(actions: Actions) -> None:
     for topic in setup.topics if setup.options.spread_by else ():
         if actions.listed.topics[topic].policy is not None:
             cluster.do(f"{first} binds {topic} to nothing")
-    cluster.do(*actions.restore(first))
-    cluster.do("things settle", f"{first} looks for orphaned fences")
+    cluster.do(f"{first} refreshes", *actions.restore(first))
+    cluster.do("things settle", f"{first} fails over", f"{first} looks for orphaned fences")
     catch_up(actions)
 
 
@@ -161,4 +161,5 @@ def audit(actions: Actions) -> None:
         cluster.do(f"{first} refreshes")
     for topic, consumer in product(setup.topics, CONSUMERS):
         cluster.do(f"{consumer} reads in pages of 16 in {topic} through {first}")
+    cluster.do(*(f"{first} sweeps in {topic}" for topic in setup.topics), "things settle")
     cluster.do("time passes", f"{first} finds what is older than 0")

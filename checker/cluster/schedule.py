@@ -58,6 +58,7 @@ class Shape:
     faults: tuple[str, ...] = FAULTS
     first_offset: int = 0
     """Where the first segment of each topic begins."""
+    repairs: tuple[str, ...] = ()
 
 
 class Settings(NamedTuple):

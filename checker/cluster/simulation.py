@@ -14,12 +14,14 @@ from malachi_model.checker.cluster.schedule import Dice, Schedule
 from malachi_model.checker.cluster.trace import Entry, Harm, Note, Run, Seen, Snapshot, Stored
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.invariants.facts import Consuming, Fact, OnDisks, Retaining
-from malachi_model.checker.invariants.happenings import Applied, Copied, Happening
+from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
 from malachi_model.checker.invariants.harm import INVARIANTS, broken_by
-from malachi_model.checker.invariants.observer import History, observe
+from malachi_model.checker.invariants.notes import History  # noqa: TC001 - a plain import
+from malachi_model.checker.invariants.observer import observe
 from malachi_model.checker.protocol.calls import Answered, Arguments, Call
 from malachi_model.checker.protocol.environment import commanded, world_of
 from malachi_model.checker.protocol.events import Functions
+from malachi_model.checker.protocol.repairs import repaired
 from malachi_model.checker.protocol.rules import RAFT, REFERENCE
 from malachi_model.checker.system import producing
 from malachi_model.checker.system.events import Traced
@@ -121,8 +123,10 @@ class Simulation(Traced):
         blank = next((each.blank for each in members if each.blank is not BLANK), BLANK)
         setup, mode = setup_of(schedule, blank), schedule.shape.mode
         *parts, history = first_parts(setup)
-        super().__init__(setup, RAFT if mode == "raft" else REFERENCE, parts)
+        rules = repaired(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
+        super().__init__(setup, rules, parts)
         self.history: History = history
+        self.happenings: list[Happening] = []
         self._configuration = configuration_of(setup)
         self.world = world_of(mode, setup.ring, POLICIES)
         """The control plane with the commands that led to it."""
@@ -305,6 +309,12 @@ class Simulation(Traced):
         self._reads[id(own)] = own, read
         self.run.steps.append(read)
         return own
+
+    def happen(self, happening: Happening) -> None:
+        """Keep what the control plane and the stores do, for the run's steps."""
+        super().happen(happening)
+        if isinstance(happening, Applied | Replied | Copied):
+            self.happenings.append(happening)
 
     def write_down(self, *, is_in_call: bool) -> list[Happening]:
         """Add what has happened since last time to the run's steps, and return it."""

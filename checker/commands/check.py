@@ -11,6 +11,7 @@ from malachi_model.checker.commands.options import (
     format_option,
     number,
     out_option,
+    repair_options,
     search_options,
     seconds,
 )
@@ -35,6 +36,7 @@ from malachi_model.checker.world.kinds import Level
     type=Level,
     help="Search every scope. It takes hours.",
 )
+@repair_options
 @number("--max-states", said="Stop a scope after about so many states.")
 @click.option("--max-seconds", type=seconds, help="Stop a scope after so many seconds.")
 @click.option(
@@ -92,6 +94,7 @@ from malachi_model.checker.world.kinds import Level
 def check(
     names: tuple[str, ...],
     level: Level | None,
+    repairs: tuple[str, ...],
     max_states: int | None,
     max_seconds: float | None,
     data: str,
@@ -125,6 +128,7 @@ def check(
         raise click.UsageError(
             "--out saves cases, which every invariant judges: leave out --without"
         )
+    chosen = checking.with_repairs(repairs, chosen, are_named=bool(names)) if repairs else chosen
     chosen = checking.leaving_out(without, chosen) if without else chosen
     run = checking.Run(form, given, max_states, max_seconds, folder)
     if data == "symbolic":
@@ -143,7 +147,7 @@ def check(
     run.is_audited, run.most_traces = is_audited, most_traces or 1
     run.is_verbose, run.is_named = is_verbose, bool(names)
     run.is_recording, run.is_cached = is_recording, not is_fresh
-    run.has_records = data == "explicit" and not (names or is_recording or without)
+    run.has_records = data == "explicit" and not (names or is_recording or without or repairs)
     run.is_brief = form == "text" and not (is_verbose or junit)
     run.go_through(chosen)
     run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])

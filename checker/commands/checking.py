@@ -1,7 +1,7 @@
 """A run of `malachi-model check`: its searches, and the order in which they are reported."""
 
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -46,10 +46,16 @@ from malachi_model.checker.search.report import REQUEST, Limits, Progress, Repor
 from malachi_model.checker.search.traces import all_shortest
 from malachi_model.checker.wording import MistakeError, counted
 from malachi_model.checker.world.behaviours.settings import World
-from malachi_model.checker.world.behaviours.worlds import is_scripted, rules_of, world_named
+from malachi_model.checker.world.behaviours.worlds import (
+    is_scripted,
+    is_written,
+    parsed,
+    rules_of,
+    world_named,
+)
 from malachi_model.checker.world.counts import record_counts
 from malachi_model.checker.world.kinds import Level, Scope, Size
-from malachi_model.checker.world.scopes import SCOPES, no_such_scope, scope_named
+from malachi_model.checker.world.scopes import SCOPES, no_such_scope, repaired_scope, scope_named
 from malachi_model.checker.world.searches import Job, Searches
 from malachi_model.checker.world.sizes import record_sizes
 
@@ -88,6 +94,25 @@ def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scop
             raise CommandError(no_such_scope(name))
         chosen[scope.name] = scope
     return tuple(chosen.values())
+
+
+def with_repairs(
+    repairs: Collection[str], scopes: Sequence[Scope], *, are_named: bool
+) -> tuple[Scope, ...]:
+    """Return the same scopes with repairs; of a level, those of the cluster."""
+    names = []
+    for scope in scopes:
+        if are_named or (is_scripted(scope.name) and _is_for(repairs, scope)):
+            name, refusing = repaired_scope(scope, repairs)
+            names.append(name)
+            if refusing:
+                complain(f"{scope.name} asks for what {refusing} refuses: searched without it")
+    return scopes_named(names)
+
+
+def _is_for(repairs: Collection[str], scope: Scope) -> bool:
+    """Whether a scope of a level is searched with some repairs: not if it has others already."""
+    return parsed(scope.name).repairs <= {*repairs}
 
 
 def leaving_out(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
@@ -244,7 +269,7 @@ class Run:
             or not scope.size
             or (self.is_named and not size_problem(scope, report))
         )
-        if is_asked and report.verdict == "holds" and is_scripted(scope.name):
+        if is_asked and report.verdict == "holds" and is_written(scope.name):
             from malachi_model.checker.world.behaviours.model import refuse_unmet_faults  # noqa: PLC0415 - slow to import
 
             refuse_unmet_faults(

@@ -8,7 +8,7 @@ import click
 
 from malachi_model.checker.commands.options import Format, format_option, out_option
 from malachi_model.checker.exits import CommandError, Exit
-from malachi_model.checker.output import on_two_cores, say, write_json
+from malachi_model.checker.output import complain, on_two_cores, say, write_json
 from malachi_model.checker.pages.causes import overview
 from malachi_model.checker.pages.recorded import (
     keep_all,
@@ -41,8 +41,8 @@ from malachi_model.checker.world.scopes import scope_named
     "--remedies",
     "are_closed",
     is_flag=True,
-    help="Add the rule that closes each finding, and check that it does, and which other invariants"
-    " it breaks.",
+    help="Confirm the cause of each finding: search it with the smallest rule that closes it."
+    " These rules are experiments, and not safe to adopt together.",
 )
 @click.option(
     "--places",
@@ -106,6 +106,8 @@ def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
     tasks = [(finding, scope) for finding in chosen for scope in worlds_of(finding)]
     found, untried = on_two_cores(_tried, tasks, lambda task: f"{task[0].name} in {task[1]}")
     tried = [(tasks[index][0], closed) for index, closed in found.items()]
+    for finding in (each for each in chosen if each.remedy is None and len(chosen) < len(FINDINGS)):
+        complain(f"{finding.name} has no remedy: try `check {finding.scope} --repaired`")
     if form == "json":
         rows = [remedy_json(finding, closed) for finding, closed in tried]
         write_json("remedies", {"remedies": rows, "untried": list(untried)})
@@ -126,6 +128,7 @@ def _tried(task: tuple[Finding, str]) -> Closed | None:
 def remedy_lines(tried: Sequence[tuple[Finding, Closed]]) -> Iterator[str]:
     """A line for each remedy and each world, and what a remedy costs."""
     told: set[str] = set()
+    yield "These rules are tried alone, and conflict. Adopt the repairs: malachi-model spec repairs"
     for finding, closed in tried:
         if finding.name not in told and finding.remedy is not None:
             told.add(finding.name)

@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import wraps
 from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -12,6 +13,7 @@ from typing import Any, Literal
 import click
 
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.output import complain
 
 Format = Literal["text", "json"]
 FILE = click.Path(dir_okay=False, path_type=Path)
@@ -116,6 +118,41 @@ def search_options(command: Callable[..., Any]) -> Callable[..., Any]:
     for option in reversed(OPTIONS):
         command = option(command)
     return command
+
+
+def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Give a command `--repaired` and `--repairs`. It takes the names of repairs as `repairs`."""
+
+    @wraps(command)
+    def with_repairs(*, is_repaired: bool, repairs: str | None, **given: Any) -> Any:  # noqa: ANN401 - of any command
+        return command(repairs=repairs_named(repairs, is_repaired=is_repaired), **given)
+
+    some = click.option(
+        "--repairs",
+        metavar="NAME,...",
+        help="Use these repairs, with those that they need. `malachi-model spec repairs` has them.",
+    )
+    every = click.option(
+        "--repaired", "is_repaired", is_flag=True, help="Use the protocol with all repairs."
+    )
+    return every(some(with_repairs))
+
+
+def repairs_named(names: str | None, *, is_repaired: bool) -> tuple[str, ...]:
+    """Return the repairs that `--repaired` or `--repairs` ask for."""
+    if names is None and not is_repaired:
+        return ()
+    from malachi_model.checker.protocol.repairs import REPAIRS, with_needs  # noqa: PLC0415 - help does not wait for it
+
+    if names is None:
+        return tuple(REPAIRS)
+    asked = names.replace(",", " ").split()
+    if is_repaired or not asked:
+        raise click.UsageError("give --repaired for all repairs, or --repairs with some names")
+    found = with_needs(asked)
+    if added := [each for each in found if each not in asked]:
+        complain(f"with {', '.join(added)} too, which these repairs need")
+    return found
 
 
 class Once(click.Group):

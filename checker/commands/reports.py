@@ -86,6 +86,8 @@ def law_lines(scope: Scope, report: Report) -> Iterator[str]:
     for law in report.laws:
         word = with_findings(law.verdict, law.but_for)
         yield (f"{word:<10} [{law.clause}] {law.name}{in_cases(law)}{when_met(scope, law)}")
+    for hole, times in report.known:
+        yield f"{'let pass':<10} the hole {hole}: {counted(times, 'step')} with a breach"
     for goal in report.goals:
         yield f"{'reached' if goal.reached else 'not reached':<10} {goal.name}{in_states(goal)}"
     for name in report.dead_rules:
@@ -170,6 +172,8 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
     }
     if word_of(scope, report) == "changed":
         content["changed"] = True
+    if report.known:
+        content["holes"] = dict(report.known)
     if scope.without:
         content["without"] = list(scope.without)
     if report.trace is not None:

@@ -77,6 +77,7 @@ class Transition:
     def __str__(self) -> str:
         # Lists of known failures hold the names, so a field that came later shows only when set.
         before = shown(self.before).replace(f", guessed={shown(frozenset())}", "")
+        before = before.replace(f", durable={shown(Map())}, closed={shown(Map())}", "")
         said = f"{self.op} {before} {shown(self.args)} {shown(self.heard)}"
         return f"{said} {shown(self.read)}" if self.read else said
 

@@ -85,6 +85,20 @@ class Sent:
 
 
 @dataclass(frozen=True, slots=True)
+class Aimed:
+    """The frontend has chosen a segment for a batch."""
+
+    segment_id: SegmentId
+
+
+@dataclass(frozen=True, slots=True)
+class TurnedAway:
+    """The frontend hears that a segment has refused a batch. The seal is recorded by now."""
+
+    segment_id: SegmentId
+
+
+@dataclass(frozen=True, slots=True)
 class Stored:
     """A primary has stored records."""
 
@@ -301,6 +315,9 @@ class RecoveryEnded:
 class Restarted:
     """The frontend loses its memory, and reads the control plane."""
 
+    unfenced: frozenset[SegmentId]
+    """The heads that no fence has reached. A roll that was owed for one is forgotten."""
+
 
 # Consumers
 
@@ -368,6 +385,13 @@ class Retaining:
     chosen: frozenset[SegmentId]
     sizes: tuple[tuple[SegmentId, int], ...]
     """The bytes of each segment that has records on some disk."""
+
+
+@dataclass(frozen=True, slots=True)
+class HoleOpened:
+    """The documented protocol has just done what a listed hole describes."""
+
+    name: str
 
 
 Fact = object

@@ -2,11 +2,12 @@
 
 from typing import Literal, NamedTuple
 
+from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
-from malachi_model.spec.replies import CommandReply
-from malachi_model.spec.vocabulary import Broker, Dispatch, SegmentId
+from malachi_model.spec.replies import CommandReply, ReadReply
+from malachi_model.spec.vocabulary import Broker, Dispatch, Offset, Placement, RangeId, SegmentId
 
 
 class Applied(NamedTuple):
@@ -44,4 +45,64 @@ class Copied(NamedTuple):
     """The followers that the batch reached."""
 
 
-Happening = Applied | Replied | Copied
+class Turned(NamedTuple):
+    """A frontend has changed."""
+
+    before: Frontend
+    after: Frontend
+
+
+class Installed(NamedTuple):
+    """A frontend has installed a read of the control plane."""
+
+    before: View
+    read: View
+    replayed: tuple[Command, ...]
+    view: View
+
+
+class TurnedAway(NamedTuple):
+    """A frontend hears that a segment, whose seal is recorded, has refused its batch."""
+
+    segment_id: SegmentId
+
+
+class Promised(NamedTuple):
+    """A frontend acknowledges records."""
+
+    placements: tuple[Placement, ...]
+
+
+class Paged(NamedTuple):
+    """A frontend is about to serve a range to a consumer."""
+
+    range_id: RangeId
+
+
+class Served(NamedTuple):
+    """A broker has answered a read."""
+
+    segment_id: SegmentId
+    offset: Offset
+    reply: ReadReply
+    has_copy: bool
+
+
+class Passed(NamedTuple):
+    """The coordinator has looked for heads to seal."""
+
+    view: View
+
+
+Happening = (
+    Applied
+    | Replied
+    | Copied
+    | Turned
+    | Installed
+    | TurnedAway
+    | Promised
+    | Paged
+    | Served
+    | Passed
+)

@@ -18,17 +18,18 @@ JUDGES: Mapping[type, tuple[Judgement, ...]] = {
 """By the class of an answer, the invariants that take it."""
 
 
+def verdicts_on(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:
+    """Return the names of the invariants that some answer breaks, and of those that one meets."""
+    broken, met = set[str](), set[str]()
+    for answer in answers:
+        for invariant in JUDGES[type(answer)]:
+            if premise_of(invariant).is_met(answer):
+                met.add(invariant.__name__)
+            if not invariant(answer):
+                broken.add(invariant.__name__)
+    return frozenset(broken), frozenset(met)
+
+
 def broken_by(answers: Iterable[Answer]) -> frozenset[str]:
     """Return the names of the invariants that some answer breaks."""
-    return frozenset(
-        invariant.__name__
-        for answer in answers
-        for invariant in JUDGES[type(answer)]
-        if not invariant(answer)
-    )
-
-
-def meets_precondition(invariant: Judgement, answers: Iterable[Answer]) -> bool:
-    """Whether some answer meets the precondition of an invariant."""
-    is_met = premise_of(invariant).is_met
-    return any(is_met(each) for each in answers if invariant in JUDGES[type(each)])
+    return verdicts_on(answers)[0]

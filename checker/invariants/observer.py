@@ -7,12 +7,20 @@ cluster reads these notes.
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from types import SimpleNamespace
 from typing import Any, NamedTuple, get_type_hints
 
 from malachi_model.checker.invariants import facts
-from malachi_model.checker.invariants.facts import Fact, Setting, size_of
-from malachi_model.reference.frontend import Options
+from malachi_model.checker.invariants.facts import Fact, size_of
+from malachi_model.checker.invariants.notes import (
+    OF_EXPOSURE,
+    OF_HISTORY,
+    Bookmark,
+    Configuration,
+    Exposure,
+    History,
+    Reading,
+)
 from malachi_model.spec.answers import (
     Answer,
     Closure,
@@ -23,6 +31,7 @@ from malachi_model.spec.answers import (
     Receipt,
     Response,
     Retained,
+    Retry,
     Spread,
     Stream,
     Timeout,
@@ -34,134 +43,20 @@ from malachi_model.spec.replies import MetadataUnavailable
 from malachi_model.spec.truth import Wish
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
-    START,
-    Attributes,
-    Broker,
     ByteSize,
-    ConsumeCursor,
     Count,
     Cursor,
     Millis,
     Offset,
     PolicyName,
-    RangeId,
     Record,
     SegmentId,
     Skip,
     TopicName,
-    TopicPolicy,
 )
 
 DUPLICATE = b"'"
 """Appended to the value of a record that the network delivered again: that is another record."""
-
-
-class Configuration(NamedTuple):
-    """What the operator of the cluster has set."""
-
-    options: Options
-    policies: Map[PolicyName, TopicPolicy]
-    keyspace: int
-    first_offset: int = 0
-    """Where the first range of a topic begins. A skip below it reports no record."""
-
-
-class Bookmark(NamedTuple):
-    """How far a consumer has come in one range, and all that it got there."""
-
-    cursor: ConsumeCursor = START
-    records: tuple[Record, ...] = ()
-    skips: tuple[Skip, ...] = ()
-
-
-class Reading(NamedTuple):
-    """What a read of the control plane brings once it is installed."""
-
-    promised: frozenset[Written]
-    confirmed: Map[Setting, int]
-    is_overtaken: bool
-    """Whether others have changed segments or ranges that it does not show."""
-
-
-@dataclass(frozen=True, slots=True)
-class Exposure:
-    """What a frontend has been told, and so what its clients may expect of it.
-
-    It follows from the messages that reached the frontend, never from what it made of them.
-    """
-
-    brokers: tuple[Broker, ...]
-    racks: Map[Broker, Attributes]
-    due: frozenset[Written] = frozenset()
-    """The records that it owes to its consumers."""
-    listed: frozenset[Written] = frozenset()
-    """Records in a read that it has installed. They are due after its next recovery."""
-    ends: frozenset[RangeId] = frozenset()
-    """The ranges whose end it has heard."""
-    old_ends: frozenset[RangeId] = frozenset()
-    """Those whose end it heard from a segment that was closed by then, and may ignore (PRD-24)."""
-    versions: Map[Setting, int] = Map()
-    """The oldest version of each setting that it may still show."""
-    sent: Map[SegmentId, int] = Map()
-    """The bytes that it has sent to each segment, where size rolls segments."""
-    is_behind: bool = False
-    """Whether others changed segments or ranges since the read that it installed last."""
-    reads: Map[int, Reading] = Map()
-    recoveries: Map[int, frozenset[Written]] = Map()
-    """For each recovery under way, the records that it makes due."""
-    unexcused: frozenset[bytes] = frozenset()
-    """The records that it is producing, and that have had no cause to fail so far."""
-
-
-@dataclass(frozen=True, slots=True)
-class History:
-    """All that the observer has noted."""
-
-    exposures: Map[str, Exposure]
-    written: frozenset[Written] = frozenset()
-    acknowledged: frozenset[bytes] = frozenset()
-    promised: frozenset[Written] = frozenset()
-    """What was acknowledged or delivered."""
-    expired: frozenset[Written] = frozenset()
-    deleted: frozenset[bytes] = frozenset()
-    """The records that went with their topic."""
-    order: frozenset[tuple[bytes, bytes]] = frozenset()
-    """Pairs of records of one key, of which the first has to be delivered first."""
-    newest: frozenset[tuple[TopicName, bytes | None, bytes]] = frozenset()
-    """With its topic and key, each acknowledged record that no acknowledged one has to follow."""
-    bookmarks: Map[tuple[str, RangeId], Bookmark] = Map()
-    """By consumer and range."""
-    settings: Map[Setting, tuple[Hashable, ...]] = Map()
-    """Every version of each, also those whose command got no answer. Version 0 is `None`."""
-    confirmed: Map[Setting, int] = Map()
-    wishes: Map[SegmentId, Wish] = Map()
-    """How each segment that has no record yet had to be placed."""
-    opened_at: Map[SegmentId, Millis] = Map()
-    written_at: Map[SegmentId, Millis] = Map()
-    closed_by: Map[SegmentId, Millis | None] = Map()
-    """Segments that are full, old or fenced, with the time by which each had to be sealed; None
-    until things have settled."""
-    fencing: frozenset[tuple[str, SegmentId]] = frozenset()
-    """Who has sent a fence that has not arrived yet."""
-    closing: frozenset[tuple[str, SegmentId]] = frozenset()
-    """Who has fenced a segment, and has not recorded the answer yet."""
-    is_disturbed: bool = False
-    """Whether a fault has left something behind since things last settled."""
-
-
-def first_history(
-    configuration: Configuration, frontends: Iterable[str], topics: Iterable[TopicName]
-) -> History:
-    """Return the notes on a cluster whose frontends know these empty topics."""
-    options, keys = configuration.options, [(topic, "keys") for topic in topics]
-    told = Exposure(
-        options.brokers, options.broker_attributes, versions=Map(dict.fromkeys(keys, 1))
-    )
-    return History(
-        Map(dict.fromkeys(frontends, told)),
-        settings=Map(dict.fromkeys(keys, (None, configuration.keyspace))),
-        confirmed=told.versions,
-    )
 
 
 class Observed(NamedTuple):
@@ -176,21 +71,43 @@ def observe(
     configuration: Configuration, history: History, happened: Iterable[Fact], *, is_wrong: bool
 ) -> Observed:
     """Take the facts of one step. `is_wrong`: the step's request has to be refused."""
-    observer = Observer(configuration, history, is_wrong)
-    for fact in happened:
-        HANDLERS[type(fact)](observer, fact)
-    return Observed(observer.history, tuple(observer.answers), tuple(observer.phrases))
+    own = SimpleNamespace(**{name: getattr(history, name) for name in OF_HISTORY})
+    exposures = {
+        frontend: SimpleNamespace(**{name: getattr(told, name) for name in OF_EXPOSURE})
+        for frontend, told in sorted(history.exposures.items())
+    }
+    observer = Observer(configuration, own, exposures, is_wrong=is_wrong)
+    observer.take(happened)
+    told = Map((name, Exposure(**vars(each))) for name, each in exposures.items())
+    return Observed(History(told, **vars(own)), tuple(observer.answers), tuple(observer.phrases))
 
 
 class Observer:
-    """The notes while one step changes them. Each `on_` method takes one kind of fact."""
+    """Changes the notes during one step. Each `on_` method takes one kind of fact.
 
-    def __init__(self, configuration: Configuration, history: History, is_wrong: bool) -> None:
-        self.configuration, self.history, self.is_wrong = configuration, history, is_wrong
+    The notes are objects with the fields of a `History` and of an `Exposure`, changed in place.
+    """
+
+    def __init__(
+        self,
+        configuration: Configuration,
+        history: Any,  # noqa: ANN401 - see above
+        exposures: Mapping[str, Any],
+        *,
+        is_wrong: bool,
+    ) -> None:
+        self.configuration, self.is_wrong = configuration, is_wrong
+        self.history: History = history
+        self.exposures: Mapping[str, Exposure] = exposures
         self.name = ""
         self.has_failed = False
         self.answers: list[Answer] = []
         self.phrases: list[str] = []
+
+    def take(self, happened: Iterable[Fact]) -> None:
+        """Take the facts of one step."""
+        for fact in happened:
+            HANDLERS[type(fact)](self, fact)
 
     # When a request may fail
 
@@ -199,7 +116,7 @@ class Observer:
         history = self.history
         return (
             history.is_disturbed
-            or history.exposures[name].is_behind
+            or self.exposures[name].is_behind
             or any(who != name for who, _ in history.closing)
         )
 
@@ -210,7 +127,7 @@ class Observer:
 
     def excuse(self, *, everybody: bool = False) -> None:
         """Let the produces under way fail, at each frontend that has a cause now."""
-        for name, told in self.history.exposures.items():
+        for name, told in self.exposures.items():
             if told.unexcused and (everybody or self.has_cause(name)):
                 self.expose(name, unexcused=frozenset())
 
@@ -242,7 +159,7 @@ class Observer:
 
     def on_changed(self, fact: facts.Changed) -> None:
         """Note that the control plane has changed without the other frontends."""
-        for name, told in self.history.exposures.items():
+        for name, told in self.exposures.items():
             if name != self.name or not fact.is_known:
                 reads = {at: each._replace(is_overtaken=True) for at, each in told.reads.items()}
                 self.expose(name, is_behind=True, reads=told.reads.update(reads))
@@ -272,6 +189,15 @@ class Observer:
         self.expose(self.name, sent=sent.set(fact.segment_id, size))
         if size >= self.configuration.options.segment_max_bytes:
             self.expect_closed(fact.segment_id)
+
+    def on_turned_away(self, fact: facts.TurnedAway) -> None:
+        """Note that the frontend has heard of a seal."""
+        self.expose(self.name, refusing=self.exposure.refusing | {fact.segment_id})
+
+    def on_aimed(self, fact: facts.Aimed) -> None:
+        """Judge that the frontend does not try a segment again that it knows to be closed."""
+        if refusing := self.exposure.refusing:
+            self.answers.append(Retry(fact.segment_id in refusing))
 
     def on_stored(self, fact: facts.Stored) -> None:
         """Note where records are, and judge where a new segment lies."""
@@ -449,14 +375,22 @@ class Observer:
             expired=history.expired - gone,
             acknowledged=history.acknowledged - values,
             deleted=history.deleted | values,
+            bookmarks=Map(
+                pair for pair in history.bookmarks.items() if pair[0][1].topic != fact.topic
+            ),
             newest=frozenset(each for each in history.newest if each[0] != fact.topic),
         )
-        for name, told in history.exposures.items():
+        for name, told in self.exposures.items():
             reads = {at: e._replace(promised=e.promised - gone) for at, e in told.reads.items()}
             recoveries = Map((at, each - gone) for at, each in told.recoveries.items())
             self.expose(name, due=told.due - gone, listed=told.listed - gone)
             self.expose(name, reads=Map(reads), recoveries=recoveries)
         self.excuse(everybody=True)
+        # A topic that is created again begins without policy and without positions.
+        forgotten = [key for key in self.history.settings if key[0] == fact.topic]
+        self.on_set(facts.Set(tuple((key, None) for key in sorted(forgotten)), is_confirmed=False))
+        latest = {key: len(self.history.settings[key]) - 1 for key in forgotten}
+        self.note(confirmed=self.history.confirmed.update(latest))
 
     def on_swept(self, fact: facts.Swept) -> None:
         """Note which segments are old enough to be closed."""
@@ -489,8 +423,10 @@ class Observer:
 
     def expect_closed(self, segment_id: SegmentId) -> None:
         """Note that a segment has to be sealed by the time things have settled."""
-        if segment_id not in self.history.closed_by:
-            self.note(closed_by=self.history.closed_by.set(segment_id, None))
+        history = self.history
+        if segment_id not in history.closed_by or segment_id in history.forgotten:
+            forgotten = history.forgotten - {segment_id}
+            self.note(closed_by=history.closed_by.set(segment_id, None), forgotten=forgotten)
 
     def on_healed(self, fact: facts.Healed) -> None:
         """Judge that a segment has its replicas again."""
@@ -507,9 +443,10 @@ class Observer:
                 each
                 for each in sizes
                 if each >= segment_id and each.range_id == segment_id.range_id
-                if each in history.closed_by
+                if each in history.closed_by and each not in history.forgotten
             )
-            closed_by = history.closed_by.get(segment_id)
+            is_forgotten = segment_id in history.forgotten
+            closed_by = None if is_forgotten else history.closed_by.get(segment_id)
             retained = Retained(
                 is_removed=segment_id in fact.chosen,
                 age=Millis(fact.now - history.written_at[segment_id]),
@@ -546,6 +483,7 @@ class Observer:
                 self.name,
                 versions=held.update(newer),
                 is_behind=reading.is_overtaken,
+                refusing=frozenset(),
                 listed=(told.listed | reading.promised) - told.due,
             )
 
@@ -567,12 +505,13 @@ class Observer:
             recoveries=told.recoveries.delete(fact.number),
         )
 
-    def on_restarted(self, _: facts.Restarted) -> None:
+    def on_restarted(self, fact: facts.Restarted) -> None:
         """Forget what the frontend was told. A fence that it had begun is left unrecorded."""
         history, told = self.history, self.exposure
         listed = history.promised - history.expired
         fresh = Exposure(told.brokers, told.racks, listed=listed, versions=history.confirmed)
-        self.note(exposures=history.exposures.set(self.name, fresh))
+        self.expose(self.name, **{name: getattr(fresh, name) for name in OF_EXPOSURE})
+        self.note(forgotten=history.forgotten | fact.unfenced.intersection(history.closed_by))
         if any(who == self.name for who, _ in history.closing):
             self.on_disturbed(facts.Disturbed())
 
@@ -658,6 +597,11 @@ class Observer:
         """Turn to a frontend."""
         self.name = fact.frontend
 
+    def on_hole_opened(self, fact: facts.HoleOpened) -> None:
+        """Note that a listed hole may explain later harm."""
+        if fact.name not in self.history.holes:
+            self.note(holes=self.history.holes | {fact.name})
+
     def on_phrase(self, fact: str) -> None:
         """Keep a phrase for the trace."""
         self.phrases.append(fact)
@@ -665,20 +609,15 @@ class Observer:
     @property
     def exposure(self) -> Exposure:
         """What the acting frontend has been told."""
-        return self.history.exposures[self.name]
+        return self.exposures[self.name]
 
     def note(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Change the history."""
-        self.history = replace(self.history, **changes)
+        vars(self.history).update(changes)
 
     def expose(self, name: str, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Change what a frontend has been told."""
-        exposures = self.history.exposures
-        told = exposures[name]
-        for field, value in changes.items():
-            if getattr(told, field) != value:
-                self.note(exposures=exposures.set(name, replace(told, **changes)))
-                return
+        vars(self.exposures[name]).update(changes)
 
     def promise(self, values: set[bytes]) -> frozenset[Written]:
         """Note that a client has heard of these records, and return where they are stored."""

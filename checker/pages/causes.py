@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from textwrap import fill
 
+from malachi_model.checker.protocol.repairs import with_needs
 from malachi_model.checker.world.assumptions import ASSUMPTIONS, Assumption
 from malachi_model.checker.world.causes import ASSUMED, CAUSES, CAVEAT, FOREMOST, Cause
 
@@ -28,10 +29,12 @@ def overview(*, is_whole: bool) -> Iterator[str]:
         else:
             names = ", ".join(cause.variants)
             yield indented("", f"{cause.seen_as} ({cause.likelihood}; {names})")
+            yield indented("", f"Repair: {', '.join(with_needs(cause.repairs))}")
     yield from ("", "These are no holes. Each needs an assumption to fail (`assumptions NAME`):")
     for finding, each in assumed().items():
         yield indented(f"{finding:<5}", f"{each.name}: {each.sentence}")
     yield ""
+    yield "The repairs hold together: check --repaired. What each costs: spec repairs"
     yield "The shortest run of one: findings F6. Where they were looked for: findings --places"
 
 

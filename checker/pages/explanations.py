@@ -15,7 +15,7 @@ from malachi_model.checker.pages.citations import (
 )
 from malachi_model.checker.pages.lookup import properties
 from malachi_model.checker.search.model import Law, ProgressGoal, StepLaw
-from malachi_model.checker.world.causes import ASSUMED, cause_of
+from malachi_model.checker.world.causes import ASSUMED, cause_of, repair_in_words
 from malachi_model.checker.world.defects import DEFECTS, defect_named
 from malachi_model.checker.world.findings import FINDINGS, Finding, Remedy, finding_named
 from malachi_model.checker.world.harms import HARMS, witness_for
@@ -155,7 +155,9 @@ def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
     if finding.seen_as:
         yield "seen as", finding.seen_as
     yield from (("assumes", each) for each in finding.assumes)
-    if finding.remedy is not None:
+    if cause is not None:
+        yield from (("repair", repair_in_words(each)) for each in cause.repairs)
+    elif finding.remedy is not None:
         yield from closing_facts(finding.remedy)
     yield from grounds_of(finding)
 

@@ -2,9 +2,11 @@
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
+from malachi_model.checker.protocol import events
 from malachi_model.checker.protocol.calls import (
     CALLS,
     Answered,
@@ -23,6 +25,7 @@ from malachi_model.checker.protocol.codecs import (
     fields_writer,
     record_schema,
 )
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.protocol.terms import Term, fields
 from malachi_model.checker.protocol.values import as_view, codec_of, on_the_wire, view
 from malachi_model.reference import producing
@@ -232,3 +235,25 @@ def operation_with(name: str, other: Callable[..., Any]) -> Operation:
         return after, Ok() if name in ALIKE else reply
 
     return replace(OPERATIONS[name], run=run, grouped=None)
+
+
+def operations_of(rules: Rules) -> Mapping[str, Operation]:
+    """Return every call, made by the function that some rules have for it."""
+
+    def make(call: Call, front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        viewed = {**args, "view": as_view(args["view"])} if "view" in args else args
+        after, reply = events.run(rules, call, front, viewed, effects)
+        return after, on_the_wire(reply)
+
+    changed = (
+        name
+        for name, rule in events.RULE_OF.items()
+        if getattr(rules, rule) is not CALLS[name].function
+    )
+    return {
+        **OPERATIONS,
+        **{
+            name: replace(OPERATIONS[name], run=partial(make, CALLS[name]), grouped=None)
+            for name in changed
+        },
+    }

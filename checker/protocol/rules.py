@@ -231,6 +231,9 @@ class Rules(Calls):
     is_told_again: bool = False
     """Whether a replay sends its commands to the control plane."""
     is_recovering: Callable[[Frontend], bool] = calling.is_recovering
+    recovered_end: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = (
+        calling.recovered_end
+    )
     after_page: Callable[[Frontend, RangeId, Page | Refusal], Frontend] | None = None
     """How serving a page changes a frontend: not at all (RDG-34)."""
 
@@ -268,6 +271,7 @@ class Rules(Calls):
     expirable: Callable[[tuple[SegmentId, ...]], tuple[SegmentId, ...]] = expirable
     may_remove_copies: Callable[[bool], bool] = calling.may_remove_copies
     is_removal_repeated: Callable[[CommandReply], bool] = calling.is_removal_repeated
+    orphans: Callable[[Metadata, Iterable[SegmentId]], tuple[SegmentId, ...]] = calling.orphans
 
     # The control plane
     command: Callable[[View, Command], tuple[View, CommandReply]] = command
@@ -293,6 +297,8 @@ class Rules(Calls):
     may_return_blank: bool = True
     """Whether a broker that has lost its disk comes back under its old name."""
 
+    repairs: frozenset[str] = frozenset()
+    """The names of the repairs that these rules have."""
     around: tuple[tuple[str, Function], ...] = ()
     """What is wrapped around the composite decisions, innermost first."""
 

@@ -99,6 +99,12 @@ def search(
 
 def _searched(model: Model, limits: Limits, options: Options) -> Report:
     """Search a model; all that the search holds is freed before the collector runs again."""
+    is_free = options.engine != "plain" and options.plain_states is None and not options.symmetry
+    if model.own_search and is_free and not (options.checkpoint or options.spill or options.memory):
+        own = model.own_search(model, limits)
+        if own is not None:
+            report: Report = own.run()
+            return report
     begun = Symmetric(model, limits) if options.symmetry else Search(model, limits)
     state = _state(model, options)
     most = _most_in_python(options, begun) if state is None else state.plain_states

@@ -241,6 +241,7 @@ def report_of(
         stopped_by=stopped_by,
         trace=trace or next((each.trace for each in findings if each.trace), None),
         layers=tally.layers if whole else (),
+        known=tuple(sorted(tables.known.items())),
     )
     return with_verdict(report)
 

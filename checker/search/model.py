@@ -7,7 +7,7 @@ Part values are immutable and hash by content; rules and laws are pure functions
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 Parts = Mapping[str, Hashable]
 """The values of some or all parts of a state, by name."""
@@ -86,6 +86,16 @@ class Law:
     any number of values, and the search asks about single values, not about combinations."""
 
 
+class Verdicts(NamedTuple):
+    """What several invariants of steps say of one outcome, by their names."""
+
+    broken: frozenset[str]
+    met: frozenset[str]
+    """Those whose precondition is met."""
+    known: tuple[tuple[str, str], ...] = ()
+    """The breaches that are let pass: each invariant, with the name of the known breach."""
+
+
 @dataclass(frozen=True, slots=True)
 class StepLaw:
     """What holds of every step: judged on the values it read and those it wrote.
@@ -104,6 +114,9 @@ class StepLaw:
     """Takes the same: whether the step fulfils the premise of the law. None where nobody said."""
     but_for: tuple[tuple[str, Callable[[Step, Parts, Parts], bool]], ...] = ()
     """Known breaches that `holds` lets pass, as in `Law`."""
+    together: Callable[[Step, Sequence[Hashable]], Sequence[Verdicts]] | None = None
+    """Takes a step and the values that it reads, and judges each outcome by all invariants that
+    share this function. A search asks it in place of `holds` and `speaks`, which must agree."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,3 +215,6 @@ class Model:
     symmetries: tuple[Symmetry, ...] = ()
     """Exchanges of which all others are made up. They are used only where it is asked for, and
     held to the rules then."""
+    own_search: Callable[["Model", Any], Any] | None = field(default=None, compare=False)
+    """Takes this model and the limits, and returns a faster search of it, whose `run` gives the
+    report of the plain search. It returns None if the model was changed so that it cannot."""

@@ -119,6 +119,8 @@ class Report:
     """How many states there are at each depth; empty unless all were searched."""
     is_cached: bool = False
     """Whether it is the stored report of an earlier search."""
+    known: tuple[tuple[str, int], ...] = ()
+    """For each hole, how many steps broke an invariant of harm and were let pass as its."""
 
     @property
     def but_for(self) -> tuple[str, ...]:

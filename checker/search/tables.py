@@ -4,8 +4,9 @@ Every distinct value of a part is interned to a small integer, and a state is a 
 step's table maps the ids it reads to its outcomes. Both engines learn through this one door.
 """
 
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from operator import getitem, itemgetter
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
@@ -20,6 +21,7 @@ from malachi_model.checker.search.model import (
     Parts,
     Step,
     StepLaw,
+    Verdicts,
 )
 from malachi_model.checker.search.report import ModelError, progress_goals
 
@@ -140,6 +142,27 @@ class Successors(Generic[Answer]):
         return entries
 
 
+@dataclass(slots=True)
+class Together:
+    """The invariants of one step that share their function `together`."""
+
+    judge: Callable[[Step, Sequence[Hashable]], Sequence[Verdicts]]
+    places: dict[str, int]
+    """By name, their places among the model's invariants of steps."""
+    outcomes: int = 0
+    saturated: set[frozenset[str]] = field(default_factory=set)
+    """Sets of invariants whose preconditions have all been counted often enough."""
+
+    @classmethod
+    def of(cls, judging: Iterable[tuple[int, StepLaw]]) -> list["Together"]:
+        """Return the groups among the invariants of a step."""
+        groups: dict[object, Together] = {}
+        for place, law in judging:
+            if law.together is not None:
+                groups.setdefault(law.together, cls(law.together, {})).places[law.name] = place
+        return list(groups.values())
+
+
 class Tables:
     """The interned values of a model and what its rules, laws and goals said of them."""
 
@@ -153,7 +176,7 @@ class Tables:
         self.rule_calls = 0
         self.fired = [False] * len(model.steps)
         self.breaches: list[Breach] = []
-        self.judged = [0] * len(model.step_laws)
+        self._judged = [0] * len(model.step_laws)
         """How many outcomes each step law was shown."""
         self.met = {
             **{law.name: 0 for law in model.laws if law.speaks is not None},
@@ -166,7 +189,12 @@ class Tables:
         self._ids: list[dict[Hashable, int]] = [{} for _ in self.names]
         self._same: list[dict[int, int]] = [{} for _ in self.names]
         """By part: ids by the identity of their values, which live as long as the tables."""
-        self._step_laws = [_laws_of(step, model.step_laws) for step in model.steps]
+        judging = [_laws_of(step, model.step_laws) for step in model.steps]
+        self._step_laws = [[pair for pair in each if not pair[1].together] for each in judging]
+        self._together = [Together.of(each) for each in judging]
+        self.together = frozenset(law.name for law in model.step_laws if law.together)
+        self.known: Counter[str] = Counter()
+        """By the name of a known breach, how many outcomes have shown it to `together`."""
         self.step_reads = [self.positions_of(step.reads) for step in model.steps]
         self._guards = [_guard_of(step) for step in model.steps]
         self.step_writes = [self.positions_of(step.writes) for step in model.steps]
@@ -265,6 +293,8 @@ class Tables:
         changes = self._changes(index, outcomes)
         if self._step_laws[index]:
             self._judge(index, read_ids, arguments, changes, outcomes)
+        for group in self._together[index]:
+            self._judge_together(group, index, read_ids, arguments)
         if self.learned is not None:
             self.learned[index, read_ids] = changes
         return changes
@@ -370,7 +400,7 @@ class Tables:
         changes: Sequence[Change],
         outcomes: Sequence[Outcome],
     ) -> None:
-        step, judged, met = self.model.steps[index], self.judged, self.met
+        step, judged, met = self.model.steps[index], self._judged, self.met
         before = dict(zip(step.reads, arguments))  # noqa: B905 - of one length; hot
         for number, change in enumerate(changes):
             after = After(before)
@@ -394,6 +424,59 @@ class Tables:
                     pair = law.name, name
                     if pair not in self.occurred and call(name, occurs, step, before, after):
                         self.occurred.add(pair)
+
+    def _judge_together(
+        self, group: Together, index: int, read_ids: Row, arguments: Sequence[Hashable]
+    ) -> None:
+        step, places, met = self.model.steps[index], group.places, self.met
+        try:
+            verdicts = group.judge(step, arguments)
+        except (KeyboardInterrupt, MemoryError):
+            raise
+        except BaseException as error:
+            raise blamed("the invariants", error, step.name) from error
+        group.outcomes += len(verdicts)
+        for number, (broken, speaking, known) in enumerate(verdicts):
+            if speaking not in group.saturated:
+                left = [each for each in speaking if each in places and met[each] < MOST_MET]
+                for name in left:
+                    met[name] += 1
+                if not left:
+                    group.saturated.add(speaking)
+            if broken:
+                found = sorted(places[each] for each in broken if each in places)
+                self.breaches += [Breach(index, read_ids, number, place) for place in found]
+            if known:
+                pairs = [pair for pair in known if pair[0] in places]
+                self.occurred.update(pairs)
+                self.known.update({name for _, name in pairs})
+
+    def step_laws_of(self, index: int) -> Sequence[tuple[int, StepLaw]]:
+        """Return the invariants that judge a step, each with its place."""
+        return _laws_of(self.model.steps[index], self.model.step_laws)
+
+    def count(self, index: int, verdicts: Verdicts, times: int) -> None:
+        """Count so many outcomes of a step, which the model's own search has judged."""
+        self.fired[index] = True
+        for place, law in self.step_laws_of(index):
+            self._judged[place] += times
+            if law.name in verdicts.met:
+                self.met[law.name] = min(MOST_MET, self.met[law.name] + times)
+            if law.name in verdicts.broken:
+                self.breaches.append(Breach(index, (), 0, place))
+        self.occurred.update(verdicts.known)
+        self.known.update(
+            dict.fromkeys((name for of, name in verdicts.known if of in self.together), times)
+        )
+
+    @property
+    def judged(self) -> list[int]:
+        """How many outcomes each invariant of steps was shown."""
+        counts = self._judged.copy()
+        for group in (each for groups in self._together for each in groups):
+            for place in group.places.values():
+                counts[place] += group.outcomes
+        return counts
 
     def _meet(self, law: Law | StepLaw, speaks: bool, *, said: bool) -> None:
         if speaks:

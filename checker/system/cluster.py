@@ -7,10 +7,12 @@ from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
 
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.invariants.facts import Fact
-from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
+from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied, Turned
 from malachi_model.checker.protocol.rules import NOW, Copies, Rules
+from malachi_model.checker.system.holes import opened_in
 from malachi_model.checker.system.state import (
     SHARED,
+    STALE,
     Callers,
     Disks,
     Request,
@@ -26,7 +28,7 @@ from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import CommandReply, Failed, Ok, Refusal, Unexpected
+from malachi_model.spec.replies import CommandReply, Failed, Refusal, Unexpected
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
@@ -77,14 +79,12 @@ def arrival(function: Function) -> Function:
 
 
 class Cluster:
-    """The parts of a state while a task changes them. It notes which parts the task reads."""
+    """The parts of a state while a task changes them."""
 
     def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
         self.setup, self.rules = setup, rules
         self.parts: list[Any] = list(parts)
         """The frontends, then `SHARED`."""
-        self.read: dict[int, None] = {}
-        """The places of the parts that were read, in the order of their first use."""
         self.name, self._own = "", 0
         """The frontend that acts."""
         self.is_whole = False
@@ -104,7 +104,6 @@ class Cluster:
         self.late: list[Task] = []
         """Messages that nobody waits for: late commands and duplicates."""
         self.facts: list[Fact] = []
-        self.happenings: list[Happening] = []
 
     def perform(self, task: Task) -> None:
         """Do a task."""
@@ -131,60 +130,53 @@ class Cluster:
 
     # The parts
 
-    def _change(self, at: int, value: Hashable) -> None:
-        self.read[at] = None
-        self.parts[at] = value
-
     @property
     def front(self) -> Frontend:
         """The frontend that acts."""
-        self.read[self._own] = None
         front: Frontend = self.parts[self._own]
         return front
 
     @front.setter
     def front(self, front: Frontend) -> None:
-        self._change(self._own, front)
+        before = self.front
+        self.parts[self._own] = front
+        self.happen(Turned(before, front))
 
     @property
     def control(self) -> View:
         """The control plane."""
-        self.read[CONTROL] = None
         view: View = self.parts[CONTROL]
         return view
 
     @control.setter
     def control(self, view: View) -> None:
-        self._change(CONTROL, view)
+        self.parts[CONTROL] = view
 
     @property
     def disks(self) -> Disks:
         """Every copy of every segment."""
-        self.read[DISKS] = None
         disks: Disks = self.parts[DISKS]
         return disks
 
     @property
     def surroundings(self) -> Surroundings:
         """The clocks, and what is wrong with the nodes."""
-        self.read[SURROUNDINGS] = None
         surroundings: Surroundings = self.parts[SURROUNDINGS]
         return surroundings
 
     @property
     def callers(self) -> Callers:
         """What servers and consumers keep."""
-        self.read[CALLERS] = None
         callers: Callers = self.parts[CALLERS]
         return callers
 
     def surround(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Change the surroundings."""
-        self._change(SURROUNDINGS, replace(self.surroundings, **changes))
+        self.parts[SURROUNDINGS] = replace(self.surroundings, **changes)
 
     def remember(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
         """Change what servers and consumers keep."""
-        self._change(CALLERS, replace(self.callers, **changes))
+        self.parts[CALLERS] = replace(self.callers, **changes)
 
     @property
     def now(self) -> Millis:
@@ -197,6 +189,11 @@ class Cluster:
         """How often the acting frontend has restarted."""
         return self.surroundings.incarnations.get(self.name, 0)
 
+    def reincarnate(self) -> None:
+        """Note that the acting frontend restarts, and so waits for none of its messages."""
+        counts = self.surroundings.incarnations
+        self.surround(incarnations=counts.set(self.name, self.incarnation + 1))
+
     # Messages, faults and reports
 
     def then(
@@ -206,7 +203,7 @@ class Cluster:
         **_: Given.kwargs,
     ) -> None:
         """Let the act go on with a message. Other acts may come in between."""
-        incarnation = -1 if self.is_stale else self.incarnation
+        incarnation = STALE if self.is_stale else self.incarnation
         self.following.append(Task(task.__name__, self.name, given, incarnation=incarnation))
 
     def later(
@@ -240,6 +237,11 @@ class Cluster:
     def report(self, fact: Fact) -> None:
         """Report to the observer."""
         self.facts.append(fact)
+
+    def happen(self, happening: Happening) -> None:
+        """Report each hole that opens with something that has just happened."""
+        for hole in opened_in(self, happening):
+            self.report(facts.HoleOpened(hole))
 
     def disturb(self) -> None:
         """Report that a fault has left something behind."""
@@ -278,20 +280,20 @@ class Cluster:
             self.apply(command, self.name)
         elif self.goes_wrong("replies", f"{tag} gets a garbled answer"):
             self.disturb()
-            self.happenings.append(Replied(command, Unexpected("garbled"), held, held, False))
+            self.happen(Replied(command, Unexpected("garbled"), held, held, False))
             return held, Unexpected("garbled")
         elif self.goes_wrong("late commands", f"{tag} is late"):
             failure = TIMEOUT
             self.later(command_lands, command)
         if failure is not None:
             self.disturb()
-            self.happenings.append(Replied(command, failure, held, held, False))
+            self.happen(Replied(command, failure, held, held, False))
             return held, failure
         reply = self.apply(command, self.name)
         if self.goes_wrong("duplicates", f"{tag} is duplicated"):
             self.later(command_lands, command)
         came = self.rules.bring(self.control, held, command, reply)
-        self.happenings.append(Replied(command, reply, held, came, True))
+        self.happen(Replied(command, reply, held, came, True))
         return came, reply
 
     def apply(self, command: Command, caller: str = "") -> CommandReply:
@@ -309,7 +311,7 @@ class Cluster:
     def enter(self, applied: Applied) -> None:
         """Move the control plane past a command."""
         self.control = applied.after
-        self.happenings.append(applied)
+        self.happen(applied)
 
     def _follow(self, command: Command, before: View) -> None:
         """Report what a command did. A topic takes the copies of its segments with it."""
@@ -322,11 +324,20 @@ class Cluster:
                 self.report(facts.Expired(segment_id, self.records_of(segment_id, before)))
             case commands.DeleteTopic(topic):
                 self.report(facts.TopicDeleted(topic))
-                for segment_id in sorted(self.disks):
+                listed = vnodes.metadata_of(before, topic).segments
+                for segment_id in sorted({*self.disks, *listed}):
                     if segment_id.range_id.topic == topic:
-                        self.remove(segment_id, sorted(self.copies(segment_id)))
+                        self._wipe(segment_id, listed.get(segment_id))
             case _:
                 pass
+
+    def _wipe(self, segment_id: SegmentId, segment: Segment | None) -> None:
+        """Tell every broker that has a copy of a segment, or should have one, to delete it."""
+        self.remove(segment_id, sorted(self.copies(segment_id)))
+        left = None if segment is None else self.rules.remove(Log(segment.start_offset))
+        for broker in () if segment is None or left is None else segment.replica_set:
+            if broker not in self.copies(segment_id):
+                self.put("drop", segment_id, broker, left)
 
     # The stores
 
@@ -343,16 +354,16 @@ class Cluster:
 
     def keep(self, change: Copied) -> None:
         """Change or remove one copy."""
-        self.happenings.append(change)
+        self.happen(change)
         copies = self.copies(change.segment_id)
         if change.log is not None:
             copies = copies.set(change.broker, change.log)
         elif change.broker in copies:
             copies = copies.delete(change.broker)
         if copies:
-            self._change(DISKS, self.disks.set(change.segment_id, copies))
+            self.parts[DISKS] = self.disks.set(change.segment_id, copies)
         elif change.segment_id in self.disks:
-            self._change(DISKS, self.disks.delete(change.segment_id))
+            self.parts[DISKS] = self.disks.delete(change.segment_id)
         old, new = (() if each is None else each.records for each in (change.before, change.log))
         self._has_lost |= new[: len(old)] != old
 
@@ -416,13 +427,17 @@ class Cluster:
 
 @arrival
 def command_lands(cluster: Cluster, command: Command) -> None:
-    """Apply a command that nobody waits for. For a policy it counts as one more request."""
+    """Apply a command that nobody waits for. An operator's counts as one more request."""
     reply = cluster.apply(command)
     cluster.disturb()
     cluster.say(f"a late {command.tag} is {'refused' if error_of(reply) else 'applied'}")
-    if isinstance(command, commands.BindTopicPolicy) and isinstance(reply, Ok):
-        bound = (((command.topic, "policy"), command.policy),)
-        cluster.report(facts.Set(bound, is_confirmed=False))
+    match command:
+        case commands.BindTopicPolicy(topic, policy) if not error_of(reply):
+            cluster.report(facts.Set((((topic, "policy"), policy),), is_confirmed=False))
+        case commands.CreateTopic(topic, bits) if not error_of(reply):
+            cluster.report(facts.Set((((topic, "keys"), 1 << bits),), is_confirmed=False))
+        case _:
+            pass
 
 
 def listed_in(view: View, segment_id: SegmentId) -> Segment | None:

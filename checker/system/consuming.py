@@ -5,6 +5,7 @@ from functools import partial
 from itertools import islice
 
 from malachi_model.checker.invariants import facts
+from malachi_model.checker.invariants.happenings import Paged, Served
 from malachi_model.checker.system.cluster import Cluster, act, error_of, listed_in, values_of
 from malachi_model.checker.system.rolling import RANGE
 from malachi_model.checker.system.state import TOPIC, range_named
@@ -156,13 +157,16 @@ def read_copy(
     if (segment_id, broker) in cluster.surroundings.damaged and broker in copies:
         copies = copies.set(broker, replace(copies[broker], records=()))
     replicas = (broker,) if listed is None else listed.replica_set
-    return cluster.rules.serve(copies, replicas, broker, offset, most)
+    reply = cluster.rules.serve(copies, replicas, broker, offset, most)
+    cluster.happen(Served(segment_id, offset, reply, broker in copies))
+    return reply
 
 
 def _read(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
     """Read each range that the frontend calls active, move the cursors, and report the pages."""
     found, most = [], cluster.setup.most_pages
     for range_id in ranges.active_range_ids(cluster.front, asked.topic):
+        cluster.happen(Paged(range_id))
         key = (asked.consumer, range_id)
         cursor = cluster.callers.cursors.get(key, START) if asked.consumer else START
         answers = list(islice(paging(range_id, cursor), 1 if asked.is_once else most))

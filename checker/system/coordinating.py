@@ -5,16 +5,18 @@ The coordinator runs on a frontend, which refreshes at the beginning of each pas
 
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.invariants.facts import size_of
+from malachi_model.checker.invariants.happenings import Passed
 from malachi_model.checker.system.cluster import Cluster, act, listed_in, message, values_of
 from malachi_model.checker.system.operating import SEGMENT, segment_named
 from malachi_model.checker.system.refreshing import begin_read, install
 from malachi_model.checker.system.state import RECORD_SIZE, place
-from malachi_model.reference import calling, coordinating, ranges
+from malachi_model.reference import calling, coordinating, ranges, vnodes
 from malachi_model.reference.calling import Healing
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.coordinating import FenceAnswer, RetentionPolicy
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import Command, SealSegment, SetSegmentReplicas
+from malachi_model.spec.maps import Map
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, Offset, Segment, SegmentId
@@ -31,6 +33,13 @@ def stop(cluster: Cluster, broker: Broker) -> None:
     """Stop a broker."""
     cluster.surround(down=cluster.surroundings.down | {broker})
     cluster.disturb()
+
+
+@act(r"(b\d) stops and F fails over")
+def stop_and_fail_over(cluster: Cluster, broker: Broker) -> None:
+    """Stop a broker, and begin a failover at once."""
+    stop(cluster, broker)
+    fail_over(cluster, None)
 
 
 @act(r"(b\d) is cut off from its followers")
@@ -77,10 +86,13 @@ def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
         for broker in brokers
     )
     for segment_id, _, _ in asked:
-        is_dead = metadata.segments[segment_id].replica_set[0] not in live
+        replicas = metadata.segments[segment_id].replica_set
+        is_dead = replicas[0] not in live or 2 * len({*replicas} & {*live}) <= len(replicas)
         cluster.report(facts.FailoverBegan(is_dead or segment_id in dict(damaged)))
     if asked:
         next_copy(cluster, live, asked, ())
+    else:
+        cluster.happen(Passed(cluster.front.view))
 
 
 @message
@@ -124,6 +136,7 @@ def seal_orphans(cluster: Cluster) -> None:
     metadata, answers = _begin(cluster), []
     for primary, segments in coordinating.orphaned_fence_candidates(metadata, cluster.live):
         for segment_id, _ in segments:
+            _fence_if_shut(cluster, segment_id, metadata.segments[segment_id])
             held = cluster.copies(segment_id).get(primary)
             if probed := cluster.rules.probe(held):
                 answers.append((segment_id, *probed[1:]))
@@ -133,6 +146,15 @@ def seal_orphans(cluster: Cluster) -> None:
     _say_sealed(cluster, plan)
     if plan:
         cluster.front = cluster.rules.apply_heal(cluster.front, plan, cluster.tell)
+    cluster.happen(Passed(cluster.front.view))
+
+
+def _fence_if_shut(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
+    """Fence the primary of a head, if the rules see a cause in its followers."""
+    live = Map(pair for pair in cluster.copies(segment_id).items() if cluster.is_up(pair[0]))
+    if cluster.rules.is_shut(segment.replica_set, live):
+        cluster.close(COORDINATOR, segment_id, segment.replica_set[0], segment.start_offset)
+        cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
 
 
 @act("F cuts overruns")
@@ -153,7 +175,8 @@ def cut_overruns(cluster: Cluster) -> None:
 def heal(cluster: Cluster) -> None:
     """[HEA-17, HEA-27] Copy each sealed segment that lacks a replica, and list the new one."""
     metadata, live = _begin(cluster), cluster.live
-    healable = [pair for pair in sorted(metadata.segments.items()) if _is_healable(cluster, *pair)]
+    listed = () if vnodes.merged(cluster.control).migrating else sorted(metadata.segments.items())
+    healable = [pair for pair in listed if _is_healable(cluster, *pair)]
     for segment_id, dead, spare in coordinating.healing_candidates(metadata, live):
         _replace(cluster, segment_id, metadata.segments[segment_id], dead, spare)
     for segment_id, old in healable:
@@ -177,9 +200,10 @@ def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> b
     """Whether a sealed segment has lost one replica, and a live one holds all of it."""
     edge, copies = edge_of(segment), cluster.copies(segment_id)
     live = [each for each in segment.replica_set if cluster.is_up(each)]
-    if edge is None or len(live) != len(segment.replica_set) - 1:
+    wanted = cluster.setup.options.replication_factor
+    if edge is None or not len(live) + 1 == len(segment.replica_set) == wanted:
         return False
-    return any(each in copies and copies[each].end >= edge for each in live)
+    return any(each in copies and copies[each].end >= edge > copies[each].start for each in live)
 
 
 def _replace(
@@ -189,7 +213,7 @@ def _replace(
     rules, copies, start = cluster.rules, cluster.copies(segment_id), segment.start_offset
     work = Healing(segment_id, segment.replica_set, dead, spare, start, edge_of(segment) or start)
     logs = {each: copies.get(each, Log(start)) for each in filter(cluster.is_up, work.replica_set)}
-    whole = [each for each, log in logs.items() if log.end >= work.edge]
+    whole = [each for each, log in logs.items() if log.start <= start and log.end >= work.edge]
     if whole and not cluster.goes_wrong("followers", "the copying fails"):
         cluster.put("copy", segment_id, spare, rules.cut(logs[whole[0]], work.edge))
         work = replace(work, holders=(*(each for each in whole if each != dead), spare))
@@ -210,6 +234,8 @@ def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) ->
     )
     rules = cluster.rules
     found = rules.retention_expired(_begin(cluster), policy, cluster.now)
+    for segment_id in rules.orphans(vnodes.merged(cluster.control), sorted(cluster.disks)):
+        cluster.remove(segment_id, sorted(cluster.copies(segment_id)))
     chosen = [each for each in found if rules.may_expire(cluster.front, each)]
     if not cluster.surroundings.skews:  # ages mean nothing once a clock has jumped
         control = cluster.control

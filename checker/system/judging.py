@@ -1,108 +1,158 @@
-"""Lets a search judge the steps of the cluster by the invariants of harm."""
+"""Makes a space a model: its moves are the outcomes of steps, judged by the invariants of harm."""
 
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from operator import is_
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from malachi_model.checker.invariants.harm import INVARIANTS, meets_precondition
-from malachi_model.checker.search.model import Outcome, Parts, Step, StepLaw
-from malachi_model.checker.system.stepping import Judged
-from malachi_model.spec.premises import Judgement, clause_cited, in_words
+from malachi_model.checker.invariants.harm import INVARIANTS
+from malachi_model.checker.search.model import (
+    Guard,
+    Model,
+    Outcome,
+    Parts,
+    Step,
+    StepLaw,
+    Verdicts,
+)
+from malachi_model.checker.system.searching import search_of
+from malachi_model.checker.system.space import Move, Space
+from malachi_model.checker.system.stepping import Verdict
+from malachi_model.spec.premises import clause_cited, in_words
+
+_CACHE_IGNORES = ("search_of",)  # like the general search, it is no part of a model
+
+
+class Tolerance(NamedTuple):
+    """Decides which breaches are let pass."""
+
+    holes: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """Each hole, with the invariants that it is known to break."""
+
+    def hole_of(self, invariant: str, opened: frozenset[str]) -> str | None:
+        """Return the first hole that has opened and is known to break an invariant."""
+        return next((it for it, breaks in self.holes if it in opened and invariant in breaks), None)
 
 
 class Way(NamedTuple):
-    """An outcome of a step, and what clients were answered in it."""
+    """An outcome of a step, and its move."""
 
     outcome: Outcome
-    judged: Judged
-
-
-Ways = Callable[..., Sequence[Way]]
-"""Takes the values that a step reads, and returns each way in which it can end."""
+    move: Move
 
 
 class JudgedRule:
     """The rule of a step. No state keeps what clients were answered, so the rule has to tell."""
 
-    def __init__(self, ways: Ways) -> None:
-        self.ways = ways
-        self._last: tuple[Sequence[Hashable], Sequence[Way]] = ((), ())
+    def __init__(self, space: Space, step: int) -> None:
+        self.space, self.step = space, step
+        self._last: Sequence[Way] = ()
+        self._values: Sequence[Hashable] = ()
 
     def __reduce__(self) -> tuple[object, ...]:
-        """Pickle it without its memo, which changes no answer. The audit compares pickles."""
-        return JudgedRule, (self.ways,)
+        """Pickle it without its memos, which change no answer. The audit compares pickles."""
+        return tuple, ((self.space.stepper.setup, self.space.stepper.rules, self.step),)
 
     def __call__(self, *values: Hashable) -> list[Outcome]:
-        """Return the outcomes."""
-        self._last = values, told_apart(self.ways(*values))
-        return [each.outcome for each in self._last[1]]
+        """Return the outcomes. Those that read the same are numbered: a case names one by label."""
+        space, seen, ways = self.space, Counter[str](), []
+        state = space.state_of(values)
+        for move in space.moves(state, self.step):
+            label = space.label(state, move)
+            seen[label] += 1
+            label += f" (way {seen[label]})" if seen[label] > 1 else ""
+            ways.append(Way(Outcome(label, space.values_of(move[1])), move))
+        self._values, self._last = values, ways
+        return [each.outcome for each in ways]
 
-    def judged(self, step: Step, before: Parts, after: Parts) -> list[Judged]:
-        """Return what was answered on the way from one state to another."""
-        values = [before[each] for each in step.reads]
-        if not self._last[0] or not all(map(is_, values, self._last[0])):
+    def ways_from(self, values: Sequence[Hashable]) -> Sequence[Way]:
+        """Return the ways from these values, without running the rule again if it just ran."""
+        if not self._values or not all(map(is_, values, self._values)):
             self(*values)
-        written = tuple([after[each] for each in step.writes])
-        return [each.judged for each in self._last[1] if each.outcome.values == written]
-
-
-def told_apart(ways: Sequence[Way]) -> Sequence[Way]:
-    """Number the outcomes that read the same: a case names an outcome by its label alone."""
-    if len(ways) <= 1:
-        return ways
-    seen, found = Counter[str](), []
-    for way in ways:
-        label, values = way.outcome
-        seen[label] += 1
-        numbered = Way(Outcome(f"{label} (way {seen[label]})", values), way.judged)
-        found.append(way if seen[label] == 1 else numbered)
-    return found
+        return self._last
 
 
 class _Judge:
-    """Finds what was answered in an outcome. All invariants ask about one, one after the other."""
+    """Gives the verdicts of all invariants of harm on the outcomes of a step."""
 
-    def __init__(self, rules: Mapping[str, JudgedRule]) -> None:
-        self._rules = rules
-        self._after: Parts | None = None
-        self._judged: list[Judged] = []
+    def __init__(self, rules: Mapping[str, JudgedRule], tolerance: Tolerance) -> None:
+        self._rules, self._tolerance = rules, tolerance
+        self._known: dict[Verdict, Verdicts] = {}
 
     def __reduce__(self) -> tuple[object, ...]:
-        return _Judge, (self._rules,)
+        return _Judge, (self._rules, self._tolerance)
 
-    def judged(self, step: Step, before: Parts, after: Parts) -> list[Judged]:
-        if after is not self._after:
-            self._after, self._judged = after, self._rules[step.name].judged(step, before, after)
-        return self._judged
+    def of_each(self, step: Step, values: Sequence[Hashable]) -> list[Verdicts]:
+        """Return the verdicts on each outcome, in order."""
+        return [self.weighed(each.move[2]) for each in self._rules[step.name].ways_from(values)]
+
+    def weighed(self, verdict: Verdict) -> Verdicts:
+        """Return a verdict in which the breaches that belong to a hole are let pass."""
+        if verdict not in self._known:
+            holes = {
+                name: self._tolerance.hole_of(name, verdict.holes)
+                for name in sorted(verdict.broken)
+            }
+            known = tuple((name, hole) for name, hole in holes.items() if hole is not None)
+            broken = verdict.broken.difference(dict(known))
+            self._known[verdict] = Verdicts(broken, verdict.met, known)
+        return self._known[verdict]
+
+    def _between(self, step: Step, before: Parts, after: Parts) -> list[Verdicts]:
+        ways = self._rules[step.name].ways_from([before[each] for each in step.reads])
+        written = tuple(after[each] for each in step.writes)
+        return [self.weighed(each.move[2]) for each in ways if each.outcome.values == written]
 
     def holds(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
-        for each in self._judged if after is self._after else self.judged(step, before, after):
-            if name in each.broken:
-                return False
-        return True
+        """Whether an invariant holds on the way from one state to another."""
+        return not any(name in each.broken for each in self._between(step, before, after))
 
-    def speaks(self, invariant: Judgement, step: Step, before: Parts, after: Parts) -> bool:
-        for each in self._judged if after is self._after else self.judged(step, before, after):
-            if each.answers and meets_precondition(invariant, each.answers):
-                return True
-        return False
+    def speaks(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
+        """Whether its precondition is met there."""
+        return any(name in each.met for each in self._between(step, before, after))
 
 
-def invariants_of(steps: Iterable[Step]) -> tuple[StepLaw, ...]:
-    """Return the invariants of harm for steps whose rules are all a `JudgedRule`."""
-    steps = tuple(steps)
-    judge = _Judge({each.name: each.rule for each in steps if isinstance(each.rule, JudgedRule)})
-    names = frozenset(each.rule_name for each in steps)
-    return tuple(
+def model_of(
+    name: str,
+    space: Space,
+    steps: Sequence[tuple[str, str, Guard]],
+    bounds: Mapping[str, str],
+    tolerance: Tolerance,
+) -> Model:
+    """Return the model of a space. Each step is given by its name, its rule's name and a guard."""
+    parts = space.names
+    rules = {step: JudgedRule(space, at) for at, (step, _, _) in enumerate(steps)}
+    made = tuple(Step(step, rule, parts, parts, rules[step], guard) for step, rule, guard in steps)
+    judge, names = _Judge(rules, tolerance), frozenset(each.rule_name for each in made)
+    of_each = judge.of_each
+    invariants = tuple(
         StepLaw(
-            name,
+            law,
             clause_cited(invariant),
             in_words(invariant),
             names,
-            partial(judge.holds, name),
-            partial(judge.speaks, invariant),
+            partial(judge.holds, law),
+            partial(judge.speaks, law),
+            together=of_each,
         )
-        for name, invariant in INVARIANTS.items()
+        for law, invariant in INVARIANTS.items()
     )
+    initial = dict(zip(parts, space.values_of(space.first), strict=True))
+    own = _OwnSearch(space, made, judge)
+    return Model(name, initial, made, step_laws=invariants, bounds=bounds, own_search=own)
+
+
+@dataclass(frozen=True)
+class _OwnSearch:
+    """Begins the fast search of a model, unless its steps were replaced."""
+
+    space: Space
+    steps: tuple[Step, ...]
+    judge: _Judge
+
+    def __call__(self, model: Model, limits: Any) -> Any:  # noqa: ANN401 - see `Model.own_search`
+        if model.steps is not self.steps:
+            return None
+        return search_of(model, limits, self.space, self.judge.weighed)

@@ -70,6 +70,14 @@ def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
         _set(cluster, reply, {(topic, "keys"): None, (topic, "policy"): None})
 
 
+@act(r"F deletes (\w) and creates it again")
+def create_again(cluster: Cluster, topic: TopicName) -> None:
+    """Delete a topic, and then create one of the same name."""
+    end_topic(cluster, "deletes", topic)
+    if topic not in vnodes.metadata_of(cluster.control, topic).topics:
+        create(cluster, topic, None)
+
+
 @act(r"F binds (\w) to (\w+|an empty name)")
 def bind(cluster: Cluster, topic: TopicName, name: str) -> None:
     """Bind a topic to a policy, or to `nothing`."""

@@ -1,7 +1,7 @@
 """The acts of producers: a planned produce with its messages, and one that sends by itself."""
 
 from malachi_model.checker.invariants import facts
-from malachi_model.checker.invariants.happenings import Copied
+from malachi_model.checker.invariants.happenings import Copied, Promised, TurnedAway
 from malachi_model.checker.protocol.rules import Appending
 from malachi_model.checker.system.cluster import (
     TIMEOUT,
@@ -9,6 +9,7 @@ from malachi_model.checker.system.cluster import (
     act,
     arrival,
     error_of,
+    listed_in,
     message,
     values_of,
 )
@@ -46,6 +47,7 @@ def produce_and_wait(cluster: Cluster, names: str, topic: str | None) -> None:
     tried: list[tuple[Dispatch, ReplicateReply]] = []
 
     def replicate(sent: Dispatch) -> ReplicateReply:
+        cluster.report(facts.Aimed(sent.segment_id))
         tried.append((sent, _store(cluster, sent)))
         if isinstance(tried[-1][1], Appended):
             _count(cluster, sent)
@@ -57,6 +59,8 @@ def produce_and_wait(cluster: Cluster, names: str, topic: str | None) -> None:
     if not isinstance(reply, Refusal):
         _acknowledge(cluster, request.records, reply.placements)
         return
+    if isinstance(reply, Sealed) and tried:
+        _turn_away(cluster, tried[-1][0].segment_id)
     window = cluster.setup.window
     is_awaited = rules.range_awaiting_fence(cluster.front, request.topic, cluster.now, window)
     is_own = isinstance(reply, Sealed) and is_awaited is not None
@@ -78,6 +82,7 @@ def plan(cluster: Cluster, request: Request) -> None:
     for sent in reply.dispatches:
         where = place(sent.segment_id)
         cluster.detail(f"{cluster.name} sends {values_of(sent.records)} to {where}")
+        cluster.report(facts.Aimed(sent.segment_id))
         _count(cluster, sent)
         cluster.then(batch_arrives, request._replace(records=sent.records), sent)
     planned = {record for sent in reply.dispatches for record in sent.records}
@@ -117,6 +122,7 @@ def batch_is_answered(
             else:
                 _fail(cluster, request, Failed("another offset"))
         case Sealed(end):
+            _turn_away(cluster, segment_id)
             window = cluster.setup.window
             is_own = calling.is_own_fence(cluster.front, segment_id, cluster.now, window, rules)
             cluster.front = rules.forget_sealed(cluster.front, sent.range_id, segment_id, end)
@@ -127,6 +133,13 @@ def batch_is_answered(
         case _:
             cluster.front = rules.give_up(cluster.front, sent.range_id, sent.count)
             _fail(cluster, request, reply)
+
+
+def _turn_away(cluster: Cluster, segment_id: SegmentId) -> None:
+    segment = listed_in(cluster.control, segment_id)
+    if segment is not None and segment.length is not None:
+        cluster.report(facts.TurnedAway(segment_id))
+        cluster.happen(TurnedAway(segment_id))
 
 
 def _hold(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
@@ -241,6 +254,7 @@ def _acknowledge(
     cluster.say(f"{cluster.name} acknowledges {values_of(records)}")
     cluster.report(facts.Acknowledged(records, placements, cluster.is_in_fenced_copy(records[0])))
     cluster.count_copies()
+    cluster.happen(Promised(placements))
 
 
 def _fail(

@@ -4,6 +4,7 @@ from collections.abc import Collection
 from itertools import count
 
 from malachi_model.checker.invariants import facts
+from malachi_model.checker.invariants.happenings import Installed
 from malachi_model.checker.system.cluster import Cluster, act, message
 from malachi_model.checker.system.state import OTHER, TOPIC, Refresh
 from malachi_model.reference import calling, ranges, vnodes
@@ -13,7 +14,7 @@ from malachi_model.reference.store import Log
 from malachi_model.spec.commands import Command
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Offset, Sequence
+from malachi_model.spec.vocabulary import Offset, RangeId, Sequence
 
 AT_ONCE = -1
 """The number of a recovery that is answered in the step in which it begins."""
@@ -71,7 +72,9 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
             for is_kept in [any(each.read is one for one in kept)]
         ]
         tell = (cluster.tell,) if rules.is_told_again else ()
-        cluster.front = rules.install(cluster.front, _with_journal(own, journal), *tell)
+        before, read = cluster.front.view, _with_journal(own, journal)
+        cluster.front = rules.install(cluster.front, read, *tell)
+        cluster.happen(Installed(before, read.view, (*read.since, *journal), cluster.front.view))
     left = refreshes.set(name, tuple(others)) if others else refreshes.delete(name)
     cluster.remember(refreshes=left)
     cluster.report(facts.ReadEnded(number, is_installed=own.read is not None))
@@ -100,11 +103,12 @@ def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
     """Take the answers of the primaries. A range that listed no segment is seeded with 0."""
     cluster.detail(f"{cluster.name} hears where its ranges ended")
     cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
-    _seed(cluster, number, ends)
-    for range_id in ranges.active_range_ids(cluster.front, TOPIC):
-        if all(each.range_id != range_id for each, _ in ends):
-            seed = cluster.rules.seed_range_state
-            cluster.front = seed(cluster.front, range_id, Offset(0), Sequence(0))
+    listed = {each.range_id for each, _ in ends}
+    empty = [each for each in ranges.active_range_ids(cluster.front, TOPIC) if each not in listed]
+    _seed(cluster, number, ends, empty)
+    for range_id in empty:
+        seed = cluster.rules.seed_range_state
+        cluster.front = seed(cluster.front, range_id, Offset(0), Sequence(0))
 
 
 @act("F restarts")
@@ -119,15 +123,20 @@ def restart(cluster: Cluster) -> None:
         refreshes=without(callers.refreshes, name),
         recoveries=frozenset(each for each in callers.recoveries if each[0] != name),
     )
-    incarnations = cluster.surroundings.incarnations
-    cluster.surround(incarnations=incarnations.set(name, cluster.incarnation + 1))
+    cluster.reincarnate()
     start(cluster)
 
 
 def start(cluster: Cluster) -> None:
     """Open the frontend on a fresh read, and recover."""
     cluster.front = cluster.rules.restart(cluster.front, cluster.was_read(cluster.control))
-    cluster.report(facts.Restarted())
+    heads = (
+        each for each, one in vnodes.merged(cluster.control).segments.items() if one.length is None
+    )
+    unfenced = (
+        each for each in heads if not any(one.fenced for one in cluster.copies(each).values())
+    )
+    cluster.report(facts.Restarted(frozenset(unfenced)))
     _recover_at_once(cluster)
 
 
@@ -144,22 +153,24 @@ def _ends(cluster: Cluster) -> Ends:
     """[RFR-29] Return where each range ends: at its last listed edge, or as its primary says."""
     found = []
     for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
-        end = edge_of(segment)
-        for primary in filter(cluster.is_up, segment.replica_set[:1] if end is None else ()):
-            mute = f"the primary of r{segment_id.range_id.seq} is mute"
-            if not cluster.goes_wrong("recoveries", mute):
-                end = cluster.copies(segment_id).get(primary, Log(segment.start_offset)).end
+        end, asked = edge_of(segment), list(filter(cluster.is_up, segment.replica_set))
+        mute = f"the primary of r{segment_id.range_id.seq} is mute"
+        is_asked = end is None and asked and asked[0] == segment.replica_set[0]
+        if is_asked and not cluster.goes_wrong("recoveries", mute):
+            copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
+            answers = {each: copies.get(each, empty).end for each in asked}
+            end = cluster.rules.recovered_end(segment, answers)
         found.append((segment_id, end))
     return tuple(found)
 
 
-def _seed(cluster: Cluster, number: int, ends: Ends) -> None:
+def _seed(cluster: Cluster, number: int, ends: Ends, empty: Collection[RangeId] = ()) -> None:
     rules = cluster.rules
     if rules.is_recovering(cluster.front):
         cluster.front = rules.recover(cluster.front, ends)
     mute = [each.range_id for each, end in ends if end is None]
     answered = frozenset(each.range_id for each, end in ends if end is not None)
-    cluster.report(facts.RecoveryEnded(number, answered, frozenset(mute)))
+    cluster.report(facts.RecoveryEnded(number, answered.union(empty), frozenset(mute)))
     for range_id in mute:
         if range_id in cluster.front.unrecovered:
             cluster.say(f"r{range_id.seq} is unrecovered")

@@ -18,6 +18,13 @@ UNRELIABLE = (
     *("stray answers", "late commands", "duplicates"),
 )
 """The kinds of faults that a message can meet."""
+IN_OPEN = tuple(each for each in UNRELIABLE if each != "stray answers")
+"""Those of the widest open search. No caller of Malachi gives the coordinator stray answers."""
+KINDS_OF_ACTS = (
+    *("produce", "roll", "reshape", "refresh", "recover", "restart", "wait", "read", "expire"),
+    *("stop", "failover", "heal", "move", "membership", "commit", "topic"),
+)
+"""What an open script may allow. Each is a method of `choices.Situation`."""
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
 """The topic `u` lives on v1. `t` hashes above both tokens, and so goes round to v2."""
 
@@ -42,6 +49,10 @@ class Script:
     is_hard: bool = True
     """Whether a segment is refused if its replicas cannot have different racks."""
     frontends: int = 2
+    acts: int = 0
+    """If not 0, the script is open: after `first`, any so many acts may begin at any time."""
+    anytime: tuple[str, ...] = ()
+    """The kinds of acts that an open script allows; empty for all of `KINDS_OF_ACTS`."""
 
     @property
     def broker_names(self) -> tuple[Broker, ...]:
@@ -68,10 +79,14 @@ class Script:
     def in_words(self, faults: int) -> Mapping[str, str]:
         """Return the bounds, for the report."""
         size = f"at {self.roll_at} record{'' if self.roll_at == 1 else 's'}"
-        return {
-            "first": "; ".join(self.first) or "none",
+        written = {
             "together": " | ".join(map("; ".join, self.together)) or "none",
             "last": "; ".join(self.last) or "none",
+        }
+        chosen = {"acts": f"at most {self.acts}, of {', '.join(self.anytime) or 'any kind'}"}
+        return {
+            "first": "; ".join(self.first) or "none",
+            **(chosen if self.acts else written),
             "replicas": f"{self.replicas}, on {', '.join(self.broker_names)}",
             "size roll": size if self.roll_at else "none",
             "faults": f"at most {faults}, of {', '.join(self.unreliable)}" if faults else "none",

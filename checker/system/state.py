@@ -37,6 +37,8 @@ POLICIES = Map(
 """The policies that are defined. No broker has a zone."""
 RECORD_SIZE = 52
 """The bytes of a record such as `a0` (PRD-1)."""
+STALE = -1
+"""The incarnation of a message whose frontend has restarted since."""
 SHARED = ("control", "disks", "surroundings", "callers")
 """The parts of a state that follow the frontends. The observer's `history` follows them."""
 
@@ -170,6 +172,8 @@ class Setup:
     first_offset: int = 0
     most_pages: int = 40
     """A consumer that needs more pages than this is taken to read for ever."""
+    holes: frozenset[str] | None = None
+    """The holes whose opening is reported; None for all."""
 
     @property
     def names(self) -> tuple[str, ...]:

@@ -1,40 +1,60 @@
 """Runs steps of the cluster, and remembers them.
 
 A step has two halves. First its tasks change the cluster and report facts; then the observer takes
-the facts. A task is remembered by the parts that it really read, and the observer by its notes and
-the facts, so most steps of a search are looked up and not run.
+the facts. Each half is remembered by the values that it really read, so most steps of a search are
+looked up and not run.
+
+The classes here exist once for each value, and are compared by identity.
 """
 
-from collections.abc import Hashable
-from typing import Any, NamedTuple, TypeVar
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import dataclass, field, fields
+from typing import Any, NamedTuple
 from weakref import WeakSet
 
-from malachi_model.checker.invariants.facts import Fact
-from malachi_model.checker.invariants.harm import broken_by
-from malachi_model.checker.invariants.observer import (
+from malachi_model.checker.invariants.facts import Acting, Fact
+from malachi_model.checker.invariants.harm import verdicts_on
+from malachi_model.checker.invariants.notes import (
+    OF_EXPOSURE,
+    OF_HISTORY,
     Configuration,
     History,
     first_history,
-    observe,
+    flattened,
+    history_of,
 )
+from malachi_model.checker.invariants.observer import Observer, observe
 from malachi_model.checker.protocol.rules import NOW, Rules
-from malachi_model.checker.system.cluster import Cluster
-from malachi_model.checker.system.state import BITS, POLICIES, Callers, Setup, Surroundings, Task
+from malachi_model.checker.system.cluster import CALLERS, SURROUNDINGS, Cluster
+from malachi_model.checker.system.memos import (
+    Changes,
+    Fields,
+    Reads,
+    Tree,
+    Values,
+    changed,
+    recalled,
+)
+from malachi_model.checker.system.state import (
+    BITS,
+    POLICIES,
+    STALE,
+    Callers,
+    Setup,
+    Surroundings,
+    Task,
+)
 from malachi_model.reference import refreshing, vnodes
 from malachi_model.reference.frontend import Frontend
-from malachi_model.spec.answers import Answer
 from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
 
-Value = TypeVar("Value", bound=Hashable)
 Parts = tuple[Any, ...]
 """The values of `Setup.names`, in that order."""
 
-_CACHE_IGNORES = ("id", "STEPPERS")  # the keys of memos, and the list of them
+_CACHE_IGNORES = ("STEPPERS",)  # the list of memos
 
 UNMET = "that fault does not come about"
-MOST_KEPT = 2_000_000
-"""With more remembered steps than this, all are forgotten."""
 
 
 def configuration_of(setup: Setup) -> Configuration:
@@ -52,42 +72,163 @@ def first_parts(setup: Setup) -> Parts:
     return (*fronts, view, Map(), Surroundings(), Callers(), history)
 
 
-class Performed(NamedTuple):
-    """What one task did to the cluster."""
+@dataclass(slots=True, eq=False)
+class Told:
+    """The facts of a step, without its phrases."""
 
-    changes: tuple[tuple[int, Hashable], ...]
-    """The place and the new value of each part that changed."""
-    following: tuple[Task, ...]
-    late: tuple[Task, ...]
     facts: tuple[Fact, ...]
-    chances: int
-    possible: tuple[str, ...]
-    scripted: tuple[str, ...]
-    """The faults that the script asked for, and that have not happened yet."""
+    is_wrong: bool
+    tree: Tree = field(default_factory=dict)
+    """What the observer has made of them: changes, and the names for a `Verdict`."""
 
 
-class Judged(NamedTuple):
-    """What the observer made of the facts of a step."""
+@dataclass(slots=True, eq=False)
+class Sent:
+    """What a step leaves to be done."""
 
-    history: History
-    answers: tuple[Answer, ...]
-    broken: frozenset[str]
-    """The names of the invariants of harm that the answers break."""
-    phrases: str
-
-
-class Stepped(NamedTuple):
-    """One way in which a step ends."""
-
-    label: str
-    parts: Parts
     following: tuple[Task, ...]
     late: tuple[Task, ...]
-    judged: Judged
+    """Messages that nobody waits for."""
+    restarted: tuple[str, ...] = ()
+    """The frontends that have restarted. A search does not count how often: see `outdated`."""
+
+    def outdated(self, tasks: tuple[Task, ...]) -> tuple[Task, ...]:
+        """Return earlier tasks, with a mark on each message whose frontend has restarted now."""
+        return (
+            tuple(
+                each._replace(incarnation=STALE)
+                if each.incarnation == 0 and each.front in self.restarted
+                else each
+                for each in tasks
+            )
+            if self.restarted
+            else tasks
+        )
+
+
+@dataclass(slots=True, eq=False)
+class Done:
+    """What one task did, or a whole act with all its messages."""
+
+    changes: Changes
+    sent: Sent
+    told: Told
+    facts: tuple[Fact, ...]
+    """With the phrases."""
     chances: int
     """How often something could have gone wrong."""
     possible: tuple[str, ...]
     """The faults that a script could ask for."""
+    scripted: tuple[str, ...]
+    """The faults that the script asked for, and that have not happened."""
+
+
+@dataclass(slots=True, eq=False)
+class Work:
+    """A task, to be done either without a fault or with each fault that it can meet."""
+
+    task: Task
+    is_faulty: bool
+
+
+@dataclass(slots=True, eq=False)
+class Node:
+    """The cluster in one state, without the observer's notes."""
+
+    numbers: tuple[int, ...]
+    """The numbers of its values: `OF_SURROUNDINGS`, `OF_CALLERS`, then the other parts."""
+    effects: dict[Work, tuple[tuple["Node", Done], ...]] = field(default_factory=dict)
+
+
+@dataclass(slots=True, eq=False)
+class Verdict:
+    """What the invariants of harm say of the answers in one step, by their names."""
+
+    broken: frozenset[str]
+    met: frozenset[str]
+    """Those whose precondition is met."""
+    holes: frozenset[str]
+    """If one is broken, the holes that have opened in the run."""
+
+
+@dataclass(slots=True, eq=False)
+class Notes:
+    """The observer's notes in one state."""
+
+    numbers: tuple[int, ...]
+    """The numbers of the values of the flattened history."""
+    after: dict[Told, tuple["Notes", Verdict]] = field(default_factory=dict)
+
+
+class _Call(NamedTuple):
+    """A task, with the faults that it is to meet."""
+
+    task: Task
+    is_whole: bool
+    fault_at: int | None
+    scripted: tuple[str, ...]
+
+
+def _places(names: Iterable[str], first: int) -> dict[str, int]:
+    return {name: at for at, name in enumerate(names, first)}
+
+
+OF_SURROUNDINGS = _places((each.name for each in fields(Surroundings)), 0)
+OF_CALLERS = _places((each.name for each in fields(Callers)), len(OF_SURROUNDINGS))
+FIELDS = len(OF_SURROUNDINGS) + len(OF_CALLERS)
+PLANE, COPIES, DOWN = -2, -1, OF_SURROUNDINGS["down"]
+"""The places of the control plane, the disks, and the brokers that are down, in a node."""
+HOLES = OF_HISTORY.index("holes")
+
+
+class _Parts(dict[int, Any]):
+    """The parts of a cluster, each of which is read when it is first asked for."""
+
+    __slots__ = ("reads",)
+    reads: Reads
+
+    def __missing__(self, at: int) -> Any:  # noqa: ANN401 - of any part
+        if at in {SURROUNDINGS, CALLERS}:
+            value = Fields(self.reads, OF_SURROUNDINGS if at == SURROUNDINGS else OF_CALLERS)
+        else:
+            value = self.reads.read(self.place(at))
+        self[at] = value
+        return value
+
+    def place(self, at: int) -> int:
+        """Return the place of a part in a node."""
+        return FIELDS + at if at >= 0 else len(self.reads.numbers) + at - SURROUNDINGS
+
+    def changes(self) -> Changes:
+        """Return what has changed."""
+        touched: list[tuple[int, Hashable]] = []
+        for at, value in self.items():
+            touched += value.touched() if type(value) is Fields else [(self.place(at), value)]
+        return self.reads.changes(touched)
+
+
+class _Watched(Cluster):
+    """A cluster that notes what a task reads. Surroundings and callers count field by field."""
+
+    restarted: tuple[str, ...] = ()
+
+    def __init__(self, stepper: "Stepper", reads: Reads) -> None:
+        super().__init__(stepper.setup, stepper.rules, ())
+        self.watched = _Parts()
+        self.watched.reads, self.parts = reads, self.watched  # type: ignore[assignment]
+
+    @property
+    def incarnation(self) -> int:
+        return 0
+
+    def reincarnate(self) -> None:
+        self.restarted = (self.name,)
+
+    def surround(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+        vars(self.surroundings).update(changes)
+
+    def remember(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
+        vars(self.callers).update(changes)
 
 
 class Stepper:
@@ -95,115 +236,233 @@ class Stepper:
 
     def __init__(self, setup: Setup, rules: Rules) -> None:
         self.setup, self.rules = setup, rules
+        self.values = Values()
+        self.runs = 0
+        """How many tasks were really run."""
         self._configuration = configuration_of(setup)
-        self._values: dict[Hashable, Any] = {}
-        """One object for each value, so that values can be told apart by identity."""
-        self._alive: list[object] = []
-        """Objects whose identity is part of a key below."""
-        self._performed: dict[Hashable, Any] = {}
-        """A tree for each task. A node is the place of the part that the task reads next, and its
-        children by the identity of that part's value. A leaf is a `Performed`."""
-        self._judged: dict[Hashable, Judged] = {}
+        self._of_history = _places(OF_HISTORY, 0)
+        self._of_exposures = {
+            name: _places(OF_EXPOSURE, len(OF_HISTORY) + at * len(OF_EXPOSURE))
+            for at, name in enumerate(sorted(setup.frontends))
+        }
+        self._nodes: dict[tuple[int, ...], Node] = {}
+        self._notes: dict[tuple[int, ...], Notes] = {}
+        self._kept: dict[tuple[Any, ...], Any] = {}
+        """The one object for each class and its arguments."""
+        self._trees: dict[_Call, Tree] = {}
+        self._calls: dict[Hashable, tuple[_Call, Tree]] = {}
+        self._made: dict[Node | Notes, Any] = {}
+        """The values that nodes and notes stand for, where somebody has asked."""
+        self._wholes: dict[tuple[Done, ...], Done] = {}
+        self._phrases: dict[tuple[Notes, Done], str] = {}
         STEPPERS.add(self)
 
-    def __reduce__(self) -> tuple[object, ...]:
-        """Pickle it without its memos, whose keys are identities in this process."""
-        return Stepper, (self.setup, self.rules)
-
     def forget(self) -> None:
-        """Forget every step."""
-        self._values, self._alive, self._performed, self._judged = {}, [], {}, {}
+        """Forget every step, so that the rules are run again."""
+        for memo in (self._trees, self._calls, self._wholes):
+            memo.clear()
+        for node in self._nodes.values():
+            node.effects.clear()
 
-    def shared(self, value: Value) -> Value:
-        """Return the one object that stands for all equal values."""
-        found: Value = self._values.setdefault(value, value)
-        return found
+    # One object for each value
 
-    def step(self, task: Task, parts: Parts, fault_at: int | None = None) -> Stepped:
-        """Do a task, and all its messages too if it is whole. `fault_at` picks a fault, from 1."""
-        if len(self._alive) > MOST_KEPT:
-            self.forget()
-        now, is_whole = list(parts), task.is_whole
-        scripted = tuple(task.fault.split(" and ")) if task.fault else ()
-        pending, done, chances = [task], list[Performed](), 0
-        while pending:
-            next_task = pending.pop()
-            one = self._perform(next_task, now, is_whole, None, scripted)
-            if fault_at is not None and chances < fault_at <= chances + one.chances:
-                one = self._perform(next_task, now, is_whole, fault_at - chances, scripted)
-                fault_at = None
-            for place, value in one.changes:
-                now[place] = value
-            done.append(one)
-            chances, scripted = chances + one.chances, one.scripted
-            if is_whole:
-                pending += one.following[::-1]
-        judged = self._judge(now[-1], done, task.is_wrong)
-        now[-1], said = judged.history, judged.phrases
-        if scripted:
-            said = f"{said}; {UNMET}" if said else UNMET
-        label = f"{task.words}: {said}" if task.words and said else task.words or said
-        if not is_whole:
-            return Stepped(
-                label, tuple(now), one.following, one.late, judged, chances, one.possible
-            )
-        late = tuple([each for one in done for each in one.late])
-        possible = tuple([each for one in done for each in one.possible]) if scripted else ()
-        return Stepped(label, tuple(now), (), late, judged, chances, possible)
+    def node_of(self, parts: Sequence[Any]) -> Node:
+        """Return the node with the values of all parts but the history."""
+        around = [getattr(parts[SURROUNDINGS], name) for name in OF_SURROUNDINGS]
+        callers = [getattr(parts[CALLERS], name) for name in OF_CALLERS]
+        return self._node(self.values.numbers((*around, *callers, *parts[:SURROUNDINGS])))
 
-    def _perform(
-        self,
-        task: Task,
-        parts: list[Any],
-        is_whole: bool,
-        fault_at: int | None,
-        scripted: tuple[str, ...],
-    ) -> Performed:
-        key = (id(task), is_whole, fault_at, scripted)
-        node = self._performed.get(key)
-        while type(node) is list:
-            node = node[1].get(id(parts[node[0]]))
-        if node is not None:
-            return node  # type: ignore[no-any-return]
-        cluster = Cluster(self.setup, self.rules, parts[:-1])
-        cluster.is_whole, cluster.fault_at, cluster.scripted = is_whole, fault_at, list(scripted)
-        cluster.perform(task)
-        places, shared = [each % len(cluster.parts) for each in cluster.read], self.shared
-        found = Performed(
-            tuple(
-                (at, shared(cluster.parts[at]))
-                for at in places
-                if cluster.parts[at] is not parts[at]
-            ),
-            tuple(map(shared, cluster.following)),
-            tuple(map(shared, cluster.late)),
-            shared(tuple(cluster.facts)),
-            cluster.chances,
-            tuple(cluster.possible),
-            tuple(cluster.scripted),
-        )
-        self._alive.append((task, *(parts[at] for at in places)))
-        children: dict[Hashable, Any] = self._performed
-        edge: Hashable = key
-        for at in places:
-            children, edge = children.setdefault(edge, [at, {}])[1], id(parts[at])
-        children[edge] = found
-        return found
+    def parts_of(self, node: Node) -> Parts:
+        """Return the values of a node's parts."""
+        if node not in self._made:
+            held, split = [self.values[each] for each in node.numbers], len(OF_SURROUNDINGS)
+            around, callers = Surroundings(*held[:split]), Callers(*held[split:FIELDS])
+            self._made[node] = (*held[FIELDS:], around, callers)
+        return self._made[node]  # type: ignore[no-any-return]
 
-    def _judge(self, history: History, done: list[Performed], is_wrong: bool) -> Judged:
-        key = (id(history), is_wrong, *[id(each.facts) for each in done])
-        found = self._judged.get(key)
+    def notes_of(self, history: History) -> Notes:
+        """Return the notes with a history."""
+        return self._noted(self.values.numbers(flattened(history)))
+
+    def history_of(self, notes: Notes) -> History:
+        """Return the history that some notes stand for."""
+        if notes not in self._made:
+            held = [self.values[each] for each in notes.numbers]
+            self._made[notes] = history_of(held, self.setup.frontends)
+        return self._made[notes]  # type: ignore[no-any-return]
+
+    def _node(self, numbers: tuple[int, ...]) -> Node:
+        return self._nodes.get(numbers) or self._nodes.setdefault(numbers, Node(numbers))
+
+    def _noted(self, numbers: tuple[int, ...]) -> Notes:
+        return self._notes.get(numbers) or self._notes.setdefault(numbers, Notes(numbers))
+
+    def work(self, task: Task, *, is_faulty: bool = False) -> Work:
+        """Return the work of a task."""
+        return self._one(Work, task, is_faulty)  # type: ignore[no-any-return]
+
+    def verdict(self, broken: frozenset[str], met: frozenset[str], notes: Notes) -> Verdict:
+        """Return the verdict of a step that leads to these notes."""
+        holes = self.values[notes.numbers[HOLES]] if broken else frozenset()
+        return self._one(Verdict, broken, met, holes)  # type: ignore[no-any-return]
+
+    def _one(self, kind: type, *given: Hashable) -> Any:  # noqa: ANN401 - of that kind
+        key = (kind, *given)
+        return self._kept.get(key) or self._kept.setdefault(key, kind(*given))
+
+    # The cluster
+
+    def effects(self, node: Node, work: Work) -> tuple[tuple[Node, Done], ...]:
+        """Return each way in which some work can end: the next node, and what was done."""
+        found = node.effects.get(work)
         if found is None:
-            facts = [fact for each in done for fact in each.facts]
-            after, answers, phrases = observe(
-                self._configuration, history, facts, is_wrong=is_wrong
-            )
-            after = history if after is history else self.shared(after)
-            found = self._judged[key] = Judged(
-                after, answers, broken_by(answers), "; ".join(phrases)
-            )
-            self._alive.append(history)
+            if work.is_faulty:
+                ((_, plain),) = self.effects(node, self._plain(work))
+                found = tuple([self._step(node, work, at + 1) for at in range(plain.chances)])
+            else:
+                found = (self._step(node, work, None),)
+            node.effects[work] = found
         return found
+
+    def _plain(self, work: Work) -> Work:
+        key = (work,)
+        return self._kept.get(key) or self._kept.setdefault(key, self.work(work.task))  # type: ignore[no-any-return]
+
+    def _step(self, node: Node, work: Work, fault_at: int | None) -> tuple[Node, Done]:
+        """Do a task, and all its messages too if it is whole. `fault_at` picks a fault, from 1."""
+        task, now = work.task, list(node.numbers)
+        scripted = tuple(task.fault.split(" and ")) if task.fault else ()
+        if not task.is_whole:
+            done = self._perform(self._tree(work, 0, fault_at, scripted), now)
+        else:
+            done = self._whole(work, now, fault_at, scripted)
+        for place, number in done.changes:
+            now[place] = number
+        return self._node(tuple(now)), done
+
+    def _whole(
+        self, work: Work, now: list[int], fault_at: int | None, scripted: tuple[str, ...]
+    ) -> Done:
+        pending: list[tuple[Work | Sent, int]] = [(work, 0)]
+        pieces: list[Done] = []
+        while pending:
+            source, place = pending.pop()
+            one = self._perform(self._tree(source, place, None, scripted), now)
+            if fault_at is not None and 0 < fault_at <= one.chances:
+                one = self._perform(self._tree(source, place, fault_at, scripted), now)
+                fault_at = None
+            elif fault_at is not None:
+                fault_at -= one.chances
+            for at, number in one.changes:
+                now[at] = number
+            pieces.append(one)
+            scripted, sent = one.scripted, one.sent
+            if sent.following:
+                pending += [(sent, at) for at in range(len(sent.following) - 1, -1, -1)]
+        key = (*pieces,)
+        return self._wholes.get(key) or self._wholes.setdefault(key, self._joined(pieces))
+
+    def _joined(self, pieces: list[Done]) -> Done:
+        """Return the tasks of a whole act as one. Its changes have been made already."""
+        facts = tuple([fact for each in pieces for fact in each.facts])
+        late = tuple([task for each in pieces for task in each.sent.late])
+        key = (Told, *[each.told for each in pieces])
+        told = self._kept.get(key) or self._kept.setdefault(
+            key, self._told(facts, is_wrong=pieces[0].told.is_wrong)
+        )
+        return Done(
+            (),
+            self._one(Sent, (), late, pieces[0].sent.restarted),
+            told,
+            facts,
+            sum([each.chances for each in pieces]),
+            tuple([one for each in pieces for one in each.possible]) if pieces[-1].scripted else (),
+            pieces[-1].scripted,
+        )
+
+    def _tree(
+        self, source: Work | Sent, place: int, fault_at: int | None, scripted: tuple[str, ...]
+    ) -> tuple[_Call, Tree]:
+        """Return a call and its tree. The task is a work's, or one that was sent."""
+        key = (source, place, fault_at, scripted)
+        found = self._calls.get(key)
+        if found is None:
+            if isinstance(source, Work):
+                call = _Call(source.task, source.task.is_whole, fault_at, scripted)
+            else:
+                call = _Call(source.following[place], True, fault_at, scripted)
+            found = self._calls[key] = call, self._trees.setdefault(call, {})
+        return found
+
+    def _perform(self, called: tuple[_Call, Tree], numbers: list[int]) -> Done:
+        done: Done | None = recalled(called[1], numbers)
+        if done is None:
+            reads = Reads(self.values, numbers)
+            done = reads.remember(called[1], self._run(called[0], reads))
+        return done
+
+    def _run(self, call: _Call, reads: Reads) -> Done:
+        self.runs += 1
+        cluster = _Watched(self, reads)
+        cluster.is_whole, cluster.fault_at = call.is_whole, call.fault_at
+        cluster.scripted = list(call.scripted)
+        cluster.perform(call.task)
+        sent = self._one(Sent, (*cluster.following,), (*cluster.late,), cluster.restarted)
+        told = self._told(cluster.facts, is_wrong=call.task.is_wrong)
+        possible = tuple(cluster.possible) if call.scripted else ()
+        left = tuple(cluster.scripted)
+        return Done(
+            cluster.watched.changes(),
+            sent,
+            told,
+            (*cluster.facts,),
+            cluster.chances,
+            possible,
+            left,
+        )
+
+    def _told(self, facts: Iterable[Fact], *, is_wrong: bool) -> Told:
+        kept = [each for each in facts if type(each) is not str]
+        while kept and type(kept[-1]) is Acting:
+            kept.pop()
+        return self._one(Told, tuple(kept), is_wrong)  # type: ignore[no-any-return]
+
+    # The observer
+
+    def judged(self, notes: Notes, told: Told) -> tuple[Notes, Verdict]:
+        """Return the notes after some facts, and the verdict on what clients were answered."""
+        found = notes.after.get(told)
+        if found is None:
+            changes, broken, met, plain = recalled(told.tree, notes.numbers) or self._observe(
+                notes, told
+            )
+            after = self._noted(changed(notes.numbers, changes)) if changes else notes
+            verdict = self.verdict(broken, met, after) if broken else plain
+            found = notes.after[told] = after, verdict
+        return found
+
+    def _observe(self, notes: Notes, told: Told) -> tuple[Any, ...]:
+        self.runs += 1
+        reads = Reads(self.values, notes.numbers)
+        history = Fields(reads, self._of_history)
+        exposures = {name: Fields(reads, places) for name, places in self._of_exposures.items()}
+        observer = Observer(self._configuration, history, exposures, is_wrong=told.is_wrong)
+        observer.take(told.facts)
+        touched = [pair for each in (history, *exposures.values()) for pair in each.touched()]
+        broken, met = verdicts_on(observer.answers)
+        plain = self.verdict(frozenset(), met, notes)
+        return reads.remember(told.tree, (reads.changes(touched), broken, plain.met, plain))
+
+    def label(self, task: Task, notes: Notes, done: Done) -> str:
+        """Return what the reader of a trace is told of a step."""
+        said = self._phrases.get((notes, done))
+        if said is None:
+            observed = observe(
+                self._configuration, self.history_of(notes), done.facts, is_wrong=False
+            )
+            said = "; ".join((*observed.phrases, UNMET) if done.scripted else observed.phrases)
+            self._phrases[notes, done] = said
+        return f"{task.words}: {said}" if task.words and said else task.words or said
 
 
 STEPPERS: WeakSet[Stepper] = WeakSet()

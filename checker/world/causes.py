@@ -1,10 +1,12 @@
 """The findings by their causes, and those that rest on a broken promise: see `causes.toml`."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 from malachi_model.checker.inputs import shipped_toml
+from malachi_model.checker.protocol.repairs import REPAIRS, with_needs
+from malachi_model.spec.clauses import sentence_of
 
 Likelihood = Literal["likely", "possible", "unlikely", "not in production"]
 FOREMOST = 5
@@ -27,8 +29,12 @@ class Cause:
     likelihood: Likelihood
     because: str
     closed_by: str
+    """The clauses of its repairs, in one paragraph."""
     variants: Mapping[str, str]
     """By the name of a finding, what is particular to it."""
+    repairs: tuple[str, ...] = ()
+    breaks: tuple[str, ...] = ()
+    """The invariants of harm that it is known to break."""
 
     @property
     def facts(self) -> Mapping[str, str]:
@@ -37,12 +43,25 @@ class Cause:
             "What happens": self.way,
             "A user sees": self.seen_as,
             "How likely": f"{self.likelihood.capitalize()}: {self.because}.",
-            "What closes it": self.closed_by,
+            "The repair": self.closed_by,
         }
 
 
+def repair_in_words(name: str) -> str:
+    """Return the clause of a repair, with the repairs without which it is not safe."""
+    repair = REPAIRS[name]
+    needs = " and ".join(each for each in with_needs([name]) if each != name)
+    said = f"{name} ({repair.clause}): {sentence_of(repair.clause)}"
+    return f"{said} Adopt it only with {needs}." if needs else said
+
+
+def _cause(entry: dict[str, Any]) -> Cause:
+    lists = {key: tuple(entry[key]) for key in ("repairs", "breaks")}
+    return Cause(closed_by=" ".join(map(repair_in_words, entry["repairs"])), **(entry | lists))
+
+
 _LISTED = shipped_toml("malachi_model.checker.world", "causes.toml")
-CAUSES: tuple[Cause, ...] = tuple(Cause(**entry) for entry in _LISTED["cause"])
+CAUSES: tuple[Cause, ...] = tuple(map(_cause, _LISTED["cause"]))
 """The most important first."""
 ASSUMED: Mapping[str, str] = _LISTED["assumed"]
 """By the name of a finding that needs a broken promise, the name of that assumption."""
@@ -51,3 +70,8 @@ ASSUMED: Mapping[str, str] = _LISTED["assumed"]
 def cause_of(finding: str) -> Cause | None:
     """The cause of a finding; none where it rests on a broken assumption."""
     return next((cause for cause in CAUSES if finding in cause.variants), None)
+
+
+def breaches_of(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return those of some names that are holes, each with the invariants that it breaks."""
+    return tuple((each.name, each.breaks) for each in CAUSES if each.name in holes)

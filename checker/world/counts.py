@@ -19,8 +19,10 @@ PATH = Path(__file__).resolve().parent / "counts.txt"
 HEADING = """\
 # Written by `malachi-model check --record`. Under each invariant, a line for each default scope:
 # the cases judged, those that meet the precondition, and the known findings that occur.
-# `512+` is where the search stops counting; `-` is not counted.
+# `512+` is where the search stops counting; `-` is not counted. Under each hole, how many steps
+# break an invariant and are let pass as that hole's.
 """
+HOLE = "hole "
 MOST_SHOWN = 3
 """The number of invariants that one message names."""
 
@@ -34,6 +36,8 @@ class Counts(NamedTuple):
 
     def __str__(self) -> str:
         but_for = f", but for {' '.join(self.findings)}" if self.findings else ""
+        if not self.met:
+            return f"{self.judged} breaches"
         return f"{self.judged} cases, {self.met} with the precondition{but_for}"
 
 
@@ -42,6 +46,12 @@ def counts_of(law: LawReport) -> Counts:
     judged = "-" if law.cases is None else str(law.cases)
     met = "-" if law.met is None else f"{law.met}{'' if law.is_all else '+'}"
     return Counts(judged, met, law.but_for)
+
+
+def counts_in(report: Report) -> dict[str, Counts]:
+    """Return the counts of each invariant, and of each hole that occurs."""
+    holes = {f"{HOLE}{name}": Counts(str(times), "", ()) for name, times in report.known}
+    return {law.name: counts_of(law) for law in report.laws} | holes
 
 
 @cache
@@ -56,6 +66,10 @@ def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
                 pass
             case [name] if name.isidentifier():
                 invariant = name
+            case ["hole", name]:
+                invariant = f"{HOLE}{name}"
+            case [scope, times] if invariant.startswith(HOLE):
+                found.setdefault(scope, {})[invariant] = Counts(times, "", ())
             case [scope, judged, met, *findings] if invariant:
                 found.setdefault(scope, {})[invariant] = Counts(judged, met, tuple(findings))
             case _:
@@ -81,8 +95,16 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
     if not is_counted(scope, report):
         return None
     old = recorded_counts().get(scope.name, {})
-    old = {name: each for name, each in old.items() if name not in scope.without}
-    new = {law.name: counts_of(law) for law in report.laws}
+    new = counts_in(report)
+    if scope.without:  # fewer invariants, and so fewer breaches
+        old, new = (
+            {
+                name: one
+                for name, one in each.items()
+                if name not in scope.without and not name.startswith(HOLE)
+            }
+            for each in (old, new)
+        )
     lost = dict(_lost(old, new))
     moved = [] if is_resized else [text for name, text in _moved(old, new) if name not in lost]
     found = [*lost.values(), *moved]
@@ -95,7 +117,9 @@ def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | No
 
 def _lost(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tuple[str, str]]:
     for name, was in old.items():
-        if name not in new or new[name].judged == "0" != was.judged:
+        if name.startswith(HOLE):
+            yield from () if name in new else [(name, f"{name} no longer shows")]
+        elif name not in new or new[name].judged == "0" != was.judged:
             yield name, f"{name} is no longer judged"
         elif new[name].met == "0" != was.met:
             yield name, f"the precondition of {name} is no longer met"
@@ -115,11 +139,13 @@ def record_counts(scope: Scope, report: Report) -> None:
         return
     record = dict(recorded_counts())
     kept = {name: one for name, one in record.get(scope.name, {}).items() if name in scope.without}
-    record[scope.name] = kept | {law.name: counts_of(law) for law in report.laws}
+    record[scope.name] = kept | counts_in(report)
     rows: dict[str, list[str]] = {}
     for name in (each.name for each in SCOPES if each.level is Level.QUICK):
         for invariant, (judged, met, findings) in record.get(name, {}).items():
-            rows.setdefault(invariant, []).append(" ".join((f"  {name}", judged, met, *findings)))
+            rows.setdefault(invariant, []).append(
+                " ".join((f"  {name}", judged, met, *findings)).rstrip()
+            )
     lines = (line for invariant in sorted(rows) for line in ("", invariant, *rows[invariant]))
     write_file(PATH, HEADING + "".join(f"{line}\n" for line in lines))
     recorded_counts.cache_clear()

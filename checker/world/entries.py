@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.inputs import UnreadableError, read_text, read_toml
-from malachi_model.checker.system.settings import UNRELIABLE, Script
+from malachi_model.checker.system.settings import KINDS_OF_ACTS, UNRELIABLE, Script
 from malachi_model.checker.wording import MistakeError, unknown
 from malachi_model.checker.world.behaviours.parts import Left, Troubles
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, World
@@ -22,6 +22,7 @@ KEYS: Table = {
     "level": "",
     "size": [0],
     "findings": [""],
+    "refused_by": "",
     "idle": [""],
     "world": {},
     "needs": {},
@@ -35,6 +36,7 @@ OF_A_SCRIPT: Table = {
     "together": [[""]],
     "last": [""],
     "unreliable": [""],
+    "anytime": [""],
 }
 OF_LEFT: Table = {
     **{each.name: each.default for each in fields(Left)},
@@ -58,6 +60,8 @@ OF_A_WORLD: Table = {
     "reshapes": [[0]],
 }
 """The settings that TOML can say. A tuple stands for any of its types."""
+MOST_IN_OPEN = 3
+"""The open search has names for the records of so many frontends."""
 TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", list: "list"}
 
 
@@ -143,6 +147,20 @@ def _of_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
             yield key, f"`{key}` has to be from 1 to {most}"
     if script.brokers <= script.replicas // 2:
         yield "replicas", f"{script.replicas} replicas never have a majority: set more `brokers`"
+    yield from _of_open_script(script) if script.acts else _of_written_script(script, faults)
+
+
+def _of_open_script(script: Script) -> Iterator[tuple[str, str]]:
+    yield from _unknown("kind of act", script.anytime, KINDS_OF_ACTS)
+    if script.together or script.last != Script().last:
+        yield "acts", "an open script has `first` alone: take out `together` and `last`"
+    if script.frontends > MOST_IN_OPEN:
+        yield "frontends", f"an open script has at most {MOST_IN_OPEN} frontends"
+
+
+def _of_written_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
+    if script.anytime:
+        yield "anytime", "`anytime` is for an open script: say how many may begin, as in `acts = 3`"
     if faults and not (script.unreliable and any(script.together)):
         yield "faults", "no fault can happen: that takes `unreliable`, and acts in `together`"
     if script.unreliable and faults is None:

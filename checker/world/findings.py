@@ -38,7 +38,10 @@ class Fallen:
 
 @dataclass(frozen=True, slots=True)
 class Remedy:
-    """The smallest rule that closes a finding: an overlay on the reference, off by default."""
+    """An experiment: the smallest rule that closes one finding in its scope.
+
+    It confirms the finding's cause. Remedies conflict with each other; repairs do not.
+    """
 
     rule: str
     """The rule, in a sentence."""
@@ -154,16 +157,18 @@ def called_alone(rule: Callable[..., Any]) -> Callable[..., Any]:
 
 def finding_of(entry: dict[str, Any]) -> Finding:
     """A finding as it stands in the list."""
-    remedy, law = entry.pop("remedy"), entry["law"]
+    remedy, law = entry.pop("remedy", None), entry["law"]
     mode = entry.setdefault("mode", mode_of(entry["scope"]))
     without = partial(whole, law, mode, functions_of(entry.pop("with", {})), {})
+    finding = Finding(**listed(entry), build=lambda: judged_by(without(entry["scope"]), {law}))
+    if remedy is None:
+        return finding
     functions, bounds = functions_of(remedy.pop("functions", {})), remedy.pop("bounds", {})
     gives_up, leaves = (
         tuple(Fallen(**each) for each in remedy.pop(name, ())) for name in ("gives_up", "leaves")
     )
-    return Finding(
-        **listed(entry),
-        build=lambda: judged_by(without(entry["scope"]), {law}),
+    return replace(
+        finding,
         remedy=Remedy(
             **listed(remedy),
             gives_up=gives_up,

@@ -9,7 +9,7 @@ from malachi_model.checker.invariants.bindings import all_invariants
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.world.behaviours.worlds import is_scripted
+from malachi_model.checker.world.behaviours.worlds import is_written
 from malachi_model.checker.world.defects import FAULTS
 from malachi_model.checker.world.kinds import Level
 from malachi_model.checker.world.scopes import SCOPES
@@ -20,9 +20,9 @@ HARMS = frozenset(name for name, law in all_invariants().items() if law.__module
 """The names of the invariants of harm."""
 
 CLIENT_SCOPES = tuple(
-    each.name for each in SCOPES if each.level is Level.QUICK and is_scripted(each.name)
+    each.name for each in SCOPES if each.level is Level.QUICK and is_written(each.name)
 )
-"""The default scopes with clients."""
+"""The default scopes that are written scripts."""
 
 
 @cache

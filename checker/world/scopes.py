@@ -1,18 +1,22 @@
 """The worlds we search, and the exact size that each is known to have: see `scopes.toml`."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 
 from malachi_model.checker.search.model import Parts
+from malachi_model.checker.system.settings import KINDS_OF_ACTS
 from malachi_model.checker.wording import unknown
 from malachi_model.checker.world.behaviours.settings import World
 from malachi_model.checker.world.behaviours.worlds import (
+    is_scripted,
     listed,
+    listed_as,
     mode_of,
     model_of_scope,
     parsed,
+    with_repairs,
     world_named,
 )
 from malachi_model.checker.world.entries import mistake
@@ -166,9 +170,31 @@ def settings_of(base: str) -> tuple[str, ...]:
     return tuple(each for each in found if each is not None)
 
 
+def _settings_of_script(base: str) -> str:
+    settings = "faults=N, repairs=NAME+NAME, without=NAME after -repaired"
+    if scope_named(f"{base}:acts=1") is not None:
+        settings += f", acts=N, kinds=all or some of kinds={'+'.join(KINDS_OF_ACTS)}"
+    return f"after {base}: may come {settings}; put commas between them, and N is one digit"
+
+
+def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
+    """Return the name of a scope with repairs, and the repair that it has to do without, if any."""
+    refusing = listed_as(scope.name).get("refused_by", "")
+    refusing = refusing if refusing in repairs else ""
+    return with_repairs(scope.name, {*repairs} - {refusing}), refusing
+
+
 def no_such_scope(name: str) -> str:
     """Say that there is no such scope, with the nearest ones, or with the settings that it has."""
     base, colon, _ = name.partition(":")
+    world = parsed(name).world
+    if parsed(name).repairs and world_named(world) and not is_scripted(f"{world}-repaired"):
+        return (
+            f"{world} cannot be searched with repairs, as its invariants describe the documented"
+            " rules: name a scope that begins with open- or client-"
+        )
+    if colon and is_scripted(base):
+        return f"there is no scope {name!r}: {_settings_of_script(base)}"
     if not colon or scope_named(base) is None:
         return unknown("scope", base, [each.name for each in SCOPES], "malachi-model scopes")
     if re.search(r"[:,]batches=0(\+0)+(,|$)", name):

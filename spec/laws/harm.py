@@ -14,6 +14,7 @@ from malachi_model.spec.answers import (
     Receipt,
     Response,
     Retained,
+    Retry,
     Spread,
     Stream,
     Timeout,
@@ -150,6 +151,13 @@ def no_consumer_gets_more_than_it_asked_for(consumed: Consumed) -> bool:
 def no_request_fails_without_a_cause(response: Response) -> bool:
     """[ROL-39] A range takes writes, also across its frontend's own roll. (P2, P4)"""
     return not response.error or response.may_fail or response.is_wrong
+
+
+@after("an answer to a client")
+@everywhere
+def no_batch_goes_back_to_a_sealed_segment(retry: Retry) -> bool:
+    """[ROL-29] A producer that a sealed segment has refused need not wait for a refresh. (P2)"""
+    return not retry.is_same_segment
 
 
 @after("an answer to a client")

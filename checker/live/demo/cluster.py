@@ -120,7 +120,7 @@ class RunningCluster(Cluster):
         for tasks, longest in ((self.following, DELAY), (self.late, LATE)):
             for each in tasks:
                 loop.call_later(self._random.random() * longest, self._step, each)
-        self.following, self.late, self.happenings, self.possible = [], [], [], []
+        self.following, self.late, self.possible = [], [], []
 
     async def run_timers(self, front: str) -> None:
         """Do what a node does by itself: refresh, roll, and repair."""

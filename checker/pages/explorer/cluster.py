@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from malachi_model.checker.differences import shown
-from malachi_model.checker.invariants.observer import History
+from malachi_model.checker.invariants.notes import History
 from malachi_model.checker.protocol.rules import NOW
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.system.state import Callers, Surroundings, Task

@@ -9,6 +9,7 @@ from collections.abc import Collection, Hashable
 
 from malachi_model.checker.protocol.rules import NOW, REFERENCE, Rules
 from malachi_model.checker.search.model import Model, Step
+from malachi_model.checker.system.judging import Tolerance
 from malachi_model.checker.system.model import scripted, unmet_faults
 from malachi_model.checker.system.scripts import mistakes_in
 from malachi_model.checker.system.settings import Script
@@ -39,6 +40,7 @@ from malachi_model.checker.world.behaviours.rolling import rolling
 from malachi_model.checker.world.behaviours.settings import Duty, World
 from malachi_model.checker.world.behaviours.showing import judged
 from malachi_model.checker.world.behaviours.writing import first_parts, writing
+from malachi_model.checker.world.causes import breaches_of
 from malachi_model.checker.world.entries import mistake
 from malachi_model.checker.world.goals import goals
 from malachi_model.checker.world.limits import limits
@@ -73,9 +75,9 @@ def model_of(
     if world.script is not None:
         for line, reason in mistakes_in(world.script):
             raise mistake(name, line, reason)
-        return judged(
-            scripted(name, world.script, world.faults, rules), world, rules, tempting, findings
-        )
+        model = scripted(name, world.script, world.faults, rules, Tolerance(breaches_of(findings)))
+        is_plain = rules.repairs or world.script.acts
+        return model if is_plain else judged(model, world, rules, tempting, findings)
     steps = [step for behaviour in BEHAVIOURS for step in behaviour(world, rules)]
     if world.is_reshaped:
         steps = [_watched(step, ("control", *world.places)) for step in steps]

@@ -1,14 +1,15 @@
 """Worlds by their names: `roll`, `roll-raft`, `roll:faults=2`. See `scopes.toml`."""
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import cache, partial
 from itertools import chain
 from typing import Any, NamedTuple
 
+from malachi_model.checker.protocol.repairs import REPAIRS, repaired
 from malachi_model.checker.protocol.rules import REFERENCE, Rules, in_raft
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.system.settings import Script
+from malachi_model.checker.system.settings import IN_OPEN, KINDS_OF_ACTS, Script
 from malachi_model.checker.world.behaviours.calling import COMMANDED
 from malachi_model.checker.world.behaviours.parts import (
     Left,
@@ -20,6 +21,7 @@ from malachi_model.checker.world.behaviours.rules import (
     serve_what_a_majority_holds,
 )
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, World
+from malachi_model.checker.world.causes import CAUSES
 from malachi_model.checker.world.entries import conflicts_in, mistake, read_entries
 from malachi_model.checker.world.goals import kind_of
 from malachi_model.spec.values import replace
@@ -28,7 +30,12 @@ MODES = ("raft", "authoritative")
 """The last ending of a world's name, as in `roll-raft`: how a command changes its caller's view."""
 STORES: Mapping[str, Rules] = {"remembered": REMEMBERED, "latched": LATCHED}
 """The ending before it, as in `expire-remembered-raft`: what is remembered of expired segments."""
-NAME = re.compile(rf"(.*?)(?:-({'|'.join(STORES)}))?(?:-({'|'.join(MODES)}))?(:.*)?", re.DOTALL)
+NAME = re.compile(
+    rf"(.*?)(?:-({'|'.join(STORES)}))?(?:-({'|'.join(MODES)}))?(-repaired)?(:.*)?", re.DOTALL
+)
+OF_REPAIRS = re.compile(r"(repairs|without)=([a-z+-]+)")
+"""Settings that add repairs, as in `open-rolled:repairs=keep-latch+any-replica`, or take some from
+the ending `-repaired`."""
 AUTHORITATIVE = frozenset(
     {
         *("age", "batches", "crowd", "crowd-race", "disks", "doubts", "doubts-deep", "expire"),
@@ -127,7 +134,8 @@ class Name(NamedTuple):
     stores: str
     mode: str
     settings: str
-    """The colon and what follows it."""
+    """The colon and what follows it, but for the repairs."""
+    repairs: frozenset[str] = frozenset()
 
 
 @cache
@@ -135,9 +143,28 @@ def parsed(name: str) -> Name:
     """The parts of a name, with the mode that it means where it names none."""
     found = NAME.fullmatch(name)
     assert found is not None, "every part of a name is optional"
-    world, stores, mode, settings = found.groups("")
-    bare = "authoritative" if world in AUTHORITATIVE else "raft"
-    return Name(world, stores, mode or bare, settings)
+    world, stores, mode, is_repaired, settings = found.groups("")
+    repairs, others = set(REPAIRS if is_repaired else ()), []
+    for setting in settings[1:].split(",") if settings else ():
+        said = OF_REPAIRS.fullmatch(setting)
+        names = {*said[2].split("+")} if said else set()
+        if said and names <= (repairs if said[1] == "without" else REPAIRS.keys()):
+            repairs = repairs - names if said[1] == "without" else repairs | names
+        else:
+            others.append(setting)
+    bare = "authoritative" if world in AUTHORITATIVE and not repairs else "raft"
+    settings = f":{','.join(others)}" if others else ""
+    return Name(world, stores, mode or bare, settings, frozenset(repairs))
+
+
+def with_repairs(name: str, repairs: Collection[str]) -> str:
+    """Return the name of the same scope in the mode `raft`, with these repairs added."""
+    world, _, _, settings, own = parsed(name)
+    chosen = [each for each in REPAIRS if each in own or each in repairs]
+    left, more = [each for each in REPAIRS if each not in chosen], "," if settings else ":"
+    if len(left) < len(chosen):
+        return f"{world}-repaired{settings}" + (f"{more}without={'+'.join(left)}" if left else "")
+    return f"{world}{settings}{more}repairs={'+'.join(chosen)}"
 
 
 def listed_as(name: str) -> Mapping[str, Any]:
@@ -156,15 +183,22 @@ def rules_of(name: str) -> Rules:
     world, rules = world_named(name), STORES.get(parsed(name).stores, REFERENCE)
     if world is not None and world.is_sure:
         rules = replace(rules, serve=serve_what_a_majority_holds)
-    return in_raft(rules) if mode_of(name) == "raft" else rules
+    return repaired(in_raft(rules) if mode_of(name) == "raft" else rules, parsed(name).repairs)
 
 
 def findings_in(name: str) -> tuple[str, ...]:
     """The findings that a scope lists.
 
-    A size that nobody has recorded may show those that are listed for its kind of world and mode.
+    The open search may show every hole. A size that nobody has recorded may show the findings
+    that are listed for its kind of world and mode.
     """
     entry, world = listed_as(name), world_named(name)
+    if (
+        world is not None
+        and world.script is not None
+        and (world.script.acts or parsed(name).repairs)
+    ):
+        return tuple(each.name for each in CAUSES)  # a hole cannot open once it is repaired
     if "size" in entry or "findings" in entry or world is None:
         return tuple(entry.get("findings", ()))
     alike = (
@@ -182,13 +216,20 @@ def world_named(name: str) -> World | None:
     After a colon stand other numbers. `batches` and `refreshes` count for each frontend, as in
     `roll:batches=2+1,faults=0`, and `roll:batches=1+1+1` has three frontends.
     """
-    stem, stores, mode, settings = parsed(name)
-    spellings = (f"{stem}-{mode}", stem, f"{stem}-raft")
+    stem, stores, mode, settings, repairs = parsed(name)
+    spellings = (
+        f"{stem}-{mode}",
+        stem,
+        f"{stem}-raft",
+        *([f"{stem}-{MODES[1]}"] if repairs else ()),
+    )
     world = next((worlds()[each] for each in spellings if each in worlds()), None)
-    if world is None or parsed(stem).world != stem:
+    if world is None or parsed(stem).world != stem or (repairs and (mode != "raft" or stores)):
         return None
     if world.script is not None:
-        return resized(world, name) if re.fullmatch(r"(:faults=\d)?", settings) else None
+        return _script_resized(replace(world, is_sure=False) if repairs else world, settings)
+    if repairs:  # the invariants of the other worlds describe the documented rules
+        return None
     if world.duties is not None:
         if mode == "raft" and stem in AUTHORITATIVE:  # released so: `cuts=1` adds the duty again
             world = replace(world, duties=world.duties - {Duty.OVERRUNS})
@@ -198,16 +239,40 @@ def world_named(name: str) -> World | None:
     return resized(replace(world, idle=frozenset(listed_as(name).get("idle", world.idle))), name)
 
 
+def _script_resized(world: World, settings: str) -> World | None:
+    """Return a world with clients with other `faults`, and if it is open, `acts` and `kinds`."""
+    for setting in settings[1:].split(",") if settings else ():
+        script, (name, _, value) = world.script or Script(), setting.partition("=")
+        kinds = tuple(value.split("+"))
+        if re.fullmatch(r"faults=\d", setting):
+            world = replace(world, faults=int(value))
+        elif script.acts and re.fullmatch("acts=[1-9]", setting):
+            world = replace(world, script=replace(script, acts=int(value)))
+        elif script.acts and setting == "kinds=all":
+            world = replace(world, script=replace(script, anytime=(), unreliable=IN_OPEN))
+        elif script.acts and name == "kinds" and {*kinds} <= {*KINDS_OF_ACTS}:
+            world = replace(world, script=replace(script, anytime=kinds))
+        else:
+            return None
+    return world
+
+
 def is_scripted(name: str) -> bool:
     """Whether a name is that of a world with clients."""
     world = world_named(name)
     return world is not None and world.script is not None
 
 
+def is_written(name: str) -> bool:
+    """Whether a name is that of a script whose acts are written out, without repairs."""
+    world = world_named(name)
+    return bool(world and world.script and not (world.script.acts or parsed(name).repairs))
+
+
 def resized(world: World | None, name: str) -> World | None:
     """The world with each setting of a name in it; none where one of them means nothing there."""
-    _, colon, settings = name.partition(":")
-    for setting in settings.split(",") if colon else ():
+    settings = parsed(name).settings
+    for setting in settings[1:].split(",") if settings else ():
         found = SETTING.fullmatch(setting)
         if world is None or found is None:
             return None

@@ -1,0 +1,179 @@
+"""The repairs by name, and how each is put into `Rules`. Their clauses are in spec/repairs.md."""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial, wraps
+
+from malachi_model.checker.protocol.rules import Changes, Function, Rules, exchanged
+from malachi_model.checker.wording import MistakeError, unknown
+from malachi_model.reference import repairs
+from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View
+
+READS = ("read", "read_consume", "stream_history", "read_history")
+PRODUCES = ("produce", "produce_plan")
+COMMAND_FUNS = {
+    "produce": 3,
+    "produce_plan": 2,
+    "create_topic": 2,
+    "split_range": 1,
+    "merge_ranges": 2,
+}
+"""The calls that drop the view of a reply when they fail, with the place of `command_fun`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    """One change of the protocol."""
+
+    name: str
+    clause: str
+    changes: Changes
+    """By the name of a rule, the function that is called with it and in its place."""
+    needs: tuple[str, ...] = ()
+    """The repairs without which it is not safe, or has no effect."""
+
+
+def instead(function: Function) -> Function:
+    """Return a change that replaces a rule, and does not call it."""
+
+    @wraps(function)
+    def change(_documented: object, *given: object) -> object:
+        return function(*given)
+
+    return change
+
+
+def _keeping(place: int) -> Function:
+    return wraps(repairs.keep_what_came)(partial(repairs.keep_what_came, place))
+
+
+def _install(install: Function, front: Frontend, read: View | PendingRead, *tell: object) -> object:
+    """Let `install_keeping_newer` take what the rule takes: also a bare view."""
+    pending = PendingRead(read) if isinstance(read, View) else read
+    return repairs.install_keeping_newer(lambda *given: install(*given, *tell), front, pending)
+
+
+REPAIRS: Mapping[str, Repair] = {
+    each.name: each
+    for each in (
+        Repair(
+            "fetch-topic",
+            "REP-1",
+            {
+                "bring": instead(repairs.fetch_topic),
+                **{name: _keeping(place) for name, place in COMMAND_FUNS.items()},
+            },
+        ),
+        Repair(
+            "no-replay",
+            "REP-2",
+            {"install": _install, "replay_journal": instead(repairs.replay_nothing)},
+            needs=("fetch-topic",),
+        ),
+        Repair("keep-topics", "REP-3", {"put_cache": repairs.put_cache_by_topic}),
+        Repair(
+            "open-at-edge",
+            "REP-4",
+            dict.fromkeys(PRODUCES, repairs.produce_at_the_edge),
+            needs=("fetch-topic",),
+        ),
+        Repair(
+            "pass-closed",
+            "REP-5",
+            {
+                "forget_sealed": repairs.note_refusal,
+                "produce": repairs.produce_noting_refusals,
+                "produce_plan": repairs.produce_past_the_closed,
+            },
+            needs=("fetch-topic", "open-at-edge"),
+        ),
+        Repair(
+            "read-horizon",
+            "REP-6",
+            {
+                "adopt_offsets": repairs.adopt_and_mark,
+                "produce": repairs.produce_and_mark,
+                "seed_range_state": repairs.seed_and_mark,
+                "seed_unrecovered_range": repairs.await_the_mark,
+                "recovered_end": instead(repairs.durable_end),
+                **dict.fromkeys(READS, repairs.read_to_the_horizon),
+            },
+        ),
+        Repair(
+            "steady-horizon",
+            "REP-7",
+            dict.fromkeys(READS, repairs.read_to_the_mark),
+            needs=("read-horizon",),
+        ),
+        Repair(
+            "known-ends",
+            "REP-8",
+            dict.fromkeys(READS, repairs.read_to_known_ends),
+            needs=("fetch-topic",),
+        ),
+        Repair("any-replica", "REP-9", dict.fromkeys(READS, repairs.read_from_any_replica)),
+        Repair("keep-edge", "REP-10", {"command": repairs.keep_the_edge}, needs=("fetch-topic",)),
+        Repair(
+            "new-range-ids",
+            "REP-11",
+            {"command": repairs.give_new_range_ids},
+            needs=("fetch-topic",),
+        ),
+        Repair(
+            "commit-upward", "REP-12", {"command": repairs.commit_upward}, needs=("fetch-topic",)
+        ),
+        Repair(
+            "fixed-head",
+            "REP-13",
+            {"command": repairs.fix_the_replicas_of_heads},
+            needs=("fetch-topic", "listed-replicas"),
+        ),
+        Repair(
+            "listed-replicas", "REP-14", {"apply_heal_reply": repairs.heal_to_the_listed_replicas}
+        ),
+        Repair(
+            "expected-replicas",
+            "REP-15",
+            {
+                "apply_heal_reply": repairs.heal_naming_the_old_set,
+                "command": repairs.replace_only_the_expected,
+            },
+            needs=("fetch-topic",),
+        ),
+        Repair("fence-primary", "REP-16", {"is_shut": instead(repairs.is_follower_fenced)}),
+        Repair(
+            "enough-fences",
+            "REP-17",
+            {
+                "may_fence": instead(repairs.are_enough),
+                "failover_candidates": repairs.failover_without_a_majority,
+                "failover_plan": instead(repairs.failover_with_enough),
+            },
+        ),
+        Repair("keep-latch", "REP-18", {"remove": instead(repairs.remove_but_keep_the_latch)}),
+        Repair("orphan-sweep", "REP-19", {"orphans": instead(repairs.orphans)}),
+    )
+}
+"""All repairs, in the order in which they are wrapped around a rule: the first is innermost."""
+
+
+def repaired(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
+    """Return rules with exactly these repairs added."""
+    for repair in REPAIRS.values():
+        if repair.name in names and repair.name not in rules.repairs:
+            rules = exchanged(rules, repair.changes)
+    return replace(rules, repairs=rules.repairs | frozenset(names)) if names else rules
+
+
+def with_needs(names: Iterable[str]) -> tuple[str, ...]:
+    """Return repairs with all that they need, in order. Raises MistakeError for an unknown name."""
+    found, left = set[str](), list(names)
+    while left:
+        name = left.pop()
+        if name not in REPAIRS:
+            raise MistakeError(unknown("repair", name, REPAIRS, "malachi-model spec repairs"))
+        left += [] if name in found else REPAIRS[name].needs
+        found.add(name)
+    return tuple(filter(found.__contains__, REPAIRS))

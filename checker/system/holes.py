@@ -1,0 +1,360 @@
+"""Notices the moment at which a hole of the documented protocol opens in a run.
+
+Each function here looks at one kind of happening, and says whether it is what a repair forbids. A
+breach belongs to a hole only after that moment, and only while that repair is left out.
+"""
+
+from collections.abc import Callable, Hashable, Iterator
+from functools import cache
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints
+
+from malachi_model.checker.invariants.happenings import (
+    Applied,
+    Copied,
+    Installed,
+    Paged,
+    Passed,
+    Promised,
+    Replied,
+    Served,
+    Turned,
+    TurnedAway,
+)
+from malachi_model.reference import vnodes
+from malachi_model.reference.controlplane import sealed_edge, segments_of
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec import commands
+from malachi_model.spec.replies import Created, Ok, Records, Refusal, SegmentOverlap
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.vocabulary import RangeId, Segment, SegmentId, TopicName
+
+if TYPE_CHECKING:
+    from malachi_model.checker.system.cluster import Cluster
+
+Notices = TypeVar("Notices", bound=Callable[..., bool])
+RESHAPES = (commands.SplitRange, commands.MergeRanges)
+
+
+class Opening(NamedTuple):
+    """One way in which a hole opens."""
+
+    hole: str
+    repair: str
+    """The repair with which it cannot, or does no harm."""
+    notices: Callable[[Any, "Cluster"], bool]
+
+
+OPENINGS: list[tuple[type, Opening]] = []
+"""Each with the class of the happenings that it looks at."""
+
+
+def opens(hole: str, repair: str) -> Callable[[Notices], Notices]:
+    """Declare a function that notices an opening."""
+
+    def keep(function: Notices) -> Notices:
+        kind = get_type_hints(function, localns={"Cluster": object})["it"]
+        OPENINGS.append((kind, Opening(hole, repair, function)))
+        return function
+
+    return keep
+
+
+@cache
+def _openings(repairs: frozenset[str], holes: frozenset[str] | None) -> dict[type, list[Opening]]:
+    found: dict[type, list[Opening]] = {}
+    for kind, opening in OPENINGS:
+        if opening.repair not in repairs and (holes is None or opening.hole in holes):
+            found.setdefault(kind, []).append(opening)
+    return found
+
+
+def opened_in(cluster: "Cluster", happening: object) -> Iterator[str]:
+    """Yield the holes that open with something that has just happened."""
+    for opening in _openings(cluster.rules.repairs, cluster.setup.holes).get(type(happening), ()):
+        if opening.notices(happening, cluster):
+            yield opening.hole
+
+
+# Views that the log has never had
+
+
+@opens("refused-command", "fetch-topic")
+def refusal_is_believed(it: Replied, cluster: "Cluster") -> bool:
+    """A refused command changes the caller's view, to something that the log does not have."""
+    is_applied = isinstance(it.reply, Refusal) and it.came != it.held
+    return is_applied and not _is_like(it.came, cluster.control, vnodes.topic_of(it.command))
+
+
+@opens("split-ids", "fetch-topic")
+def children_are_misnamed(it: Replied, cluster: "Cluster") -> bool:
+    """After a split or a merge, the caller has other keys for some range than the log."""
+    return isinstance(it.command, RESHAPES) and _has_other_blocks(it.came, cluster.control)
+
+
+@opens("stale-end", "fetch-topic")
+def parent_lacks_segments(it: Replied, cluster: "Cluster") -> bool:
+    """The caller's view takes a split or a merge, and lacks segments of a parent."""
+    if not isinstance(it.command, RESHAPES) or it.came == it.held:
+        return False
+    listed = vnodes.merged(it.came).ranges
+    retired = {parent for block in listed.values() for parent in block.parents}
+    return any(_layout(it.came, each) != _layout(cluster.control, each) for each in retired)
+
+
+@opens("partial-view", "fetch-topic")
+def view_has_a_gap(it: Replied, cluster: "Cluster") -> bool:
+    """The log takes a registration or a seal, and the caller's view lacks a segment there."""
+    if not isinstance(it.command, commands.RegisterSegment | commands.SealSegment):
+        return False
+    range_id = it.command.segment_id.range_id
+    own, listed = ({each for each, *_ in _layout(v, range_id)} for v in (it.came, cluster.control))
+    return it.reply == Ok() and not listed <= own
+
+
+@opens("partial-view", "fetch-topic")
+def view_lacks_the_parent(it: Replied, _cluster: "Cluster") -> bool:
+    """The log takes a split or a merge, and the caller's view cannot."""
+    return isinstance(it.command, RESHAPES) and isinstance(it.reply, Created) and it.came == it.held
+
+
+@opens("stale-replay", "no-replay")
+def replay_invents(it: Installed, cluster: "Cluster") -> bool:
+    """After a replay, a topic is neither as the read had it nor as the log has it."""
+    topics = {vnodes.topic_of(each) for each in it.replayed}
+    return any(
+        not _is_like(it.view, it.read, each) and not _is_like(it.view, cluster.control, each)
+        for each in topics
+    )
+
+
+@opens("older-read", "no-replay")
+def read_takes_back(it: Installed, cluster: "Cluster") -> bool:
+    """A refresh replaces a topic that a reply had brought up to the log by an older one."""
+    return any(
+        _is_like(it.before, cluster.control, each) and not _is_like(it.view, it.before, each)
+        for each in {vnodes.topic_of(each) for each in it.replayed}
+    )
+
+
+@opens("unread-vnode", "keep-topics")
+def topic_is_lost(it: Installed, cluster: "Cluster") -> bool:
+    """A refresh drops a topic that the log still has."""
+    lost = {*vnodes.merged(it.before).topics} - {*vnodes.merged(it.view).topics}
+    return any(each in vnodes.merged(cluster.control).topics for each in lost)
+
+
+# Counters and heads
+
+
+@opens("closed-head", "pass-closed")
+def refusal_is_forgotten(it: TurnedAway, cluster: "Cluster") -> bool:
+    """A sealed segment refuses a batch, and the frontend's view still calls it active."""
+    listed = _listed(cluster.front.view, it.segment_id)
+    return listed is None or listed.length is None
+
+
+@opens("counter-off-edge", "open-at-edge")
+def registration_misses_the_edge(it: Replied, _cluster: "Cluster") -> bool:
+    """A registration is refused for its start or its id, which the caller's own view refutes."""
+    if not isinstance(it.command, commands.RegisterSegment) or not isinstance(it.reply, Refusal):
+        return False
+    listed = segments_of(metadata_of(it.held, it.command.range_id.topic), it.command.range_id)
+    if not listed or (edge := edge_of(listed[-1][1])) is None:
+        return False
+    is_off = isinstance(it.reply, SegmentOverlap) and it.command.start_offset != edge
+    return is_off or it.command.segment_id <= listed[-1][0]
+
+
+@opens("late-message", "steady-horizon")
+def counter_falls_back(it: Turned, cluster: "Cluster") -> bool:
+    """A counter falls below the records of a later segment."""
+    if it.after.offsets is it.before.offsets:
+        return False
+    return any(
+        end <= start and any(each.records for each in cluster.copies(segment_id).values())
+        for range_id, end in it.after.offsets.items()
+        if end < it.before.offsets.get(range_id, 0)
+        for segment_id, start, _, _ in _layout(cluster.control, range_id)
+    )
+
+
+@opens("moved-head", "listed-replicas")
+def head_moves_alone(it: Turned, cluster: "Cluster") -> bool:
+    """A cached head gets replicas that the log does not list."""
+    return it.after.heads is not it.before.heads and any(
+        listed.replica_set != head.replica_set
+        for range_id, head in it.after.heads.items()
+        if (old := it.before.heads.get(range_id)) and old.id == head.id
+        if old.replica_set != head.replica_set and (listed := _listed(cluster.control, head.id))
+    )
+
+
+# Reads
+
+
+@opens("stale-end", "known-ends")
+def end_is_not_known(it: Paged, cluster: "Cluster") -> bool:
+    """A range is read while the counter of one of its sources is missing, or off its edge."""
+    front = cluster.front
+    metadata = metadata_of(front.view, it.range_id.topic)
+    return it.range_id in front.unrecovered or any(
+        each in front.unrecovered or front.offsets.get(each, 0) != edge
+        for each in metadata.ranges[it.range_id].parents
+        if (edge := sealed_edge(metadata, each)) is not None
+    )
+
+
+@opens("stale-end", "steady-horizon")
+def counter_stays_behind(it: Promised, cluster: "Cluster") -> bool:
+    """A frontend acknowledges a record at its counter, or above it."""
+    return any(cluster.front.offsets.get(each.range_id, 0) <= each.last for each in it.placements)
+
+
+@opens("uncommitted-read", "read-horizon")
+def minority_is_served(it: Served, cluster: "Cluster") -> bool:
+    """A broker serves a record of an active segment that no majority holds."""
+    replicas = cluster.setup.options.replication_factor
+    if not isinstance(it.reply, Records) or not it.reply.records or replicas == 1:
+        return False
+    copies = cluster.copies(it.segment_id).values()
+    return 2 * sum(it.reply.records[-1] in each.records for each in copies) <= replicas
+
+
+@opens("returning-primary", "any-replica")
+def short_copy_is_believed(it: Served, cluster: "Cluster") -> bool:
+    """A broker answers `eof` below the edge of a segment, as its copy is short."""
+    return it.has_copy and _is_short(it, cluster)
+
+
+@opens("missing-copy", "any-replica")
+def missing_copy_is_believed(it: Served, cluster: "Cluster") -> bool:
+    """A broker answers `eof` below the edge of a segment, as it has no copy."""
+    return not it.has_copy and _is_short(it, cluster)
+
+
+@opens("missing-copy", "keep-latch")
+def missing_head_is_believed(it: Served, cluster: "Cluster") -> bool:
+    """A broker has deleted its copy of a segment that the view calls active, and answers `eof`."""
+    if it.has_copy or isinstance(it.reply, Refusal | Records):
+        return False
+    own, listed = (_listed(each, it.segment_id) for each in (cluster.front.view, cluster.control))
+    return own is not None and own.length is None and (listed is None or bool(listed.length))
+
+
+def _is_short(it: Served, cluster: "Cluster") -> bool:
+    listed = _listed(cluster.front.view, it.segment_id)
+    is_empty = not isinstance(it.reply, Refusal | Records)
+    return is_empty and listed is not None and it.offset < (edge_of(listed) or 0)
+
+
+# The control plane
+
+
+@opens("expired-range", "keep-edge")
+def end_is_forgotten(it: Applied, _cluster: "Cluster") -> bool:
+    """Retention removes the last segment that a range lists."""
+    if not isinstance(it.command, commands.DeleteSegment) or it.reply != Ok():
+        return False
+    return it.command.segment_id in _layout(it.before, it.command.segment_id.range_id)[-1]
+
+
+@opens("recreated-topic", "new-range-ids")
+def ids_are_free_again(it: Applied, _cluster: "Cluster") -> bool:
+    """A topic is deleted, and nothing remembers the ids of its ranges."""
+    return isinstance(it.command, commands.DeleteTopic) and it.after != it.before
+
+
+@opens("late-message", "commit-upward")
+def group_falls_back(it: Applied, _cluster: "Cluster") -> bool:
+    """A commit that nobody waits for changes a group's position."""
+    return isinstance(it.command, commands.CommitOffset) and not it.caller and it.after != it.before
+
+
+@opens("moved-head", "fixed-head")
+def head_is_moved(it: Applied, _cluster: "Cluster") -> bool:
+    """An active segment gets other replicas."""
+    if not isinstance(it.command, commands.SetSegmentReplicas) or it.after == it.before:
+        return False
+    listed = _listed(it.after, it.command.segment_id)
+    return listed is not None and listed.length is None
+
+
+@opens("late-move", "expected-replicas")
+def move_lands_late(it: Applied, _cluster: "Cluster") -> bool:
+    """A new replica set that nobody waits for replaces another."""
+    is_late = isinstance(it.command, commands.SetSegmentReplicas) and not it.caller
+    return is_late and it.after != it.before
+
+
+@opens("unanswered-removal", "orphan-sweep")
+def removal_is_unanswered(it: Replied, _cluster: "Cluster") -> bool:
+    """The removal of a segment gets no answer."""
+    return isinstance(it.command, commands.DeleteSegment) and not it.is_answered
+
+
+# Stores and failovers
+
+
+@opens("forgotten-fence", "keep-latch")
+def deleted_copy_is_begun_again(it: Copied, cluster: "Cluster") -> bool:
+    """A primary begins a copy of a segment that the log has sealed, or does not list."""
+    if it.action != "append" or it.before is not None:
+        return False
+    listed = _listed(cluster.control, it.segment_id)
+    return listed is None or listed.length is not None
+
+
+@opens("returning-primary", "fence-primary")
+def fenced_follower_is_overlooked(it: Passed, cluster: "Cluster") -> bool:
+    """A pass of the coordinator leaves a head whose follower is fenced."""
+    return any(
+        broker in copies and copies[broker].fenced
+        for segment_id, segment in _heads(it.view)
+        for copies in [cluster.copies(segment_id)]
+        for broker in segment.replica_set[1:]
+    )
+
+
+@opens("no-majority", "enough-fences")
+def half_is_down(it: Passed, cluster: "Cluster") -> bool:
+    """A pass of the coordinator leaves a head of which half the replicas are down."""
+    return any(
+        2 * sum(map(cluster.is_up, segment.replica_set)) == len(segment.replica_set)
+        for _, segment in _heads(it.view)
+    )
+
+
+def _heads(view: View) -> Iterator[tuple[SegmentId, Segment]]:
+    return (pair for pair in vnodes.merged(view).segments.items() if pair[1].length is None)
+
+
+def _listed(view: View, segment_id: SegmentId) -> Segment | None:
+    return metadata_of(view, segment_id.range_id.topic).segments.get(segment_id)
+
+
+def _layout(view: View, range_id: RangeId) -> list[tuple[Any, ...]]:
+    """Return the segments of a range, without their times."""
+    listed = segments_of(metadata_of(view, range_id.topic), range_id)
+    return [(each, one.start_offset, one.length, one.replica_set) for each, one in listed]
+
+
+def _is_like(one: View, other: View, topic: TopicName | None) -> bool:
+    """Whether two views say the same of a topic, but for times."""
+    return topic is None or _copy_of(one, topic) == _copy_of(other, topic)
+
+
+def _copy_of(view: View, topic: TopicName) -> tuple[Hashable, object, object]:
+    metadata = metadata_of(view, topic)
+    blocks = {each: block for each, block in metadata.ranges.items() if each.topic == topic}
+    ranges = {each: (block, _layout(view, each)) for each, block in blocks.items()}
+    positions = {key: each for key, each in metadata.committed.items() if key[1] == topic}
+    return metadata.topics.get(topic), ranges, positions
+
+
+def _has_other_blocks(view: View, log: View) -> bool:
+    listed = vnodes.merged(log).ranges
+    return any(
+        each not in listed
+        or (block.key_start, block.key_end) != (listed[each].key_start, listed[each].key_end)
+        for each, block in vnodes.merged(view).ranges.items()
+    )

@@ -1,0 +1,127 @@
+"""The states of a search of the cluster, and the moves between them.
+
+A state is an agenda (what may still happen), the cluster, and the observer's notes. A script and
+the open search differ only in their agendas.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from malachi_model.checker.system.state import Task
+from malachi_model.checker.system.stepping import (
+    Done,
+    Node,
+    Notes,
+    Parts,
+    Sent,
+    Stepper,
+    Verdict,
+    Work,
+    first_parts,
+)
+
+
+@dataclass(slots=True, eq=False)
+class Option:
+    """Some work that an agenda allows."""
+
+    step: int
+    """The place of the model's step that does it."""
+    work: Work
+    leaves: Callable[[Sent], Parts]
+    """Returns the parts of the agenda after it."""
+    is_free: bool = False
+    """Whether the agenda stays as it is if the work changes nothing."""
+    agendas: dict[Sent, "Agenda"] = field(default_factory=dict)
+
+
+@dataclass(slots=True, eq=False)
+class Agenda:
+    """What may still happen. It exists once for each value."""
+
+    parts: Parts
+    options: tuple[Option, ...] | None = None
+
+
+State = tuple[Agenda, Node, Notes]
+Move = tuple[int, State, Verdict, Option | None, Done | None]
+"""The place of the step, the next state, the verdict, and what was chosen and done."""
+Doing = tuple[Task, int | None]
+"""A task, and which of its chances of a fault is taken, from 1."""
+
+
+class Space(ABC):
+    """All states that one agenda leads to."""
+
+    ended: Agenda | None = None
+    """The agenda after a step that breaks an invariant, if nothing is to happen then."""
+
+    def __init__(self, stepper: Stepper, agenda: dict[str, Any]) -> None:
+        self.stepper = stepper
+        self._agendas: dict[Parts, Agenda] = {}
+        self._own = len(agenda)
+        self.names = (*agenda, *stepper.setup.names)
+        self.first = self.state_of((*agenda.values(), *first_parts(stepper.setup)))
+
+    @abstractmethod
+    def options_of(self, parts: Parts) -> Sequence[Option]:
+        """Return what an agenda allows in every state, in the order of the model's steps."""
+
+    def options(self, agenda: Agenda, _node: Node) -> Sequence[Option]:
+        """Return what an agenda allows at a node."""
+        if agenda.options is None:
+            agenda.options = tuple(self.options_of(agenda.parts))
+        return agenda.options
+
+    def moves(self, state: State, step: int | None = None) -> list[Move]:
+        """Return every move out of a state, or those of one step."""
+        agenda, node, notes = state
+        effects, judged, stepper = node.effects, notes.after, self.stepper
+        found: list[Move] = []
+        for option in self.options(agenda, node):
+            if step is not None and option.step != step:
+                continue
+            ways = effects.get(option.work)
+            for after, done in stepper.effects(node, option.work) if ways is None else ways:
+                noted, verdict = judged.get(done.told) or stepper.judged(notes, done.told)
+                left = option.agendas.get(done.sent) or self._left(option, done.sent)
+                if verdict.broken and self.ended:
+                    left = self.ended
+                elif option.is_free and after is node and noted is notes:
+                    left = left if done.sent.following or done.sent.late else agenda
+                found.append((option.step, (left, after, noted), verdict, option, done))
+        return found
+
+    def _left(self, option: Option, sent: Sent) -> Agenda:
+        return option.agendas.setdefault(sent, self.agenda(option.leaves(sent)))
+
+    def agenda(self, parts: Parts) -> Agenda:
+        """Return the agenda with these parts."""
+        return self._agendas.setdefault(parts, Agenda(parts))
+
+    def state_of(self, values: Sequence[Hashable]) -> State:
+        """Return the state whose parts, in the order of `names`, have these values."""
+        stepper, own = self.stepper, self._own
+        node = stepper.node_of(values[own:-1])
+        return self.agenda(tuple(values[:own])), node, stepper.notes_of(values[-1])  # type: ignore[arg-type]
+
+    def values_of(self, state: State) -> Parts:
+        """Return the values of a state's parts."""
+        agenda, node, notes = state
+        return (*agenda.parts, *self.stepper.parts_of(node), self.stepper.history_of(notes))
+
+    def label(self, state: State, move: Move) -> str:
+        """Return what the reader of a trace is told of a move."""
+        _, _, _, option, done = move
+        assert option is not None, "it is the move of an option"
+        assert done is not None, "it is the move of an option"
+        return self.stepper.label(option.work.task, state[2], done)
+
+    def doings(self, state: State, move: Move) -> Sequence[Doing]:
+        """Return the tasks that a move does, one after the other."""
+        _, _, _, option, done = move
+        assert option is not None, "it is the move of an option"
+        dones = [each for _, each in self.stepper.effects(state[1], option.work)]
+        return [(option.work.task, dones.index(done) + 1 if option.work.is_faulty else None)]  # type: ignore[arg-type]
