@@ -4,13 +4,14 @@ import asyncio
 import gzip
 import json
 import socket
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from threading import Thread
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.live import codec
 from malachi_model.checker.live.demo import servers
+from tests.simulated_time import simulated_time
 
 WIRE = Path(__file__).parent / "data" / "wire"
 SECRET = "s3cr3t-of-the-test"  # noqa: S105 - of no system
@@ -54,11 +55,29 @@ def beside(manager):
         loop.close()
 
 
+@contextmanager
+def simulated(manager):
+    """Keep an asynchronous context open in simulated time, which the block's commands share."""
+    with simulated_time():
+        stack = AsyncExitStack()
+        try:
+            yield asyncio.run(stack.enter_async_context(manager))
+        finally:
+            asyncio.run(stack.aclose())
+
+
+def _started(generation, wanted):
+    return servers.started(servers.Wanted(generation, **{"login": ("app", SECRET), **wanted}))
+
+
+def listening(generation="G1", **wanted):
+    """A demo cluster that lets in `app` with SECRET, in real time and over TCP."""
+    return beside(_started(generation, wanted))
+
+
 def demo(generation="G1", **wanted):
-    """A demo cluster that lets in `app` with SECRET."""
-    return beside(
-        servers.started(servers.Wanted(generation, **{"login": ("app", SECRET), **wanted}))
-    )
+    """The same in simulated time."""
+    return simulated(_started(generation, wanted))
 
 
 @asynccontextmanager
@@ -82,7 +101,7 @@ async def _answering(answer):
 
 def answering(answer):
     """A server that lets a function answer the first bytes; its address, and what it has heard."""
-    return beside(_answering(answer))
+    return simulated(_answering(answer))
 
 
 @contextmanager
@@ -106,25 +125,31 @@ def history_in(folder):
 
 
 class Wire:
-    """A plain connection to a demo node."""
+    """A plain connection to a demo node. Simulated time passes only while it waits."""
 
-    def __init__(self, address):
-        self.socket = socket.create_connection(address, timeout=30)
-        self.file = self.socket.makefile("rb")
+    def __init__(self, address, wait=None):
+        self._wait = wait or asyncio.run
+        self._reader, self._writer = self._wait(asyncio.open_connection(*address))
+        self.write = self._writer.write
 
     def close(self):
         """Close it."""
-        self.file.close()
-        self.socket.close()
+        self._writer.close()
+        self._wait(self._writer.wait_closed())
 
     def frame(self):
         """The next frame; empty once the server has closed."""
-        head = self.file.read(4)
-        return head + self.file.read(int.from_bytes(head))
+        return self._wait(asyncio.wait_for(self._frame(), 60))
+
+    async def _frame(self):
+        with suppress(asyncio.IncompleteReadError):
+            head = await self._reader.readexactly(4)
+            return head + await self._reader.readexactly(int.from_bytes(head))
+        return b""
 
     def send(self, key, **fields):
         """Send a request."""
-        self.socket.sendall(codec.request(key, key + 100, fields))
+        self.write(codec.request(key, key + 100, fields))
 
     def next(self, layout=codec.PUSH):
         """The fields of the next frame, or its error."""

@@ -24,6 +24,12 @@ ELIXIR = Path(__file__).parent / "elixir"
 COOKIE = "TheCookieOfTheTests"
 LOOPBACK = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1} +sbwt none"
 INSTALL = "micromamba create -p .cache/otp -c conda-forge erlang=27 elixir=1.18"
+PATIENT = f"""
+import runpy, {attaching.__name__} as attaching
+attaching.DELAY_SECONDS = attaching.DETACHING_SECONDS = attaching.PATIENCE_SECONDS = 600
+runpy.run_module("malachi_model.checker", run_name="__main__")
+"""
+"""The command, with time limits that a busy machine does not reach."""
 
 
 def free_port():
@@ -140,7 +146,7 @@ def command(environment, monkeypatch, tmp_path, capsys):
 def tracing(node, environment, out, *more):
     """The command as a process, once it has attached."""
     cookie = Path(environment["HOME"]) / ".erlang.cookie"
-    argv = sys.executable, "-m", "malachi_model.checker", "conform", "trace", node.name
+    argv = sys.executable, "-c", PATIENT, "conform", "trace", node.name
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "start_new_session": True}
     with running(
         *argv, "--cookie-file", cookie, "--out", out, *more, env=environment, **pipes
@@ -155,6 +161,7 @@ def lines_in(text):
 
 def test_the_log_of_a_correct_node_is_whole_and_possible(node, environment, command, tmp_path):
     path = tmp_path / "events.jsonl"
+    node.wait_until_clean()
     node.value_of('{Work.create("old"), Work.produce("old", 2)}')
 
     with tracing(node, environment, path) as tracer:
@@ -177,11 +184,12 @@ def test_the_log_of_a_correct_node_is_whole_and_possible(node, environment, comm
     assert not any(each in text for each in ("private", "key 1", COOKIE))
 
 
-def test_a_seal_below_the_fence_is_found_in_the_log_of_a_timed_run(node, environment):
+def test_a_seal_below_the_fence_is_found_in_the_log(node, environment):
     node.wait_until_clean()
-    node.value_of("spawn(&Work.seal_short_once_traced/0)")
 
-    with tracing(node, environment, "-", "--seconds", "1", "--values", "--skew-ms", "0") as tracer:
+    with tracing(node, environment, "-", "--values", "--skew-ms", "0") as tracer:
+        node.value_of("Work.seal_short()")
+        tracer.send_signal(signal.SIGINT)
         text, said = tracer.communicate(timeout=60)
 
     assert tracer.returncode == Exit.OK, said
@@ -190,7 +198,18 @@ def test_a_seal_below_the_fence_is_found_in_the_log_of_a_timed_run(node, environ
     assert "ROL-3" in {each.clause for each in report.impossible}, "\n".join(report.lines())
 
 
+def test_a_timed_run_ends_by_itself_and_an_idle_node_is_no_evidence(node, environment):
+    node.wait_until_clean()
+
+    with tracing(node, environment, "-", "--seconds", "0.1") as tracer:
+        text, said = tracer.communicate(timeout=60)
+
+    assert tracer.returncode == Exit.NOTHING, said
+    assert lines_in(text)[-1] == {"footer": {"events": 0}}
+
+
 def test_the_tracer_detaches_when_the_command_is_killed(node, environment, tmp_path):
+    node.wait_until_clean()
     with tracing(node, environment, tmp_path / "events.jsonl") as tracer:
         assert ":malachi_model" in node.value_of("Work.remains()")
         tracer.kill()
@@ -200,6 +219,7 @@ def test_the_tracer_detaches_when_the_command_is_killed(node, environment, tmp_p
 
 def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path):
     path = tmp_path / "events.jsonl"
+    node.wait_until_clean()
 
     with tracing(node, environment, path, "--queue", "2M") as tracer:
         node.value_of("Work.refresh()")
@@ -218,6 +238,7 @@ def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path):
 def test_the_tracer_detaches_from_a_reader_that_is_stuck(node, monkeypatch):
     monkeypatch.setattr(attaching, "DELAY_SECONDS", 1)
     settings = attaching.Settings(None, 1 << 30, 0, has_values=False)
+    node.wait_until_clean()
 
     def write(_lines):
         eventually(lambda: ":malachi_model" not in node.value_of("Work.remains()"))

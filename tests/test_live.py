@@ -24,7 +24,16 @@ from malachi_model.checker.live.demo.cluster import RequestError, RunningCluster
 from malachi_model.checker.live.demo.g1 import G1Session
 from malachi_model.checker.live.demo.g3 import G3Session
 from malachi_model.checker.live.demo.sessions import Session
-from tests.live_clusters import QUICK, SECRET, answering, closed_port, demo, history_in, live
+from tests.live_clusters import (
+    QUICK,
+    SECRET,
+    answering,
+    closed_port,
+    demo,
+    history_in,
+    listening,
+    live,
+)
 
 
 @pytest.fixture(autouse=True)
@@ -182,9 +191,8 @@ def says(*frames, is_endless=False):
     ],
 )
 def test_a_server_that_cannot_be_tested_gets_one_line(answer, words, capsys, tmp_path):
-    timeout = "1" if "1 s" in words else "30"
     with answering(answer) as (address, heard):
-        ended = live(capsys, tmp_path, address, "--user", "app", "--timeout", timeout)
+        ended = live(capsys, tmp_path, address, "--user", "app", "--timeout", "1")
 
     assert_refused(ended, address, words)
     assert len(heard) == 1
@@ -481,10 +489,11 @@ def test_a_wrong_fault_file_gets_one_line(text, words, capsys, tmp_path):
 
 def test_ctrl_c_undoes_the_fault_and_judges_what_was_seen(tmp_path):
     tables = (
-        "[pause]\ndo = 'touch paused; sleep 0.5; touch whole'\nundo = 'rm whole && touch undone'"
+        "[pause]\ndo = 'touch paused; until test -e sent; do sleep 0.05; done; touch whole'\n"
+        "undo = 'rm whole && touch undone'"
     )
     path = fault_file(tmp_path, tables, lasts=600)
-    with demo() as cluster:
+    with listening() as cluster:
         command = [
             sys.executable,
             "-m",
@@ -495,11 +504,13 @@ def test_ctrl_c_undoes_the_fault_and_judges_what_was_seen(tmp_path):
             "app",
         ]
         command += [str(cluster.addresses[0]), "--seconds", "900", "--faults", path, "--out", "."]
+        command += ["--timeout", "600"]
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
         with subprocess.Popen(command, cwd=tmp_path, start_new_session=True, **pipes) as process:
             while process.poll() is None and not (tmp_path / "paused").exists():
                 time.sleep(0.01)
             os.killpg(process.pid, signal.SIGINT)
+            (tmp_path / "sent").touch()
             out, err = process.communicate()
 
     assert (process.returncode, err) == (4, "")

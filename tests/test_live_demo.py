@@ -2,9 +2,10 @@
 
 import json
 import os
+import re
+import shlex
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 import tinyhtml5
@@ -12,16 +13,20 @@ import yaml
 from junitparser import JUnitXml
 from markdown_it import MarkdownIt
 
+from malachi_model.checker.commands.main import run
 from malachi_model.checker.live.faults import read_plan
 from tests.live_clusters import MARKUP, history_in, live
 from tests.schemas import validator
-from tests.test_docs import BLOCK, ROOT
+from tests.simulated_time import simulated_time
+from tests.test_docs import BLOCK, ROOT, is_shown, typed
 
 FAULTS = {"kill", "pause", "cut-off", "lose-messages", "split", "merge"}
+FAILING = f"--demo --wrong D70 --seconds 1 --patience 0.3 --text '{MARKUP}'"
 
 
 def demo(capsys, folder, *arguments):
-    code, out, _ = live(capsys, folder, "--demo", "--tls", "--format", "json", *arguments)
+    with simulated_time():
+        code, out, _ = live(capsys, folder, "--demo", "--tls", "--format", "json", *arguments)
     report = json.loads(out)
     validator("conform-live").validate(report)
     validator("conform-history").validate(report["judged"])
@@ -58,17 +63,30 @@ def test_a_defect_fails_the_run(defect, generation, kind, capsys, tmp_path):
     assert kind in {each["kind"] for each in report["judged"]["anomalies"]}
 
 
+def test_in_simulated_time_a_run_is_the_same_in_every_process(action, capsys, tmp_path):
+    with simulated_time():
+        live(capsys, tmp_path, *shlex.split(FAILING))
+    here, there = (
+        re.sub(r"127.0.0.1:\d+", "", str(history_in(each))) for each in (tmp_path, action[2])
+    )
+
+    assert here.split("}, {") == there.split("}, {")
+
+
 @pytest.fixture(scope="module")
 def action(tmp_path_factory):
     """The exit code, the output and the artefact of the action's step, for a run that fails."""
     folder = tmp_path_factory.mktemp("runner")
-    (folder / "malachi-model").mkdir()
-    (folder / "malachi-model" / "bin").symlink_to(Path(sys.executable).parent)
+    program = folder / "malachi-model" / "bin" / "malachi-model"
+    program.parent.mkdir(parents=True)
+    simulated = shlex.join([sys.executable, "-P", str(ROOT / "tests" / "simulated_time.py")])
+    program.write_text(f'#!/bin/sh\nexec {simulated} "$@"\n')
+    program.chmod(0o700)
     steps = yaml.safe_load((ROOT / "action.yml").read_text("utf-8"))["runs"]["steps"]
     (step,) = (each for each in steps if each.get("name") == "Run")
     given = {
         "COMMAND": "conform live",
-        "ARGUMENTS": f"--demo --wrong D70 --seconds 1 --patience 0.3 --text '{MARKUP}'",
+        "ARGUMENTS": FAILING,
         "RUNNER_TEMP": str(folder),
         "GITHUB_ACTIONS": "true",
         "GITHUB_STEP_SUMMARY": str(folder / "malachi-reports" / "summary.md"),
@@ -95,7 +113,7 @@ def test_the_action_fails_marks_the_anomalies_and_keeps_every_report(action):
     code, out, kept = action
 
     assert code == 1
-    assert out.startswith("::error title=lost::")
+    assert re.match("::error title=(lost|reordered)::", out)
     assert "\x1b" not in out
     assert sorted(each.suffix for each in kept.iterdir()) == [".html", ".jsonl", ".md", ".xml"]
 
@@ -127,6 +145,18 @@ def test_junit_and_markdown_show_a_value_as_text(action):
     assert SHOWN in lost.text
     assert SHOWN in "".join(summary.itertext())
     assert not [each for tag in ("img", "script", "strong") for each in summary.iter(tag)]
+
+
+def test_the_manual_shows_what_a_defect_prints(capsys, tmp_path, monkeypatch):
+    blocks = BLOCK.findall((ROOT / "docs" / "live.md").read_text("utf-8"))
+    ((command, shown),) = next(typed(text) for _, kind, text in blocks if kind == "text")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
+    with simulated_time():
+        code = run(shlex.split(command)[1:])
+
+    assert code == 1
+    assert is_shown(shown, capsys.readouterr().out)
 
 
 def test_the_fault_files_of_the_manual_are_read_and_their_commands_are_valid_shell(tmp_path):

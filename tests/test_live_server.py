@@ -1,5 +1,6 @@
 """The demo server answers as Malachi does, also in what `conform live` never asks."""
 
+import asyncio
 import signal
 import subprocess
 import sys
@@ -10,6 +11,7 @@ import pytest
 from malachi_model.checker.live import codec, positions
 from malachi_model.checker.live.codec import Key, Push, Start
 from malachi_model.checker.live.connections import Address
+from malachi_model.checker.live.demo import servers
 from tests.live_clusters import Wire, demo, recorded
 
 RECORD = {"key": b"a", "value": b"1", "timestamp": 7, "headers": [{"name": b"h", "value": b"v"}]}
@@ -17,7 +19,9 @@ READ = {"max": 0, "max_bytes": 1000, "accept": 1}
 
 
 @pytest.mark.parametrize("name", ["01-ordinary", "02-groups"])
-def test_a_recorded_conversation_gets_the_answers_of_the_real_node(name):
+def test_a_recorded_conversation_gets_the_answers_of_the_real_node(name, monkeypatch):
+    # The real node has no repairs: it lets a commit move a group back.
+    monkeypatch.setattr(servers, "repaired", lambda rules: rules)
     with demo(login=None) as cluster, ExitStack() as stack:
         wires = {}
         for line in (each for each in recorded(name) if "hex" in each):
@@ -25,13 +29,13 @@ def test_a_recorded_conversation_gets_the_answers_of_the_real_node(name):
                 wires[line["conn"]] = stack.enter_context(closing(Wire(cluster.addresses[0])))
             wire, frame = wires[line["conn"]], bytes.fromhex(line["hex"])
             if line["dir"] == ">":
-                wire.socket.sendall(frame)
+                wire.write(frame)
             else:
                 assert wire.frame() == frame or "token" in line["decoded"], line["decoded"]
 
 
-def logged_in(stack, address):
-    wire = stack.enter_context(closing(Wire(address)))
+def logged_in(stack, address, wait=None):
+    wire = stack.enter_context(closing(Wire(address, wait)))
     assert wire.ask(Key.AUTH, user=None, password=None)["token"]
     return wire
 
@@ -60,7 +64,7 @@ def test_bad_frames_are_refused_as_the_real_node_refuses_them():
         assert wire.ask(Key.CREATE_TOPIC, topic="a/b", bits=8) == "invalid_topic_name"
         assert wire.ask(Key.PRODUCE, topic="none", records=[RECORD]) == "no_such_topic"
         assert wire.ask(Key.COMMIT, topic="t", group="g", cursor="nonsense") == "invalid_cursor"
-        wire.socket.sendall(codec.framed(b"\0\1\0\0\0\1\1") + (17 << 20).to_bytes(4))
+        wire.write(codec.framed(b"\0\1\0\0\0\1\1") + (17 << 20).to_bytes(4))
         assert [wire.next(), wire.next(), wire.frame()] == [
             "malformed_request",
             "frame_too_large",
@@ -183,8 +187,9 @@ def test_the_server_alone_prints_its_addresses_and_ends_with_ctrl_c():
         try:
             printed = [each.split(":") for each in server.stdout.readline().split()]
             addresses = [Address(host, int(port)) for host, port in printed]
-            with ExitStack() as stack:
-                brokers = logged_in(stack, addresses[2]).ask(Key.CLUSTER_STATE)["brokers"]
+            with asyncio.Runner() as runner, ExitStack() as stack:
+                wire = logged_in(stack, addresses[2], runner.run)
+                brokers = wire.ask(Key.CLUSTER_STATE)["brokers"]
         finally:
             server.send_signal(signal.SIGINT)
 

@@ -7,12 +7,12 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
-from time import monotonic
 from typing import Literal, NamedTuple
 
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.judge.anomalies import brief
 from malachi_model.checker.live import codec
+from malachi_model.checker.live.clock import monotonic
 from malachi_model.checker.live.codec import Fields, FrameError, Key
 
 PASSWORD = "MALACHI_PASSWORD"  # noqa: S105 - the name of the variable

@@ -5,13 +5,13 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from contextlib import asynccontextmanager
 from itertools import count
-from time import monotonic
 from typing import BinaryIO
 
 import orjson
 
 from malachi_model.checker.judge.anomalies import Outcome
 from malachi_model.checker.judge.history import FORMAT
+from malachi_model.checker.live.clock import monotonic
 from malachi_model.checker.live.codec import Fields
 from malachi_model.checker.live.connections import CallError, Node, RefusedError, UnsentError
 

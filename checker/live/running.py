@@ -26,13 +26,14 @@ from malachi_model.checker.live.workload import Workload
 
 Generation = Literal["G1", "G2", "G3"]
 BITS = 8
+NAME = "conform-{now:%Y%m%d-%H%M%S}-{token}"
 TICK = 0.1
 """Seconds between two looks at the clock and at interrupts."""
 
 
 def new_topic() -> str:
     """Return a name that no topic has."""
-    return f"conform-{datetime.now(UTC):%Y%m%d-%H%M%S}-{token_hex(3)}"
+    return NAME.format(now=datetime.now(UTC), token=token_hex(3))
 
 
 @dataclass(frozen=True, slots=True)

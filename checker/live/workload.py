@@ -9,9 +9,10 @@ from contextlib import suppress
 from functools import partial
 from itertools import count
 from random import Random
-from time import monotonic, time
+from time import time
 
 from malachi_model.checker.live.clients import NO_TOPIC, Client, Reader
+from malachi_model.checker.live.clock import monotonic
 from malachi_model.checker.live.connections import CallError
 from malachi_model.checker.live.recorder import text_of
 

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from random import Random
-from time import monotonic
 
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.invariants.facts import Fact
+from malachi_model.checker.live.clock import monotonic
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.system import coordinating, producing, refreshing, rolling
 from malachi_model.checker.system.cluster import ARRIVING, Cluster, error_of

@@ -2,7 +2,8 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from time import monotonic
+
+from malachi_model.checker.live.clock import monotonic
 
 SESSION_MS = 30_000
 EPOCH = 1 << 32

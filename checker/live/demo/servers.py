@@ -17,6 +17,7 @@ from malachi_model.checker.live.demo.g1 import G1Session
 from malachi_model.checker.live.demo.g3 import G3Session
 from malachi_model.checker.live.demo.sessions import Session, Shared
 from malachi_model.checker.live.faults import Fault, FaultError, Plan
+from malachi_model.checker.protocol.repairs import repaired
 from malachi_model.checker.protocol.rules import RAFT, Rules, exchanged
 from malachi_model.checker.system import coordinating, refreshing, rolling
 from malachi_model.checker.world.defects import DEFECTS, defect_named
@@ -46,15 +47,15 @@ class Wanted:
 
 
 def rules_with(wrong: str | None) -> Rules:
-    """Return the protocol, with a seeded defect if one is named. Raises CommandError."""
+    """Return the repaired protocol, with a seeded defect if one is named. Raises CommandError."""
     if wrong is None:
-        return RAFT
+        return repaired(RAFT)
     defect = defect_named(wrong)
     if defect is None:
         raise unknown_name(
             "defect", wrong, [each.name for each in DEFECTS], "malachi-model defects"
         )
-    return exchanged(RAFT, defect.changes)
+    return exchanged(repaired(RAFT), defect.changes)
 
 
 class Demo:
@@ -64,7 +65,7 @@ class Demo:
         self.cluster = RunningCluster(rules_with(wanted.wrong), wanted.seed)
         self.shared = Shared(self.cluster, wanted.login)
         self._session = SESSIONS[wanted.generation]
-        self._sessions: set[Session] = set()
+        self._sessions: dict[Session, None] = {}
         self._killed: set[str] = set()
 
     @property
@@ -80,11 +81,11 @@ class Demo:
             writer.transport.abort()
             return
         session = self._session(self.shared, front, writer)
-        self._sessions.add(session)
+        self._sessions[session] = None
         session.start(session.serve(reader)).add_done_callback(lambda _: self._drop(session))
 
     def _drop(self, session: Session) -> None:
-        self._sessions.discard(session)
+        self._sessions.pop(session, None)
         session.close()
 
     def hang_up(self, front: str | None = None) -> None:

@@ -7,10 +7,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from hmac import compare_digest
 from secrets import token_urlsafe
-from time import monotonic
 from typing import Any, TypeVar
 
 from malachi_model.checker.live import codec
+from malachi_model.checker.live.clock import monotonic
 from malachi_model.checker.live.codec import Fields, FrameError, Key
 from malachi_model.checker.live.connections import Address
 from malachi_model.checker.live.demo.cluster import TICK, RequestError, RunningCluster
@@ -49,7 +49,7 @@ class Session:
     def __init__(self, shared: Shared, front: str, writer: asyncio.StreamWriter) -> None:
         self.shared, self.cluster, self.front = shared, shared.cluster, front
         self._writer = writer
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: dict[asyncio.Task[None], None] = {}
         self.correlation = 0
         """That of the request in hand."""
         self._handlers: Mapping[int, Handler] = {}
@@ -66,12 +66,12 @@ class Session:
     def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Do something beside the requests, for as long as the connection lives."""
         task = asyncio.create_task(work)
-        self._tasks.add(task)
+        self._tasks[task] = None
         task.add_done_callback(self._ended)
         return task
 
     def _ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.remove(task)
+        del self._tasks[task]
         error = None if task.cancelled() else task.exception()
         if error and not isinstance(error, OSError) and not self.cluster.crash.done():
             self.cluster.crash.set_exception(error)

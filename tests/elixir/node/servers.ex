@@ -200,19 +200,14 @@ defmodule Work do
     Enum.each([left, right], &consume/1)
   end
 
-  @doc "Waits for a tracer, and then seals a segment below its end."
-  def seal_short_once_traced do
-    traced? = :trace.session_info(self()) != []
-    Process.sleep(50)
-
-    if traced? do
-      create("short")
-      produce("short", 9)
-      Process.sleep(10)
-      roll(1)
-    else
-      seal_short_once_traced()
-    end
+  @doc "Seals a segment below its end."
+  def seal_short do
+    create("short")
+    produce("short", 9)
+    # In the log, the seal must begin in a later millisecond than the last append ended.
+    Process.sleep(10)
+    roll(1)
+    :ok
   end
 
   @doc "Makes calls as fast as it can, until no tracer is attached."
