@@ -84,7 +84,7 @@ def environment(otp, tmp_path_factory):
 def modules(otp, environment, tmp_path_factory):
     folder = tmp_path_factory.mktemp("ebin")
     sources = [each for each in ELIXIR.glob("malachi/*.ex") if each.name != "signatures.ex"]
-    sources += [*ELIXIR.glob("node/*.ex"), ELIXIR / "today/signatures.ex"]
+    sources += [*ELIXIR.glob("node/*.ex"), *ELIXIR.glob("today/*.ex")]
     compiling = [otp / "elixirc", "-o", folder, *sources]
     subprocess.run(compiling, check=True, env=environment, timeout=300)
     return folder

@@ -7,7 +7,7 @@ defmodule Malachi.Broker do
   """
 
   alias Malachi.Broker.{Choices, Control, Healing, Producing, Reading, Refreshing, Rolling}
-  alias Malachi.Broker.Signatures
+  alias Malachi.Broker.{Signatures, Streams}
   alias Malachi.Cluster.{DSRSM, Placement}
   alias Malachi.Metadata
 
@@ -27,6 +27,8 @@ defmodule Malachi.Broker do
             rolling: %{},
             fencing: %{},
             unrecovered: nil,
+            durable: %{},
+            closed: %{},
             journal: nil
 
   @doc "[PLC-1..PLC-4] Open an empty broker."
@@ -101,7 +103,6 @@ defmodule Malachi.Broker do
   defdelegate produce(broker, topic, records, replicate), to: Producing
   defdelegate produce_plan(broker, topic, records), to: Producing
   defdelegate adopt_offsets(broker, range, segment, last), to: Producing
-  defdelegate stream_segment(broker, range), to: Producing
   defdelegate active_roll(broker, range), to: Rolling
   defdelegate due_rolls(broker), to: Rolling
   defdelegate request_rolls(broker, segments), to: Rolling
@@ -124,8 +125,17 @@ defmodule Malachi.Broker do
   defdelegate apply_heal_reply(broker, commands), to: Healing
   defdelegate read(broker, range, offset, max, read), to: Reading
   defdelegate read_consume(broker, range, cursor, max, read), to: Reading
-  defdelegate consume_view(broker, range), to: Reading
-  defdelegate read_consume_positioned(view, range, cursor, max, read), to: Reading
   defdelegate stream_history(broker, range, cursor, max, read), to: Reading
   defdelegate read_history(broker, range, read), to: Reading
+  defdelegate stream_segment(broker, range), to: Streams
+  defdelegate produce_primaries(broker, topic, records), to: Streams
+  defdelegate keys_in_range?(broker, range, records), to: Streams
+  defdelegate mark_durable(broker, placements), to: Streams
+  defdelegate seed_durable(broker, range, offset), to: Streams
+  defdelegate durable_ranges(broker), to: Streams
+  defdelegate durable_end(broker, range), to: Streams
+  defdelegate consume_start(broker, range, start), to: Streams
+  defdelegate consume_view(broker, range), to: Streams
+  defdelegate read_consume_view(view, range, cursor, max, read), to: Streams
+  defdelegate read_consume_positioned(view, range, cursor, max, read), to: Streams
 end

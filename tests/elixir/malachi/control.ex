@@ -2,7 +2,7 @@ defmodule Malachi.Broker.Control do
   @moduledoc "Commands to the control plane, and what the view says of topics."
 
   alias Malachi.Cluster.DSRSM
-  alias Malachi.Metadata
+  alias Malachi.{Metadata, Repairs}
 
   @doc "[RNG-39, RFR-6] Send a command; the broker with the view that came back, and the reply."
   def tell(broker, topic, command) do
@@ -33,7 +33,7 @@ defmodule Malachi.Broker.Control do
   defp reshape(broker, topic, command) do
     case tell(broker, topic, command) do
       {told, reply} when elem(reply, 0) == :ok -> {told, reply}
-      {_told, reply} -> {broker, reply}
+      {told, reply} -> {Repairs.after_failure(broker, told), reply}
     end
   end
 

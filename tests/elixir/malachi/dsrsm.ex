@@ -24,13 +24,16 @@ defmodule Malachi.Cluster.DSRSM do
   def command(dsrsm, _topic, {:merge_ranges, {one, _}, {other, _}}) when one != other,
     do: {dsrsm, {:error, :range_topic_mismatch}}
 
-  def command(dsrsm, topic, command) do
+  def command(dsrsm, topic, command), do: update_vnode(dsrsm, topic, &Metadata.apply(&1, command))
+
+  @doc "Changes the vnode of a topic by a function that returns its metadata and a reply."
+  def update_vnode(dsrsm, topic, change) do
     case owner(dsrsm, topic) do
       nil ->
         {dsrsm, {:error, :no_vnode}}
 
       id ->
-        {metadata, reply} = Metadata.apply(dsrsm.vnodes[id], command)
+        {metadata, reply} = change.(dsrsm.vnodes[id])
         {%{dsrsm | vnodes: Map.put(dsrsm.vnodes, id, metadata)}, reply}
     end
   end
@@ -61,9 +64,10 @@ defmodule Malachi.Cluster.DSRSM do
     %{newer | vnodes: Map.merge(newer.vnodes, Map.take(held.vnodes, ids))}
   end
 
-  defp owner(%{ring: []}, _topic), do: nil
+  @doc "Returns the id of a topic's vnode, or nil."
+  def owner(%{ring: []}, _topic), do: nil
 
-  defp owner(%{ring: [{_, lowest} | _] = ring}, topic) do
+  def owner(%{ring: [{_, lowest} | _] = ring}, topic) do
     position = :erlang.phash2(topic, @positions)
     Enum.find_value(ring, lowest, fn {token, id} -> if token >= position, do: id end)
   end

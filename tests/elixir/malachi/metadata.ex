@@ -4,12 +4,15 @@ defmodule Malachi.Metadata do
   import Kernel, except: [apply: 2]
 
   alias Malachi.Broker.Signatures
+  alias Malachi.Repairs
 
   defstruct topics: %{},
             ranges: %{},
             segments: %{},
             committed_offsets: %{},
-            migrating: MapSet.new()
+            migrating: MapSet.new(),
+            indexes: %{},
+            next_range_seq: %{}
 
   @letters Enum.concat([?a..?z, ?A..?Z, ?0..?9, ~c"._-"])
   @largest 32
@@ -32,7 +35,7 @@ defmodule Malachi.Metadata do
     if moving?(metadata, command) do
       {metadata, {:error, :migrating}}
     else
-      step(metadata, command)
+      Repairs.decided(metadata, command, step(metadata, command))
     end
   end
 
@@ -54,6 +57,12 @@ defmodule Malachi.Metadata do
 
   @doc "Where a sealed segment ends."
   def edge(segment), do: segment.start_offset + segment.length
+
+  @doc "Returns the highest edge of a range's sealed segments, or nil."
+  def sealed_edge(metadata, range) do
+    edges = for %{state: :sealed} = one <- segments_of(metadata, range), do: edge(one)
+    Enum.max(edges, fn -> nil end)
+  end
 
   @doc "How many records a segment holds from an offset on, as far as that is settled."
   def stored(%{state: :active}, _offset), do: :infinity
@@ -287,12 +296,7 @@ defmodule Malachi.Metadata do
     refuse(not fits, :not_buddies)
   end
 
-  defp overlaps?(metadata, range, start) do
-    case for(%{state: :sealed} = one <- segments_of(metadata, range), do: edge(one)) do
-      [] -> false
-      edges -> start != Enum.max(edges)
-    end
-  end
+  defp overlaps?(metadata, range, start), do: sealed_edge(metadata, range) not in [nil, start]
 
   defp refuse(true, reason), do: {:error, reason}
   defp refuse(false, _reason), do: :ok

@@ -1,6 +1,9 @@
 defmodule Malachi.Cluster.Placement do
   @moduledoc "Which brokers keep a segment, and which of them leads."
 
+  @doc "Returns the replica set of a segment where no attribute matters."
+  def place(segment, brokers, factor), do: place(segment, brokers, factor, nil, %{}, nil, :soft)
+
   @doc "[PLC-5..PLC-13] A replica set for a segment, or why there is none."
   def place(segment, brokers, factor, spread_by, attributes, min_domains, policy) do
     ranked = rank(segment, Enum.uniq(brokers))

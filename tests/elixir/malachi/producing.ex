@@ -4,7 +4,7 @@ defmodule Malachi.Broker.Producing do
   alias Malachi.Broker.{Choices, Control, Rolling, Signatures}
   alias Malachi.Cluster.Placement
   alias Malachi.Log.Record
-  alias Malachi.Metadata
+  alias Malachi.{Metadata, Repairs}
 
   @raced [:segment_exists, :segment_overlap, :active_segment_exists]
 
@@ -23,15 +23,15 @@ defmodule Malachi.Broker.Producing do
          {:ok, planned, placements, dispatches} <- plan(broker, groups, %{}, []) do
       {planned, {:ok, placements, dispatches}}
     else
-      refusal -> {broker, refusal}
+      failure -> failed(broker, failure)
     end
   end
 
-  @doc "Open a range's head, as today's Malachi does for a stream. The specification has no such call."
-  def stream_segment(broker, range) do
-    {:ok, opened} = with_head(broker, range)
-    {opened, {:ok, opened.segments[range].id, hd(opened.segments[range].replica_set)}}
-  end
+  @doc "Returns the broker and the reply after a failure, which may have followed a command."
+  def failed(broker, {:failed, told, reason}),
+    do: {Repairs.after_failure(broker, told), {:error, reason}}
+
+  def failed(broker, {:error, _} = refusal), do: {broker, refusal}
 
   @doc "[PRD-23..PRD-25] Take the primary's word, if it speaks of the head."
   def adopt_offsets(broker, range, segment, last) do
@@ -46,8 +46,8 @@ defmodule Malachi.Broker.Producing do
     %{broker | offsets: raised, unrecovered: Choices.recovered(broker.unrecovered, range)}
   end
 
-  # PRD-3..PRD-7: everything is routed before anything is opened.
-  defp routed(broker, topic, records) do
+  @doc "[PRD-3..PRD-7] Returns the records by range. All are routed before anything is opened."
+  def routed(broker, topic, records) do
     metadata = Control.view(broker, topic)
 
     if is_map_key(metadata.topics, topic) do
@@ -87,8 +87,8 @@ defmodule Malachi.Broker.Producing do
       {:refused, id, at} ->
         {Rolling.forget_sealed(broker, range, id, at), {:error, {:sealed, at}}}
 
-      {:error, _} = refusal ->
-        {broker, refusal}
+      failure ->
+        failed(broker, failure)
     end
   end
 
@@ -130,8 +130,10 @@ defmodule Malachi.Broker.Producing do
     }
   end
 
-  # PRD-8, PRD-30
-  defp with_head(broker, range) do
+  @doc "[PRD-8, PRD-30] Returns the broker with a cached head for a range."
+  def with_head(broker, range) do
+    broker = Repairs.without_sealed_head(broker, range)
+
     case broker.segments do
       %{^range => head} -> with {:ok, _} <- Choices.primary(head.replica_set), do: {:ok, broker}
       _ -> opened(broker, range)
@@ -139,10 +141,11 @@ defmodule Malachi.Broker.Producing do
   end
 
   defp opened(broker, range) do
-    case adopted(broker, range) do
-      nil -> register(broker, range)
-      adopted -> {:ok, adopted}
-    end
+    adopted = adopted(broker, range)
+
+    if adopted == nil or Repairs.closed?(broker, adopted.segments[range].id),
+      do: broker |> Repairs.before_opening(range) |> register(range),
+      else: {:ok, adopted}
   end
 
   # PRD-9
@@ -166,7 +169,7 @@ defmodule Malachi.Broker.Producing do
       case Control.tell(broker, topic, {:register_segment, range, id, replicas, start}) do
         {told, :ok} -> {:ok, head(told, range, id, start, replicas)}
         {told, {:error, reason}} when reason in @raced -> winner(told, range, reason)
-        {_told, {:error, reason}} -> {:error, reason}
+        {told, {:error, reason}} -> {:failed, told, reason}
         {_told, other} -> {:error, {:unexpected_register_reply, other}}
       end
     end
@@ -174,7 +177,7 @@ defmodule Malachi.Broker.Producing do
 
   defp winner(told, range, reason) do
     case adopted(told, range) do
-      nil -> {:error, reason}
+      nil -> {:failed, told, reason}
       adopted -> {:ok, adopted}
     end
   end

@@ -2,7 +2,7 @@ defmodule Malachi.Broker.Reading do
   @moduledoc "Records in order, across expired segments and across the ranges that came before."
 
   alias Malachi.Broker.{Choices, Control, Skip}
-  alias Malachi.Metadata
+  alias Malachi.{Metadata, Repairs}
 
   @page 1000
 
@@ -11,28 +11,6 @@ defmodule Malachi.Broker.Reading do
     if max < Choices.least(),
       do: {:error, :invalid_argument},
       else: part(broker, range, offset, %{wanted: max, page: max}, read)
-  end
-
-  @doc "A snapshot to read from in another process, with the fields that today's Malachi gives it."
-  def consume_view(broker, {topic, _} = range) do
-    metadata = Control.view(broker, topic)
-    sources = [range | metadata.ranges[range].parents]
-
-    %{
-      broker: broker,
-      ranges: Map.take(metadata.ranges, [range]),
-      segments: Map.new(sources, &{&1, Metadata.segments_of(metadata, &1)}),
-      ends: Map.take(broker.offsets, sources),
-      unrecovered: MapSet.new(),
-      horizon_pending: MapSet.new()
-    }
-  end
-
-  @doc "A page of a snapshot. Each record comes with a position."
-  def read_consume_positioned(view, range, cursor, max, read) do
-    with {:ok, records, {source, _} = next, skips} <-
-           read_consume(view.broker, range, cursor, max, read),
-         do: {:ok, Enum.map(records, &{{source, &1.offset}, &1}), next, skips}
   end
 
   # What is still wanted of a page, from one segment.
@@ -213,7 +191,7 @@ defmodule Malachi.Broker.Reading do
   # RDG-12: the ancestors in their order, then the range itself.
   defp stream(broker, metadata, range, cursor, read) do
     %{
-      broker: broker,
+      broker: Repairs.with_known_ends(broker, metadata, metadata.ranges[range].parents),
       metadata: metadata,
       range: range,
       block: metadata.ranges[range],

@@ -3,11 +3,13 @@ defmodule Malachi.Broker.Refreshing do
 
   alias Malachi.Broker.{Choices, Control, Producing, Rolling}
   alias Malachi.Cluster.DSRSM
-  alias Malachi.Metadata
+  alias Malachi.{Metadata, Repairs}
 
   @doc "[RFR-1, RFR-2] Install a view that was read."
-  def put_cache(broker, dsrsm, unreachable),
-    do: %{broker | dsrsm: DSRSM.retain_vnodes(dsrsm, broker.dsrsm, unreachable)}
+  def put_cache(broker, dsrsm, unreachable) do
+    read = Repairs.keeping_topics(dsrsm, broker.dsrsm, unreachable)
+    %{broker | dsrsm: DSRSM.retain_vnodes(read, broker.dsrsm, unreachable)}
+  end
 
   @doc "[RFR-12..RFR-19] Let go of heads and rolls that the view has moved past, heads first."
   def drop_stale_active_segments(broker) do
@@ -47,7 +49,11 @@ defmodule Malachi.Broker.Refreshing do
   def take_journal(broker), do: {Enum.reverse(broker.journal), %{broker | journal: []}}
 
   @doc "[RFR-8..RFR-11] Apply commands to the view alone, whatever they answer."
-  def replay_journal(broker, commands), do: Enum.reduce(commands, broker, &replayed(&2, &1))
+  def replay_journal(broker, commands) do
+    if Repairs.on?("no-replay"),
+      do: broker,
+      else: Enum.reduce(commands, broker, &replayed(&2, &1))
+  end
 
   defp replayed(broker, command) when elem(command, 0) == :commit_offset do
     [_, group, topic, positions | _generation] = Tuple.to_list(command)

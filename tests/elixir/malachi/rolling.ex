@@ -2,6 +2,7 @@ defmodule Malachi.Broker.Rolling do
   @moduledoc "A segment ends with a fence, and what the fence answered becomes its length."
 
   alias Malachi.Broker.{Choices, Control, Producing}
+  alias Malachi.Repairs
 
   @doc "[ROL-11, ROL-13] Owe the roll of a segment, unless the range owes one."
   def owe(broker, range, segment) do
@@ -102,13 +103,14 @@ defmodule Malachi.Broker.Rolling do
     case Control.tell(broker, topic, {:seal_segment, segment, length, size, at}) do
       {told, :ok} -> {closed(told, roll, start + length), :ok}
       {told, {:error, {:already_sealed, existing}}} -> {closed(told, roll, start + existing), :ok}
-      {_told, {:error, _} = refusal} -> {broker, refusal}
+      {told, {:error, _} = refusal} -> {Repairs.after_failure(broker, told), refusal}
       {_told, other} -> {broker, {:error, {:unexpected_seal_reply, other}}}
     end
   end
 
   @doc "[ROL-7, ROL-29, ROL-30] Sit down behind a seal that somebody else performed."
   def forget_sealed(broker, range, segment, end_offset) do
+    broker = Repairs.note_closed(broker, range, segment, end_offset)
     head? = match?(%{^range => %{id: ^segment}}, broker.segments)
     owed? = match?(%{^range => %{segment_id: ^segment}}, broker.rolling)
     if head? or owed?, do: seated(broker, range, segment, end_offset), else: broker
@@ -132,7 +134,8 @@ defmodule Malachi.Broker.Rolling do
   # ROL-6: set, and not raised.
   defp seated(broker, range, segment, edge) do
     broker = broker |> evict(range, segment) |> owe_no_more(range, segment)
-    %{broker | offsets: Map.put(broker.offsets, range, edge)}
+    durable = Repairs.marks_at_edge(broker.durable, range, edge)
+    %{broker | offsets: Map.put(broker.offsets, range, edge), durable: durable}
   end
 
   defp owe_no_more(broker, range, segment) do

@@ -1,27 +1,6 @@
 # The processes of a small node around the broker of the tests. They have the names and the messages
 # by which the tracer knows Malachi's.
 
-defmodule Malachi.Cluster.MetadataMachine do
-  @moduledoc "Applies one entry of the replicated log."
-
-  def apply(_meta, command, metadata), do: Malachi.Metadata.apply(metadata, command)
-end
-
-defmodule Malachi.Cluster.MetadataServer do
-  @moduledoc "A replicated log with one member."
-
-  def start, do: Agent.start(fn -> {0, Malachi.Metadata.new()} end, name: :log)
-  def metadata, do: Agent.get(:log, &elem(&1, 1))
-
-  def command(server, command, _timeout \\ nil) do
-    Agent.get_and_update(server, fn {last, metadata} ->
-      meta = %{index: last + 1}
-      {metadata, reply} = Malachi.Cluster.MetadataMachine.apply(meta, command, metadata)
-      {{:ok, reply}, {last + 1, metadata}}
-    end)
-  end
-end
-
 defmodule Malachi.Cluster.ReplicationServer do
   @moduledoc "A store in memory. A log is its base, its records and whether it is fenced."
 
@@ -99,7 +78,7 @@ defmodule Work do
   end
 
   def start(options \\ []) do
-    {:ok, _} = MetadataServer.start()
+    {:ok, _} = MetadataServer.start(:log)
     {:ok, _} = GenServer.start(ReplicationServer, %{}, name: :store)
 
     command = fn view, _topic, command ->
@@ -160,9 +139,10 @@ defmodule Work do
   def refresh do
     call(fn broker ->
       {commands, broker} = Broker.take_journal(broker)
+      {:ok, read} = MetadataServer.query(:log, &DSRSM.single/1)
 
       broker
-      |> Broker.put_cache(DSRSM.single(MetadataServer.metadata()), [])
+      |> Broker.put_cache(read, [])
       |> Broker.replay_journal(commands)
       |> Broker.drop_stale_active_segments()
     end)
