@@ -10,6 +10,7 @@ from malachi_model.spec.answers import (
     Receipt,
     Response,
     Retained,
+    Retry,
     Spread,
     Stream,
     Timeout,
@@ -107,6 +108,7 @@ TABLE = {
         ],
         [OLD],
     ),
+    harm.no_batch_goes_back_to_a_sealed_segment: ([Retry(False)], [Retry(True)]),
     harm.no_segment_is_closed_without_a_cause: (
         [Closure(True, False), Closure(False, True)],
         [Closure(False, False)],

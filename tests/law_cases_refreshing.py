@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from malachi_model.spec.commands import CommitOffset, Positions, RegisterSegment, SealSegment
-from malachi_model.spec.laws import refreshing
+from malachi_model.spec.laws import ranges, refreshing
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import NoBrokers, Ok
 from malachi_model.spec.truth import Asked, Catalog, Known, Shard, Viewed
@@ -222,6 +222,13 @@ def of_commands() -> Iterator[Case]:
         refreshing.a_refused_command_leaves_the_view,
         holds=[(bare, refused, bare), (bare, done, changed)],
         broken=[(bare, refused, changed)],
+    )
+    alive = replace(NOTHING, ranges=Map({HERE: Range(Position(0), Position(4), 4)}))
+    stands, other = Map({KEY: POSITIONS}), Map({KEY: Map({HERE: Cursor(0, Offset(0))})})
+    yield from tell(
+        ranges.a_commit_that_is_answered_stands,
+        holds=[(done, catalog(replace(alive, committed=stands))), (refused, catalog(alive))],
+        broken=[(done, catalog(alive)), (done, catalog(replace(alive, committed=other)))],
     )
     here: Map[RangeId, Head] = Map({HERE: HEAD})
     moved: Map[RangeId, Head] = Map({HERE: replace(HEAD, replica_set=(B, A))})

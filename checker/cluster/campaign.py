@@ -32,6 +32,7 @@ from malachi_model.checker.conform.faulty import FaultyBroker
 from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.invariants.bindings import all_invariants
+from malachi_model.checker.world.causes import CAUSES, Cause
 from malachi_model.spec.values import replace
 
 TRIALS = 400
@@ -89,10 +90,11 @@ def harm_of(run: Run, controls: int = 0) -> Harm | None:
     Any departure shifts later events, and may so hit a hole of the protocol by chance. Each control
     plays the reference with slightly other times, and must not show the same harm.
     """
-    twin = alone(run, Local())
+    reference = Local(repairs=run.schedule.shape.repairs)
+    twin = alone(run, reference)
     kinds = {each.kind for each in run.harm} - {each.kind for each in twin.harm}
     for number in range(controls if kinds else 0):
-        kinds -= {each.kind for each in alone(run, Local(), jittered(run.schedule, number)).harm}
+        kinds -= {each.kind for each in alone(run, reference, jittered(run.schedule, number)).harm}
     # One hole harms records in several ways, so none counts where the reference has one.
     if any(each.kind in OF_RECORDS for each in twin.harm):
         kinds -= OF_RECORDS
@@ -121,6 +123,11 @@ def is_worse(one: Served, other: Served) -> bool:
     return one.rank < other.rank or is_late
 
 
+def holes_in(run: Run) -> list[Cause]:
+    """Return the listed holes that have opened in a run and are known to do its first harm."""
+    return [it for it in CAUSES if it.name in run.opened and run.harm[0].invariant in it.breaks]
+
+
 def remedies_for(run: Run) -> list[str]:
     """The findings whose remedy, in every frontend, lets the schedule of a hole do no harm."""
     calls: dict[tuple[str, ...], dict[str, Any]] = {}
@@ -134,7 +141,7 @@ def remedies_for(run: Run) -> list[str]:
             judge_events(twin, [member] * run.schedule.shape.frontends)
         return bool(twin.harm)
 
-    if not is_harmed(Local()):
+    if run.schedule.shape.repairs or not is_harmed(Local()):
         return []  # the reference does not take the freedom that leads there
     return [
         names[0]

@@ -30,8 +30,11 @@ def why_not_in_cluster(name: str) -> str | None:
 
 
 def judge_events(run: Run, members: Sequence[Member]) -> None:
-    """Judge a run without a departure and without harm. Its first violation becomes its harm."""
-    if not (run.departure or run.harm):
+    """Judge a run without a departure and without harm. Its first violation becomes its harm.
+
+    The table describes the documented rules, so only the invariants of harm judge repaired ones.
+    """
+    if not (run.departure or run.harm or run.schedule.shape.repairs):
         references = [f"f{at}" for at, each in enumerate(members, 1) if not each.own]
         run.harm += islice(violations_in(run, references), 1)
 

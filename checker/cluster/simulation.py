@@ -114,6 +114,10 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
     )
 
 
+DETOUR = "no_batch_goes_back_to_a_sealed_segment"
+"""The documented protocol breaks this in nine runs of ten, so it would hide all other harm."""
+
+
 class Simulation(Traced):
     """One run while it is played."""
 
@@ -383,8 +387,11 @@ class Simulation(Traced):
             return
         self.run.judged["answers"] += len(answers)
         broken = broken_by(answers).difference(each.invariant for each in self.run.harm)
+        if "closed-head" in self.history.holes:
+            broken -= {DETOUR}
         for name in filter(broken.__contains__, INVARIANTS if broken else ()):
             text = ": ".join(filter(None, (words, "; ".join(phrases))))
             harm = Harm(KINDS.get(name, "wrong answer"), clause_cited(INVARIANTS[name]), text, name)
+            self.run.opened = self.run.opened if self.run.harm else self.history.holes
             self.run.harm.append(harm)
             self.note(f"this breaks {name}")

@@ -154,6 +154,8 @@ class Run:
     """The planned batches that a frontend heard to be stored, each with its last offset."""
     departure: Departure | None = None
     harm: list[Harm] = field(default_factory=list)
+    opened: frozenset[str] = frozenset()
+    """The holes that had opened when clients were first harmed."""
     unjudged: set[str] = field(default_factory=set)
     """What could not be played or judged, in sentences."""
     calls: int = 0

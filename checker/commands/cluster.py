@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from malachi_model.checker.cases import files
-from malachi_model.checker.cluster.campaign import Campaign, Damage, Failure, remedies_for
+from malachi_model.checker.cluster.campaign import Campaign, Damage, Failure, holes_in, remedies_for
 from malachi_model.checker.cluster.members import Local, Member, Remote
 from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.runs import history_of
@@ -18,7 +18,14 @@ from malachi_model.checker.cluster.schedule import FAULTS, SEED, Shape
 from malachi_model.checker.cluster.stories import story_of
 from malachi_model.checker.cluster.trace import Run
 from malachi_model.checker.commands.conform.run import misspoken, unstarted
-from malachi_model.checker.commands.options import FILE, FOLDER, Format, format_option, number
+from malachi_model.checker.commands.options import (
+    FILE,
+    FOLDER,
+    Format,
+    format_option,
+    number,
+    repair_options,
+)
 from malachi_model.checker.conform import configuration
 from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.configuration import Adapter
@@ -27,12 +34,12 @@ from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.conform.processes import StartError
 from malachi_model.checker.conform.reports.summary import pasted
-from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.exits import PROGRAM, CommandError, Exit, unknown_name, worst
 from malachi_model.checker.judge.logs.events import KINDS, MODES
 from malachi_model.checker.output import progress_line, say, writable, write_file, write_json
 from malachi_model.checker.protocol.environment import Mode
 from malachi_model.checker.protocol.operations import OPERATIONS
+from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.protocol.terms import MalformedError, printable, write_line
 from malachi_model.checker.wording import counted
 from malachi_model.spec.clauses import sentence_of
@@ -77,6 +84,7 @@ class Asked:
     kinds: str | None
     skew_ms: int
     form: Format
+    repairs: tuple[str, ...]
 
     @property
     def names(self) -> list[str]:
@@ -115,6 +123,9 @@ class Asked:
         for name in ("frontends", "config", "actions", "mode", "faults"):
             if getattr(self, name) != defaults.get(name):
                 words += [f"--{name}", str(getattr(self, name))]
+        if self.repairs:
+            is_all = len(self.repairs) == len(REPAIRS)
+            words += ["--repaired"] if is_all else ["--repairs", ",".join(self.repairs)]
         return pasted([*words, *(("--", *self.argv) if self.argv else ())])
 
 
@@ -144,6 +155,7 @@ class Asked:
 @click.option("--history", type=FILE, help="Write the run's client history.")
 @click.option("--kinds", metavar="A,B,...", help=f"Log only these events: {', '.join(KINDS)}.")
 @number("--skew-ms", default=0, least=0, most=10**9, said="Let clocks in the log be so far off.")
+@repair_options
 @format_option
 def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
     """Run a whole cluster with faults under seeds, and shrink what goes wrong.
@@ -156,12 +168,14 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
         raise CommandError(f"--seed is {asked.seed[:60]!r}: give a number, or one like 7.12")
     faults = chosen("fault", asked.faults, FAULTS)
     kinds = chosen("kind of event", asked.kinds, KINDS)
-    shape = Shape(len(asked.names), asked.actions, asked.mode, faults)
+    if asked.repairs and asked.mode != "raft":
+        raise CommandError("the repairs are for the mode raft: leave out --mode")
+    shape = Shape(len(asked.names), asked.actions, asked.mode, faults, repairs=asked.repairs)
     asked.check_files()
     adapter, limits = adapter_of(asked)
     remotes: list[Remote] = []
     with ExitStack() as stack, rarely_collecting():
-        campaign = Campaign(list(members_of(asked.names, adapter, limits, remotes, stack)), shape)
+        campaign = Campaign(list(members_of(asked, adapter, limits, remotes, stack)), shape)
         try:
             code = played(asked, campaign, kinds)
             report = report_of(asked, campaign, is_hurried=code is Exit.UNFINISHED)
@@ -201,11 +215,11 @@ def adapter_of(asked: Asked) -> tuple[Adapter, Limits]:
 
 
 def members_of(
-    names: list[str], adapter: Adapter, limits: Limits, remotes: list[Remote], stack: ExitStack
+    asked: Asked, adapter: Adapter, limits: Limits, remotes: list[Remote], stack: ExitStack
 ) -> Iterator[Member]:
     """The member behind each frontend. An adapter is started again only when it is full."""
     room = 0
-    for name in names:
+    for name in asked.names:
         if name == OWN:
             if not room:
                 remotes.append(started(adapter, limits, stack))
@@ -213,9 +227,9 @@ def members_of(
             room -= 1
             yield remotes[-1]
         elif name == "reference":
-            yield Local()
+            yield Local(repairs=asked.repairs)
         elif faulty := faulty_broker_named(name.capitalize()):
-            yield Local(faulty)
+            yield Local(faulty, asked.repairs)
         else:
             known = ["reference", OWN, *(each.name for each in FAULTY_BROKERS)]
             raise unknown_name("frontend", name, known, "malachi-model conform list --wrong")
@@ -271,6 +285,7 @@ def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str
     return {
         "frontends": [each.name for each in campaign.members],
         "mode": asked.mode,
+        "repairs": list(asked.repairs),
         "runs": campaign.runs,
         "calls": campaign.calls,
         "judged": judged,
@@ -306,7 +321,9 @@ def content_of(
         "harm": failure.harm and failure.harm._asdict(),
         "story": list(story_of(run, is_whole=failure.harm is not None)) if is_told else [],
     }
-    if wrong is not None:
+    if wrong is None:
+        content["holes"] = {each.name: list(each.repairs) for each in holes_in(run)}
+    else:
         said = {"text": str(wrong.mismatch), "clause": wrong.mismatch.clause}
         content |= {"frontend": wrong.node, "call": wrong.op, **said}
     return content | saved(asked, campaign, run) if is_told else content
@@ -337,7 +354,8 @@ def saved(asked: Asked, campaign: Campaign, run: Run) -> dict[str, Any]:
 def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     """The report for people."""
     names = (f"f{at} {name.partition(':')[0]}" for at, name in enumerate(report["frontends"], 1))
-    yield f"{', '.join(names)}; mode {report['mode']}"
+    repairs = "all" if len(report["repairs"]) == len(REPAIRS) else ", ".join(report["repairs"])
+    yield f"{', '.join(names)}; mode {report['mode']}" + (repairs and f"; repairs: {repairs}")
     for each in report["departures"]:
         who = f"{each['frontend']} departs from the specification in {each['call']}"
         yield f"FAULT OF THE IMPLEMENTATION: {who} ({counted(each['runs'], 'run')})"
@@ -388,12 +406,11 @@ def details_of(failure: dict[str, Any], command: str) -> Iterator[str]:
         yield "  No harm to clients was seen; other seeds may show some."
     if finding := failure.get("finding"):
         yield f"  This is {finding}: see `{PROGRAM} findings {finding.partition(' ')[0]}`"
-    elif remedies := failure.get("remedies"):
-        closed = {one.findings[0]: one.findings for some in remedied().values() for one in some}
-        named = " or of ".join("/".join(closed[each]) for each in remedies)
-        yield f"  The remedy of {named} prevents it: see `{PROGRAM} findings`"
-    elif "finding" in failure:
-        yield f"  It is not recognised as one of `{PROGRAM} findings`."
+    if holes := failure.get("holes"):
+        named = ", or ".join(f"{name} (repair: {', '.join(its)})" for name, its in holes.items())
+        yield f"  It belongs to the hole {named}: see `{PROGRAM} findings {next(iter(holes))}`"
+    elif "holes" in failure and not failure.get("finding"):
+        yield f"  It belongs to no hole of `{PROGRAM} findings`."
     if failure.get("case"):
         yield f"  Saved for `{PROGRAM} {command}`: {failure['case']}"
         if failure.get("law", "") is None:

@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from malachi_model.checker.commands.options import FOLDER, formats, number, seconds
+from malachi_model.checker.commands.options import FOLDER, formats, number, repair_options, seconds
 from malachi_model.checker.compare import comparison
 from malachi_model.checker.compare.comparison import PARTS, Selection, sentences
 from malachi_model.checker.compare.reports import Report
@@ -22,7 +22,7 @@ EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETER
 
 
 @click.command()
-@click.argument("old")
+@click.argument("old", required=False)
 @click.argument("new", required=False)
 @click.option(
     "--scope",
@@ -54,10 +54,12 @@ EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETER
     "--out", "folder", type=FOLDER, help="Save each difference in this folder, as cases for `run`."
 )
 @click.option("-v", "--verbose", "is_verbose", is_flag=True, help="Shorten no list.")
+@repair_options
 @formats("text", "json", "markdown", said="Text, one JSON object, or Markdown for a pull request.")
 def compare(
-    old: str,
+    old: str | None,
     new: str | None,
+    repairs: tuple[str, ...],
     folder: Path | None,
     is_verbose: bool,
     form: str,
@@ -69,9 +71,14 @@ def compare(
     working copy if left out; a defect or remedy that stands alone is the new version. The code of
     both versions is run. Exit codes: 0 no behaviour changed; 1 they differ; 3 no difference was
     found, but something was not compared; 4 likewise, because of a limit or an interrupt.
+
+    With repairs, both versions get them. Without OLD, the documented protocol is compared with the
+    repaired one.
     """
+    if old is None and not repairs:
+        raise click.UsageError("Missing argument 'OLD'.")
     # What a version prints is not part of the report.
-    with redirect_stdout(sys.stderr), opened(old, new) as pair:
+    with redirect_stdout(sys.stderr), opened(old, new, repairs) as pair:
         if folder is not None:
             own(folder, "compare")
         clauses = sentences(pair.old) | sentences(pair.new)

@@ -16,19 +16,28 @@ import click
 
 from malachi_model.checker.cases.files import CaseError, load, written
 from malachi_model.checker.cases.traces import case_of_recording
-from malachi_model.checker.commands.options import number
-from malachi_model.checker.exits import CommandError, Exit
+from malachi_model.checker.commands.options import number, repair_options
+from malachi_model.checker.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.inputs import UnreadableError, read_lines
 from malachi_model.checker.output import deliver, progress_line, say
 from malachi_model.checker.pages.explorer.lessons import lessons
 from malachi_model.checker.pages.explorer.links import ExplorerError, Link, link_of, packed, version
 from malachi_model.checker.pages.explorer.screens import OF_A_LOG, Request, screen_for
 from malachi_model.checker.pages.explorer.server import Server
-from malachi_model.checker.pages.explorer.subjects import catalog
+from malachi_model.checker.pages.explorer.subjects import (
+    catalog,
+    rule_of_repairs,
+    scope_of,
+    subject_of,
+)
 from malachi_model.checker.pages.explorer.terminal import Terminal, listed
 from malachi_model.checker.protocol.terms import MalformedError
+from malachi_model.checker.world.behaviours.worlds import is_scripted
+from malachi_model.checker.world.scopes import repaired_scope
 
 Item = TypeVar("Item")
+OPEN = "open-rolled"
+"""Explored with repairs where nothing is named."""
 PORT = 8737
 """Tried first, so that a link also opens on a colleague's machine."""
 
@@ -43,11 +52,13 @@ PORT = 8737
 @number("--port", least=0, most=65535, said=f"The port; by default {PORT}, or else a free one.")
 @click.option("--no-open", is_flag=True, help="Print the address, and start no browser.")
 @click.option("--list", "is_listed", is_flag=True, help="List all that opens by its name.")
+@repair_options
 def explore(
     what: tuple[str, ...],
     beside: str | None,
     mapping: str | None,
     port: int | None,
+    repairs: tuple[str, ...],
     *,
     terminal: bool,
     no_open: bool,
@@ -62,13 +73,14 @@ def explore(
     if is_listed:
         say("\n".join(listed(catalog())))
         return Exit.OK
-    if not (what or terminal or beside or mapping):
+    if not (what or terminal or beside or mapping or repairs):
         return serve("", port, is_opened=not no_open)
     try:
         if mapping or len(what) > 1:
             link = link_to_log([Path(each) for each in what], mapping)
         else:
-            link = link_to("".join(what) or next(iter(lessons())))
+            link = link_to("".join(what) or (OPEN if repairs else next(iter(lessons()))))
+        link = with_repairs(link, repairs) if repairs else link
         text = str(replace(link, beside=beside or link.beside))
         screen = screen_for(Request(text))
     except (ExplorerError, CaseError) as error:
@@ -95,6 +107,19 @@ def link_to(what: str) -> Link:
     except (MalformedError, OSError) as error:
         raise CommandError(f"{path}: {getattr(error, 'strerror', error)}") from None
     return Link(case=packed(written(case)))
+
+
+def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
+    """Return a link to the same scope with repairs. A recorded run gets them beside its own."""
+    subject = None if link.log else subject_of(link.open or link.scope, link.case)
+    if subject is None or not is_scripted(subject.scope):
+        raise CommandError(
+            "only a scope that begins with open- or client-, or a run of one, can have repairs:"
+            f" try `{PROGRAM} explore {OPEN} --repaired`"
+        )
+    if subject.recorded or link.steps:
+        return replace(link, beside=rule_of_repairs(repairs))
+    return Link(repaired_scope(scope_of(subject.scope), repairs)[0])
 
 
 def is_log(path: Path) -> bool:

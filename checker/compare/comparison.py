@@ -19,10 +19,12 @@ from malachi_model.checker.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.output import watched
 from malachi_model.checker.processes import cores, side_by_side
 from malachi_model.checker.search.report import REQUEST, InternalError
-from malachi_model.checker.world.behaviours.worlds import world_named
-from malachi_model.checker.world.scopes import scope_named
+from malachi_model.checker.world.behaviours.worlds import is_scripted, with_repairs, world_named
+from malachi_model.checker.world.scopes import no_such_scope, scope_named
 
 PARTS = ("scopes", "findings", "scenarios")
+FEWER_ACTS = ":acts=1"
+"""The open search is compared with this setting, unless it is named. Pairs of states are slow."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +54,8 @@ def compare(pair: Pair, selection: Selection) -> Result:
     """Compare two versions. Raises CommandError where one of them does not import."""
     refuse_unfit(pair, selection.scopes)
     result = Result()
-    scopes = [*dict.fromkeys(selection.scopes or [each.scope for each in pair.overlays])]
+    selection = completed(selection, pair)
+    scopes = [*dict.fromkeys(selection.scopes)]
     tasks: list[Task] = []
     if "scopes" not in selection.skipped:
         tasks += (
@@ -71,8 +74,7 @@ def compare(pair: Pair, selection: Selection) -> Result:
         raise CommandError("nothing is left to compare: leave out a --skip", Exit.NOTHING)
     if pair.is_identical:
         return result
-    if "scopes" in selection.skipped:
-        result.gaps.append(Gap("scope", "all", "left out by --skip"))
+    result.gaps += [Gap("scope", "all", "left out by --skip")] * ("scopes" in selection.skipped)
     result.probes += pair.sources.ran  # what ran on import made the values that are compared
     result.add(done(pair, tasks, selection.max_seconds))
     result.differences = merged(result.differences)
@@ -91,6 +93,13 @@ def compare(pair: Pair, selection: Selection) -> Result:
     return result
 
 
+def completed(selection: Selection, pair: Pair) -> Selection:
+    """Return a selection with what follows from the versions."""
+    if pair.new.repairs:  # findings and scenarios describe the documented protocol
+        return replace(selection, skipped={*selection.skipped, "findings", "scenarios"})
+    return replace(selection, scopes=selection.scopes or [each.scope for each in pair.overlays])
+
+
 def unshown(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
     """The defects and remedies whose own scopes were left out: their code may never have run."""
     for each in pair.overlays:
@@ -100,6 +109,9 @@ def unshown(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
 
 def refuse_unfit(pair: Pair, scopes: Sequence[str]) -> None:
     """Refuse a defect or remedy in a scope that has no rules for it to exchange."""
+    for name in scopes if pair.new.repairs else ():
+        if scope_named(name) is not None and not is_scripted(name):
+            raise CommandError(no_such_scope(with_repairs(name, pair.new.repairs)))
     for overlay in pair.overlays:
         for name in scopes:
             if scope_named(name) is not None and world_named(name) is None:
@@ -117,7 +129,10 @@ def shortened(suites: Suites, difference: Difference) -> Result:
 def shared_scopes(pair: Pair, named: Sequence[str], result: Result) -> Iterator[str]:
     """The scopes that both versions have: of those named, or else of their default checks."""
     listed = [each for version in (pair.new, pair.old) for each in version["SCOPES"]]
-    for name in named or dict.fromkeys(each.name for each in listed if each.level == "quick"):
+    default = dict.fromkeys(each.name for each in listed if each.level == "quick")
+    if pair.new.repairs:
+        default = {each: None for each in default if each.startswith("client-")}
+    for name in named or (each + FEWER_ACTS * each.startswith("open-") for each in default):
         had, has = (version["scope_named"](name) is not None for version in pair)
         if had and has:
             yield name

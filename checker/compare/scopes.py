@@ -28,6 +28,8 @@ from malachi_model.checker.search.report import ModelError, Report
 
 ONE_CORE = Options(workers=1)
 """The other cores are busy with other scopes."""
+BOOKKEEPING = ("Frontend", "History.holes")
+"""What the documented and the repaired protocol keep differently. Only its effects are compared."""
 Moves = Sequence[tuple[str, End]]
 
 
@@ -36,7 +38,8 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Result:
     pair.sources.ran.clear()
     old, new = (each.model(name) for each in pair)
     result = Result(probes=[*pair.sources.ran], gaps=[*unshared(pair, name, old, new)])
-    values = Values({*map(shape_of, pair.old.classes())} & {*map(shape_of, pair.new.classes())})
+    shapes = {*map(shape_of, pair.old.classes())} & {*map(shape_of, pair.new.classes())}
+    values = Values(shapes, BOOKKEEPING if pair.is_repair else ())
     laws = {*pair.sources.laws, *(each.defect.caught_by for each in pair if each.defect)}
     laws |= {each.finding.law for each in pair if each.finding}
     scope = Scope(pair, name, (old, new))
@@ -116,7 +119,9 @@ class Scope:
         groups: dict[Hashable, int] = {}
         for signature, parting in product.partings.items():
             cause = self.cause(parting)
-            is_answer = self.pair.overlays or (cause.fields and "checker/" not in cause.place)
+            is_answer = (self.pair.overlays or self.pair.is_repair) or (
+                cause.fields and "checker/" not in cause.place
+            )
             if parting.kind == "reply" and not (is_answer or parting.places):
                 yield Gap("label", parting.rule, " -> ".join(x.label for x in parting.ends if x))
                 continue

@@ -41,7 +41,11 @@ class Values:
     shows later in what both have. The same goes for functions, which cannot be compared.
     """
 
-    def __init__(self, shared: Collection[tuple[str, ...]] = ()) -> None:
+    def __init__(
+        self, shared: Collection[tuple[str, ...]] = (), ignored: Collection[str] = ()
+    ) -> None:
+        self._ignored = ignored
+        """The classes and fields that are not compared, as in `History.holes`."""
         self._shared = shared
         """The shapes of the classes that both versions have."""
         self.gaps: list[Gap] = []
@@ -110,4 +114,9 @@ class Values:
             said = f"a field that only the {side} version has"
             lacking = (name for name in own if name not in other)
             self.gaps += (Gap("declaration", f"{kind.__name__}.{name}", said) for name in lacking)
-        return tuple(name for name in before if name in after)
+        common = (name for name in before if name in after)
+        return tuple(
+            name
+            for name in common
+            if not {new.__name__, f"{new.__name__}.{name}"} & {*self._ignored}
+        )

@@ -34,7 +34,7 @@ PACKAGES = ("malachi_older", "malachi_newer")
 """As long as the real name, so that no code changes its column."""
 NUMBERED = re.compile(r"[DF][0-9]{1,3}[a-z]?", re.IGNORECASE)
 MODULES = {
-    "SCOPES scope_named": "world.scopes",
+    "SCOPES scope_named repaired_scope is_scripted": "world.scopes",
     "defect_named": "world.defects",
     "FINDINGS finding_named closing": "world.findings",
     "judged_by world_with": "world.seeding",
@@ -68,6 +68,7 @@ class Version:
     finding: Any = None
     """The finding whose worlds stand for the scopes, where a remedy is compared."""
     is_remedied: bool = False
+    repairs: tuple[str, ...] = ()
 
     def __getitem__(self, name: str) -> Any:  # noqa: ANN401 - of that version
         """One of the names in MODULES."""
@@ -120,9 +121,17 @@ class Version:
         """The defect that is in it, or the finding whose remedy is; else none."""
         return self.finding if self.is_remedied else self.defect
 
+    def repaired(self, scope: str) -> str:
+        """Return the name of a scope with the repairs of this version."""
+        if not self.repairs:
+            return scope
+        name: str = self["repaired_scope"](self["scope_named"](scope), self.repairs)[0]
+        return name
+
     def model(self, scope: str) -> Model:
         """The model of a scope."""
         built: Model
+        scope = self.repaired(scope)
         if self.defect is not None:
             built = self.defect.put_into(scope)
         elif self.finding is not None:
@@ -138,12 +147,7 @@ class Version:
 
         def answered(step: Step, before: Parts, after: Parts) -> Parts:
             found, counts = {}, Counter[str]()
-            rule = owner_of(step.rule)
-            if hasattr(rule, "judged"):
-                answers = [one for way in rule.judged(step, before, after) for one in way.answers]
-            else:  # as in 9734c5a
-                answers = rule.answers(step, before, after)
-            for each in answers:
+            for each in owner_of(step.rule).answers(step, before, after):
                 kind = type(each).__name__.lower()
                 counts[kind] += 1
                 found[f"{kind} {counts[kind]}"] = each
@@ -153,7 +157,7 @@ class Version:
 
     def world(self, scope: str) -> World | None:
         """How a case names that model. A case has a defect or a remedy in its own scope alone."""
-        pinned = self.defect or self.finding
+        pinned, scope = self.defect or self.finding, self.repaired(scope)
         if pinned is None:
             return World(scope)
         key = "defect" if self.defect else "remedy" if self.is_remedied else "finding"
@@ -283,12 +287,22 @@ class Pair:
     @property
     def is_identical(self) -> bool:
         """Whether both are the same to the byte."""
-        return not self.sources.paths and not self.overlays
+        return not (self.sources.paths or self.overlays or self.is_repair)
+
+    @property
+    def is_repair(self) -> bool:
+        """Whether only the new one has repairs."""
+        return self.old.repairs != self.new.repairs
 
 
 @contextmanager
-def opened(old: str, new: str | None = None) -> Iterator[Pair]:
-    """The versions of two names. A defect or remedy that stands alone is the new one."""
+def opened(
+    old: str | None, new: str | None = None, repairs: tuple[str, ...] = ()
+) -> Iterator[Pair]:
+    """Yield the versions of two names. A defect or remedy that stands alone is the new one.
+
+    Both get the repairs. Without any name only the new one does.
+    """
     with ExitStack() as stack:
         given = [(name, root_of(name, stack)) for name in (old, new)]
         if new is None and given[0][1] is None:
@@ -301,5 +315,9 @@ def opened(old: str, new: str | None = None) -> Iterator[Pair]:
             title = name if name and root else "the working copy"
             version = Version(title, sources.roots[side], package)
             versions.append(version if root else overlaid(version, name or ""))
-        before, after = versions
+        before, after = (replace(each, repairs=repairs) for each in versions)
+        if old is None:
+            before, after = versions[0], replace(after, name="the same with repairs")
+        if repairs and (before.is_remedied or after.is_remedied):
+            raise CommandError("a remedy is for the documented protocol: leave out the repairs")
         yield Pair(facing(before, after), facing(after, before), sources)

@@ -33,7 +33,7 @@ from malachi_model.spec.replies import (
     Records,
     Refusal,
 )
-from malachi_model.spec.truth import Acknowledged, Copy, Delivered
+from malachi_model.spec.truth import Acknowledged, Copy, Delivered, edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     START,
@@ -97,8 +97,10 @@ class TopicHistory:
     batches: dict[RangeId, list[Batch]] = field(default_factory=dict)
     """The acknowledged batches that have not expired."""
     expired: dict[RangeId, list[Batch]] = field(default_factory=dict)
+    expired_edges: dict[RangeId, int] = field(default_factory=dict)
+    """How far the expired segments of a range reach, with records that nobody was told of."""
     by_offset: dict[RangeId, dict[int, list[Batch]]] = field(default_factory=dict)
-    """Both kinds, under each offset that they cover."""
+    """Both kinds of batches, under each offset that they cover."""
     delivered: dict[RangeId, dict[Delivered, None]] = field(default_factory=dict)
     cursors: dict[RangeId, set[Cursor]] = field(default_factory=dict)
     """Where the consumers of a range are that have not gone on from there."""
@@ -203,6 +205,8 @@ class History:
             if new is None:
                 self.gone.add(segment_id)
                 self._expire(topic, segment_id)
+                edges = topic.expired_edges
+                edges[range_id] = max(edges.get(range_id, 0), edge_of(old) or 0)
             elif new.replica_set != old.replica_set and new.state is State.ACTIVE:
                 self.marks.moved.add(segment_id)
             elif new.replica_set != old.replica_set and old.state is State.SEALED:

@@ -243,6 +243,10 @@ class RunState(State):
         expired = self.history.of(range_id).expired.get(range_id, ())
         return max((each.said.last + 1 for each in expired), default=0)
 
+    def end(self, range_id: RangeId) -> Offset:
+        expired = self.history.of(range_id).expired_edges.get(range_id, 0)
+        return Offset(max(super().end(range_id), expired))
+
     def queued(self) -> Iterator[tuple[Acknowledged, Queue]]:
         latest = self.history.latest
         acknowledged = (each.said.segment_id.range_id.topic for each in latest)

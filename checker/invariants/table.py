@@ -547,6 +547,24 @@ def _is_not_retired(it: Subject) -> bool:
     return _is_active(it.event.after, it.range_id)
 
 
+def _asks_the_primary_now(it: Subject) -> bool:
+    """A late answer, or that of a former primary, is not about the log that is shown."""
+    if it.after.marks is None:  # a search has neither
+        return True
+    own = listing_in(it.event.after.view, it.range_id)[-1:]
+    listed = dict(listing_in(it.after.plane, it.range_id))
+    return "is_late" not in it.event.args and all(
+        listed.get(each, segment).replica_set[:1] == segment.replica_set[:1]
+        for each, segment in own
+        if segment.state is Life.ACTIVE
+    )
+
+
+def _has_read_no_migration(it: Subject) -> bool:
+    """A read takes no command for a topic that it shows as migrating."""
+    return not any(each.migrating for each in it.event.args["read"].view.vnodes.values())
+
+
 def _has_no_retired_position(it: Subject) -> bool:
     """[RNG-24] A replayed commit removes the positions in retired ranges."""
     committed = whole(it["read: Viewed"].catalog).committed.values()
@@ -595,9 +613,7 @@ EXCEPTIONS: Mapping[str, Instead] = {
     "a_read_answers_the_next_listed_record": Instead(
         trigger=on("read"), asks=Each(subjects.ask_for_records, ("reader",), ("stretch",))
     ),
-    "a_recovery_learns_where_the_range_ends": Instead(
-        only=lambda it: "is_late" not in it.event.args
-    ),
+    "a_recovery_learns_where_the_range_ends": Instead(only=_asks_the_primary_now),
     "a_refresh_moves_no_position_back": Instead(only=_has_no_retired_position),
     "a_requested_roll_is_owed": Instead(only=_may_roll),
     "a_reshape_moves_no_segment": Instead(each=Each(subjects.each_listed_range, ())),
@@ -630,4 +646,5 @@ EXCEPTIONS: Mapping[str, Instead] = {
     "the_sequence_passes_a_rolled_segment": Instead(only=_may_roll),
     "thin_segments_are_counted": Instead({"wish": "own wish"}, trigger=on("domain_violations")),
     "what_the_membership_says_is_taken_over": Instead({"wish": "own wish"}),
+    "what_the_read_can_take_survives_the_refresh": Instead(only=_has_read_no_migration),
 }

@@ -67,6 +67,18 @@ class JudgedRule:
         self._values, self._last = values, ways
         return [each.outcome for each in ways]
 
+    def answers(self, step: Step, before: Parts, after: Parts) -> list[Any]:
+        """Return what clients are answered on the way from one state to another."""
+        values = [before[each] for each in step.reads]
+        state, written = self.space.state_of(values), tuple(after[each] for each in step.writes)
+        moves = (each.move for each in self.ways_from(values) if each.outcome.values == written)
+        return [
+            answer
+            for _, _, _, _, done in moves
+            if done is not None
+            for answer in self.space.stepper.answers(state[2], done)
+        ]
+
     def ways_from(self, values: Sequence[Hashable]) -> Sequence[Way]:
         """Return the ways from these values, without running the rule again if it just ran."""
         if not self._values or not all(map(is_, values, self._values)):

@@ -453,6 +453,11 @@ class Stepper:
         plain = self.verdict(frozenset(), met, notes)
         return reads.remember(told.tree, (reads.changes(touched), broken, plain.met, plain))
 
+    def answers(self, notes: Notes, done: Done) -> Sequence[Any]:
+        """Return what clients were answered in a step, as the invariants of harm get it."""
+        history, told = self.history_of(notes), done.told
+        return observe(self._configuration, history, told.facts, is_wrong=told.is_wrong).answers
+
     def label(self, task: Task, notes: Notes, done: Done) -> str:
         """Return what the reader of a trace is told of a step."""
         said = self._phrases.get((notes, done))

@@ -1,7 +1,7 @@
 """What can be opened: a scope, a lesson, a defect, a finding, an assumption or a case."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -16,21 +16,29 @@ from malachi_model.checker.pages.explorer.calls import NEXT, CallStage
 from malachi_model.checker.pages.explorer.lessons import Lesson, lessons
 from malachi_model.checker.pages.explorer.links import MOST_STEPS, ExplorerError, unpacked
 from malachi_model.checker.pages.explorer.stages import Stage, WorldStage, slug, token_of
+from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.protocol.terms import MalformedError
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.wording import unknown
 from malachi_model.checker.world.assumptions import ASSUMPTIONS, Assumption, assumption_named
-from malachi_model.checker.world.behaviours.worlds import rules_of
+from malachi_model.checker.world.behaviours.worlds import is_scripted, rules_of
 from malachi_model.checker.world.defects import DEFECTS, defect_named
 from malachi_model.checker.world.findings import FINDINGS, Finding, finding_named
 from malachi_model.checker.world.kinds import Scope
-from malachi_model.checker.world.scopes import SCOPES, no_such_scope, scope_named
+from malachi_model.checker.world.scopes import (
+    SCOPES,
+    no_such_scope,
+    repaired_scope,
+    scope_named,
+)
 from malachi_model.checker.world.seeding import Defect
 
 SPECIFIED, REMEDY = "specified", "-remedy"
 """The name of the unchanged rules, and what follows a finding's name in that of its remedy."""
+REPAIRED = "repaired"
+"""The name of the rules with all repairs. Some repairs are `repaired:NAME+NAME`."""
 MODES = ("raft", "authoritative")
 RECORDED = "recorded"
 """The folder of this package in which the site keeps counterexamples, to spare their search."""
@@ -96,8 +104,22 @@ def evidence_named(name: str) -> Evidence | None:
     return defect_named(name) or finding_named(name) or assumption_named(name)
 
 
+def rule_of_repairs(repairs: Collection[str]) -> str:
+    """Return the name of the rules with these repairs."""
+    return REPAIRED if len(repairs) == len(REPAIRS) else f"{REPAIRED}:{'+'.join(repairs)}"
+
+
+def repairs_in(rule: str) -> Collection[str]:
+    """Return the repairs of some rules, by the name of those rules."""
+    kind, _, named = rule.partition(":")
+    names = named.split("+") if named else list(REPAIRS)
+    return names if kind == REPAIRED and {*names} <= REPAIRS.keys() else ()
+
+
 def world_of(scope: str, rule: str) -> World:
     """A scope under some rules, as a case names it."""
+    if repairs_in(rule) and is_scripted(scope):
+        return World(repaired_scope(scope_of(scope), repairs_in(rule))[0])
     match evidence_named(rule.removesuffix(REMEDY)):
         case Finding(name=name) if rule.endswith(REMEDY):
             return World(scope, remedy=name)
@@ -121,7 +143,8 @@ def model_of(scope: Scope, rule: str) -> Model:
     assumption = assumption_named(rule)
     if assumption is not None and assumption.scope == scope.name:
         return assumption.build()
-    return worlds.whole_model(world_of(scope.name, rule), scope)[0]
+    world = world_of(scope.name, rule)
+    return worlds.whole_model(world, scope_of(world.scope))[0]
 
 
 def rule_in_words(rule: str) -> str:
@@ -133,6 +156,8 @@ def rule_in_words(rule: str) -> str:
             return f"Remedy of {name}: {remedy.rule}"
         case Assumption() as assumption:
             return f"Without {assumption.name}: {assumption.without}"
+        case None if repairs := repairs_in(rule):
+            return "With all repairs" if rule == REPAIRED else f"With {', '.join(repairs)}"
         case None if rule != SPECIFIED:
             return f"Mode {rule}"
         case _:
@@ -158,6 +183,8 @@ def switches(scope: str, rule: str) -> list[Entry]:
                 if each.mode != "raft" or rules_of(scope).is_raft
             ],
         }
+    if scope and is_scripted(scope) and REPAIRED not in groups["Rules"]:
+        groups["Rules"].append(REPAIRED)
     return [Entry(group, each, rule_in_words(each)) for group in groups for each in groups[group]]
 
 
