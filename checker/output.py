@@ -19,6 +19,8 @@ from malachi_model.checker.search.report import REQUEST
 
 Task = TypeVar("Task")
 Answer = TypeVar("Answer")
+Show = Callable[[str], None]
+"""Shows a line of progress."""
 
 
 class Trouble:

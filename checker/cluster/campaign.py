@@ -9,7 +9,8 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Any
+from itertools import pairwise
+from typing import Any, NamedTuple
 
 from malachi_model.checker.cluster.clients import Clients
 from malachi_model.checker.cluster.coverage import Coverage
@@ -32,6 +33,7 @@ from malachi_model.checker.conform.faulty import FaultyBroker
 from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.invariants.bindings import all_invariants
+from malachi_model.checker.wording import counted
 from malachi_model.checker.world.causes import CAUSES, Cause
 from malachi_model.spec.values import replace
 
@@ -168,6 +170,23 @@ def share_before_departure(run: Run) -> int:
     return min(95, 1 + 100 * sum(each.at <= time for each in actions) // len(actions))
 
 
+class Seeds(NamedTuple):
+    """A range of seeds. It is steered by its own runs alone, so it can be played anywhere."""
+
+    first: str
+    runs: int
+
+    def __str__(self) -> str:
+        return f"{counted(self.runs, 'seed')} from {self.first}"
+
+
+def ranges_of(first: str, runs: int, number: int) -> list[Seeds]:
+    """Split so many seeds into up to `number` ranges that have no seed in common."""
+    starts = sorted({runs * at // number for at in range(number + 1)})
+    base = int(first.partition(".")[0])
+    return [Seeds(str(base + at) if at else first, end - at) for at, end in pairwise(starts)]
+
+
 @dataclass(slots=True)
 class Campaign:
     """The seeds that were played on some frontends, and what they showed."""
@@ -232,6 +251,21 @@ class Campaign:
                 self.departures[cause] = max(known, found, key=lambda each: each.damage)
         elif run.harm:
             self.holes.setdefault(run.harm[0].kind, Failure(run, run.harm[0], 0)).seeds += 1
+
+    def add(self, later: "Campaign") -> None:
+        """Take over what a later range of seeds showed."""
+        self.seed = later.seed
+        self.runs += later.runs
+        self.calls += later.calls
+        self.judged.update(later.judged)
+        self.unjudged |= later.unjudged
+        self.coverage.add(later.coverage)
+        for cause, found in later.departures.items():
+            known = self.departures.get(cause, Failure(found.run, None, 0))
+            worse = max(known, found, key=lambda each: each.damage)
+            self.departures[cause] = Failure(worse.run, worse.harm, known.seeds + found.seeds)
+        for kind, found in later.holes.items():
+            self.holes.setdefault(kind, Failure(found.run, found.harm, 0)).seeds += found.seeds
 
     def shrunk(self, failure: Failure) -> Failure:
         """The same cause and the same kind of harm, in as few actions and faults as are found."""

@@ -150,6 +150,13 @@ class Coverage:
         if not is_query:
             self._last[node] = clauses
 
+    def add(self, other: "Coverage") -> None:
+        """Count what other runs have reached, too."""
+        self.reached |= other.reached
+        for bit, after in other._after_clause.items():  # noqa: SLF001 - of the same class
+            self.pairs += (after & ~self._after_clause[bit]).bit_count()
+            self._after_clause[bit] |= after
+
     @property
     def clauses(self) -> set[str]:
         """The clauses that were reached."""

@@ -14,7 +14,9 @@ from malachi_model.checker.commands.options import (
     repair_options,
     search_options,
     seconds,
+    sharing_options,
 )
+from malachi_model.checker.distribution.shards import Shard
 from malachi_model.checker.exits import worst
 from malachi_model.checker.processes import cores
 from malachi_model.checker.world.kinds import Level
@@ -85,6 +87,10 @@ from malachi_model.checker.world.kinds import Level
     help="Search everything again, and store no verdict.",
 )
 @search_options
+@sharing_options(
+    "Split each open search that has no recorded size into N parts. By default one with 4 acts or"
+    " more has a part for each shard, or else for each thread of the scheduler's workers."
+)
 @out_option
 @click.option("--junit", type=FILE, metavar="FILE", help="Write the results as a JUnit file.")
 @click.option(
@@ -104,6 +110,9 @@ def check(
     is_recording: bool,
     without: tuple[str, ...],
     is_fresh: bool,
+    address: str | None,
+    shard: Shard | None,
+    parts: int | None,
     folder: Path | None,
     junit: Path | None,
     markdown: Path | None,
@@ -131,8 +140,16 @@ def check(
     chosen = checking.with_repairs(repairs, chosen, are_named=bool(names)) if repairs else chosen
     chosen = checking.leaving_out(without, chosen) if without else chosen
     run = checking.Run(form, given, max_states, max_seconds, folder)
+    if address is not None or shard or parts:
+        from malachi_model.checker.commands.sharing import SharedRun  # noqa: PLC0415 - rarely needed
+
+        run = SharedRun(form, given, max_states, max_seconds, folder)
+        run.address, run.shard, run.parts = address, shard, parts
     if data == "symbolic":
         files = {
+            "--scheduler": address is not None,
+            "--shard": shard,
+            "--parts": parts,
             "--record": is_recording,
             "--out": folder,
             "--junit": junit,
@@ -149,12 +166,14 @@ def check(
     run.is_recording, run.is_cached = is_recording, not is_fresh
     run.has_records = data == "explicit" and not (names or is_recording or without or repairs)
     run.is_brief = form == "text" and not (is_verbose or junit)
+    chosen = run.share_of(chosen)
     run.go_through(chosen)
     run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
     if junit is not None or markdown is not None:
         from malachi_model.checker.commands.ci import publish  # noqa: PLC0415 - slow to import
 
-        publish(run.reports, run.expected, run.word, junit_file=junit, markdown_file=markdown)
+        word = f"{run.word} in {shard}, a part of the check" if shard else run.word
+        publish(run.reports, run.expected, word, junit_file=junit, markdown_file=markdown)
     return worst(run.exits)
 
 

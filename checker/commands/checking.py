@@ -1,7 +1,8 @@
 """A run of `malachi-model check`: its searches, and the order in which they are reported."""
 
+import math
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -28,6 +29,7 @@ from malachi_model.checker.commands.reports import (
 )
 from malachi_model.checker.exits import CommandError, Exit, explained, unknown_name, worst
 from malachi_model.checker.output import (
+    Show,
     complain,
     deliver,
     progress_line,
@@ -42,7 +44,14 @@ from malachi_model.checker.search.audit import audit
 from malachi_model.checker.search.compiled.memory import resident
 from malachi_model.checker.search.explore import PLAIN_STATES, Options, search
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.search.report import REQUEST, Limits, Progress, Report, Trace
+from malachi_model.checker.search.report import (
+    REQUEST,
+    Limits,
+    Progress,
+    ProgressFun,
+    Report,
+    Trace,
+)
 from malachi_model.checker.search.traces import all_shortest
 from malachi_model.checker.wording import MistakeError, counted
 from malachi_model.checker.world.behaviours.settings import World
@@ -60,7 +69,7 @@ from malachi_model.checker.world.searches import Job, Searches
 from malachi_model.checker.world.sizes import record_sizes
 
 if TYPE_CHECKING:
-    from malachi_model.checker.pages.recorded import Expected
+    from malachi_model.checker.pages.recorded import Expected, Record
 
 VERDICTS = {
     Exit.OK: "holds",
@@ -132,6 +141,16 @@ def leaving_out(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, 
     )
 
 
+def states_in(scope: Scope) -> float:
+    """Return the recorded number of states of a scope; infinity if there is none."""
+    return scope.size.states if scope.size else math.inf
+
+
+def job_of(scope: Scope) -> Job:
+    """Return the search of a scope, for a core of its own."""
+    return Job(scope.build, scope.name, states_in(scope) <= PLAIN_STATES)
+
+
 @dataclass(slots=True)
 class Run:
     """Searches, one after the other, and what they came to so far."""
@@ -188,11 +207,33 @@ class Run:
         asked = [value for name, value in self.given.items() if name != "workers"]
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
 
+    def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+        """Return those of the scopes that this run searches."""
+        return tuple(scopes)
+
+    def side_by_side(self, scopes: Sequence[Scope]) -> list[Scope]:
+        """Return those of the scopes that are searched side by side."""
+        moderate = [each for each in scopes if each.is_moderate and self.is_ordinary]
+        return moderate if len(moderate) > 1 else []
+
+    def records(self) -> "list[Record]":
+        """Return the defects and findings that this run searches."""
+        from malachi_model.checker.pages.recorded import expected_records  # noqa: PLC0415 - slow to import
+
+        return expected_records() if self.has_records else []
+
+    def reports_of(
+        self, scopes: Sequence[Scope], records: "Sequence[Record]"
+    ) -> Generator[tuple[int, Report], None, None]:
+        """Yield the reports as they come, each with its index among the scopes and the records."""
+        jobs = [*map(job_of, scopes), *(record.job for record in records)]
+        with closing(self.searches.all(jobs, self.given["workers"])) as answers:
+            yield from watched(answers, len(jobs))
+
     def go_through(self, scopes: Sequence[Scope]) -> None:
         """Search the scopes, and then defects and findings, until something says to stop."""
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
-            moderate = [each for each in scopes if each.is_moderate and self.is_ordinary]
-            expected = self.look_ahead(moderate if len(moderate) > 1 else [])
+            expected = self.look_ahead(self.side_by_side(scopes))
             if REQUEST.is_made:  # what has finished is reported
                 scopes = sorted(scopes, key=lambda each: each.name not in self.ahead)
             if all(self.go(scope) for scope in scopes) and expected is not None:
@@ -224,16 +265,12 @@ class Run:
         """Search some scopes side by side, the largest first, and then defects and findings."""
         if not scopes and not self.has_records:
             return None
-        from malachi_model.checker.pages.recorded import expected_of, expected_records  # noqa: PLC0415 - slow to import
+        from malachi_model.checker.pages.recorded import expected_of  # noqa: PLC0415 - slow to import
 
-        sizes = {each.name: each.size.states if each.size else 0 for each in scopes}
-        scopes = sorted(scopes, key=lambda each: -sizes[each.name])
-        jobs = [Job(each.build, each.name, sizes[each.name] <= PLAIN_STATES) for each in scopes]
-        records = expected_records() if self.has_records else []
-        jobs += [record.job for record in records]
+        scopes, records = sorted(scopes, key=states_in, reverse=True), self.records()
         ends: dict[int, Report] = {}
-        with closing(self.searches.all(jobs, self.given["workers"])) as answers:
-            for at, report in watched(answers, len(jobs)):
+        with closing(self.reports_of(scopes, records)) as answers:
+            for at, report in answers:
                 if at >= len(scopes):
                     ends[at - len(scopes)] = report
                     continue
@@ -252,9 +289,7 @@ class Run:
             return False
         try:
             with progress_line() as show:
-                report = self.searched(
-                    scope, None if show is None else lambda far: show(progress_text(scope, far))
-                )
+                report = self.searched(scope, show)
         except (Exception, KeyboardInterrupt) as error:
             if not self.reports or isinstance(error, MistakeError):
                 raise
@@ -314,25 +349,29 @@ class Run:
             named = (name, scope.sentence, World(scope.name))
             keep(self.folder, Kept(*named, scope.build(), scope, trace))
 
-    def searched(self, scope: Scope, show: Callable[[Progress], None] | None) -> Report:
-        """The report of one scope, looked at as closely as was asked for."""
+    def report_of(self, scope: Scope, show: Show | None) -> Report:
+        """Return the report of one scope, and search it here if there is none yet."""
 
         def how(model: Model) -> Report:
             return search(
                 model,
                 max_states=self.max_states,
                 max_seconds=self.max_seconds,
-                progress=show,
+                progress=progress_to(show, scope.name),
                 options=options_for(model, scope.size.states if scope.size else None, self.given),
             )
 
+        if scope.name in self.ahead:
+            return self.ahead[scope.name]
+        if not self.is_ordinary:
+            return how(scope.build())
+        job = Job(scope.build)
+        return self.searches.cached(job) or self.searches.searched(job, how)
+
+    def searched(self, scope: Scope, show: Show | None) -> Report:
+        """The report of one scope, looked at as closely as was asked for."""
         complaints = audit(scope.build()) if self.is_audited else None
-        if self.is_ordinary:
-            job = Job(scope.build)
-            known = self.ahead.get(scope.name) or self.searches.cached(job)
-            report = known or self.searches.searched(job, how)
-        else:
-            report = how(scope.build())
+        report = self.report_of(scope, show)
         self.exits.append(Exit.BROKEN if complaints else Exit.OK)
         traces: tuple[Trace, ...] = ()
         if report.trace is not None and self.most_traces > 1:
@@ -433,11 +472,11 @@ class SymbolicRun(Run):
         """No stored report will do."""
         return False
 
-    def searched(self, scope: Scope, show: Callable[[Progress], None] | None) -> Report:
+    def searched(self, scope: Scope, show: Show | None) -> Report:
         """The report of one scope."""
         from malachi_model.checker.prove.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
 
-        limits = Limits(self.max_states, self.max_seconds, show)
+        limits = Limits(self.max_states, self.max_seconds, progress_to(show, scope.name))
         found = search_all_integers(scope.build(), limits, self.given["memory"])
         self.seen[scope.name] = Seen(symbolic=found)
         return weighed(scope, found.report)
@@ -471,11 +510,16 @@ class SymbolicRun(Run):
         yield f"{self.verdict}: {', '.join(totals)}"
 
 
-def progress_text(scope: Scope, progress: Progress) -> str:
+def progress_to(show: Show | None, name: str) -> ProgressFun | None:
+    """Return the function that shows how far a search of that name has come."""
+    return None if show is None else lambda far: show(progress_text(name, far))
+
+
+def progress_text(name: str, progress: Progress) -> str:
     """One line that says how far a search has come."""
     speed = progress.states / progress.seconds if progress.seconds > 0 else 0
     return (
-        f"{scope.name}: layer {progress.layer}, {progress.states:,} states, {speed:,.0f} states/s, "
+        f"{name}: layer {progress.layer}, {progress.states:,} states, {speed:,.0f} states/s, "
         f"frontier {progress.frontier:,}, {progress.rule_calls:,} calls of rules, "
         f"{progress.hit_share:.2%} table hits, {resident() >> 20:,} MB"
     )

@@ -1,15 +1,25 @@
 """`malachi-model cluster`: a whole cluster under one seed."""
 
+import math
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 import click
 
 from malachi_model.checker.cases import files
-from malachi_model.checker.cluster.campaign import Campaign, Damage, Failure, holes_in, remedies_for
+from malachi_model.checker.cluster.campaign import (
+    Campaign,
+    Damage,
+    Failure,
+    Seeds,
+    holes_in,
+    ranges_of,
+    remedies_for,
+)
 from malachi_model.checker.cluster.members import Local, Member, Remote
 from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.runs import history_of
@@ -25,6 +35,7 @@ from malachi_model.checker.commands.options import (
     format_option,
     number,
     repair_options,
+    sharing_options,
 )
 from malachi_model.checker.conform import configuration
 from malachi_model.checker.conform.channel import ChannelError
@@ -34,9 +45,18 @@ from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.conform.processes import StartError
 from malachi_model.checker.conform.reports.summary import pasted
+from malachi_model.checker.distribution.shards import Shard
 from malachi_model.checker.exits import PROGRAM, CommandError, Exit, unknown_name, worst
 from malachi_model.checker.judge.logs.events import KINDS, MODES
-from malachi_model.checker.output import progress_line, say, writable, write_file, write_json
+from malachi_model.checker.output import (
+    Show,
+    complain,
+    progress_line,
+    say,
+    writable,
+    write_file,
+    write_json,
+)
 from malachi_model.checker.protocol.environment import Mode
 from malachi_model.checker.protocol.operations import OPERATIONS
 from malachi_model.checker.protocol.repairs import REPAIRS
@@ -45,6 +65,8 @@ from malachi_model.checker.wording import counted
 from malachi_model.spec.clauses import sentence_of
 
 RUNS = 100
+RANGE = 1_000
+"""More seeds than this are split into ranges."""
 FRONTENDS = 16
 SHRUNK = 3
 """So many departures are shrunk and told as stories."""
@@ -85,6 +107,9 @@ class Asked:
     skew_ms: int
     form: Format
     repairs: tuple[str, ...]
+    address: str | None = None
+    shard: Shard | None = None
+    parts: int | None = None
 
     @property
     def names(self) -> list[str]:
@@ -106,6 +131,24 @@ class Asked:
         if is_written and self.runs not in {None, 1}:
             raise CommandError("--events and --history hold one run: leave out --runs")
         return self.runs or (1 if is_written or self.seed else RUNS)
+
+    @property
+    def ranges(self) -> list[Seeds]:
+        """The ranges of seeds that are played: all, or those of the shard."""
+        least = self.shard.total if self.shard else 1
+        number = self.parts or max(least, math.ceil(self.count / RANGE))
+        found = ranges_of(self.seed or "1", self.count, number)
+        return self.shard.share(found) if self.shard else found
+
+    def check_sharing(self) -> None:
+        """Raise CommandError if the work cannot be shared as it is asked for."""
+        if self.address is not None and (self.events or self.history):
+            raise CommandError("--events and --history hold one run: leave out --scheduler")
+        if self.address is not None and OWN in self.names:
+            raise CommandError("--scheduler cannot send an adapter to the workers: use --shard")
+        if not self.ranges:
+            said = f"{self.shard} has no seeds: give more --runs or --parts, or use fewer shards"
+            raise CommandError(said, Exit.NOTHING)
 
     def check_files(self) -> None:
         """Raise CommandError where what is asked for would not be written."""
@@ -156,6 +199,10 @@ class Asked:
 @click.option("--kinds", metavar="A,B,...", help=f"Log only these events: {', '.join(KINDS)}.")
 @number("--skew-ms", default=0, least=0, most=10**9, said="Let clocks in the log be so far off.")
 @repair_options
+@sharing_options(
+    "Split the seeds into N ranges, each steered on its own. By default a range has up to"
+    f" {RANGE:,} seeds, and each shard gets at least one."
+)
 @format_option
 def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
     """Run a whole cluster with faults under seeds, and shrink what goes wrong.
@@ -171,6 +218,7 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
     if asked.repairs and asked.mode != "raft":
         raise CommandError("the repairs are for the mode raft: leave out --mode")
     shape = Shape(len(asked.names), asked.actions, asked.mode, faults, repairs=asked.repairs)
+    asked.check_sharing()
     asked.check_files()
     adapter, limits = adapter_of(asked)
     remotes: list[Remote] = []
@@ -255,16 +303,92 @@ def played(asked: Asked, campaign: Campaign, kinds: Collection[str]) -> Exit:
     """Play the seeds. An interrupt keeps what was found."""
     try:
         with progress_line() as show:
-            for run in campaign.played(asked.seed or "1", asked.count):
+            if asked.address is None:
+                play_here(asked, campaign, kinds, show)
+            else:
+                play_on_workers(asked, asked.address, campaign, show)
+    except KeyboardInterrupt:
+        return Exit.UNFINISHED
+    return Exit.UNFINISHED if unplayed(asked, campaign) else Exit.OK
+
+
+def is_over(asked: Asked, campaign: Campaign) -> bool:
+    """Return whether no more seeds are played, since a departure has broken a promise."""
+    return campaign.damage is Damage.PROMISE and not asked.keep_going
+
+
+def unplayed(asked: Asked, campaign: Campaign) -> int:
+    """Return how many seeds are missing from a campaign."""
+    due = sum(each.runs for each in asked.ranges)
+    return 0 if is_over(asked, campaign) else due - campaign.runs
+
+
+def play_here(asked: Asked, campaign: Campaign, kinds: Collection[str], show: Show | None) -> None:
+    """Play one range of seeds after the other in this process."""
+    due = sum(each.runs for each in asked.ranges)
+    for seeds in asked.ranges:
+        own = Campaign(campaign.members, campaign.shape)
+        try:
+            for run in own.played(*seeds):
                 write_lines(asked.events, log_of(run, kinds, asked.skew_ms))
                 write_lines(asked.history, history_of(run))
                 if show is not None:
-                    show(f"{campaign.runs} of {asked.count} seeds played")
-                if campaign.damage is Damage.PROMISE and not asked.keep_going:
-                    break
-    except KeyboardInterrupt:
-        return Exit.UNFINISHED
-    return Exit.OK
+                    show(f"{campaign.runs + own.runs} of {due} seeds played")
+                if is_over(asked, own):
+                    return
+        finally:
+            campaign.add(own)
+
+
+@dataclass(frozen=True, slots=True)
+class Range:
+    """A range of seeds for a worker."""
+
+    asked: Asked
+    shape: Shape
+    seeds: Seeds
+
+    def __str__(self) -> str:
+        return str(self.seeds)
+
+    def played(self, show: Show) -> Campaign:
+        """Play the seeds, and return their campaign without its members."""
+        first, runs = self.seeds
+        asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
+        with ExitStack() as stack, rarely_collecting():
+            members = list(members_of(asked, Adapter(), Limits(), [], stack))
+            campaign = Campaign(members, self.shape)
+            play_here(asked, campaign, (), lambda said: show(f"from seed {first}: {said}"))
+        return replace(campaign, members=())
+
+
+def play_on_workers(asked: Asked, address: str, campaign: Campaign, show: Show | None) -> None:
+    """Have the workers of a scheduler play the ranges, and take these over in their order."""
+    from malachi_model.checker.distribution.scheduler import connected  # noqa: PLC0415 - rarely needed
+
+    tasks = [Range(asked, campaign.shape, each) for each in asked.ranges]
+    due, arrived = sum(each.runs for each in asked.ranges), dict[int, Campaign]()
+
+    def tell(said: str) -> None:
+        if show is not None:
+            runs = sum(each.runs for each in arrived.values())
+            show(f"{runs} of {due} seeds played{said and '; '}{said}")
+
+    try:
+        with connected(address) as scheduler:
+            if len(tasks) < min(scheduler.threads, due) and not asked.parts:
+                said = f"{counted(len(tasks), 'range')} of seeds for {scheduler.threads} threads"
+                complain(f"{said}: --parts {scheduler.threads} would use them all")
+            with closing(scheduler.answers(Range.played, tasks, tell)) as answers:
+                for at, found in answers:
+                    arrived[at] = found
+                    in_order = takewhile(arrived.__contains__, range(len(tasks)))
+                    if any(is_over(asked, arrived[each]) for each in in_order):
+                        break
+    finally:
+        for at in sorted(arrived):
+            if not is_over(asked, campaign):
+                campaign.add(arrived[at])
 
 
 def write_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None:
@@ -281,8 +405,12 @@ def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str
     are_holes_told = asked.verbose or asked.strict or asked.count == 1 or bool(asked.out)
     judged = {each: campaign.judged[each] for each in ("acknowledged", "delivered", "answers")}
     lacking = " or ".join(each for each in ("acknowledged", "delivered") if not judged[each])
-    undecided = [f"undecided: no record was {lacking} in any run"] if lacking else []
+    is_undecided = lacking and campaign.runs
+    undecided = [f"undecided: no record was {lacking} in any run"] if is_undecided else []
+    missing = unplayed(asked, campaign)
     return {
+        **(asked.shard.as_json() if asked.shard else {}),
+        **({"unplayed": missing} if missing else {}),
         "frontends": [each.name for each in campaign.members],
         "mode": asked.mode,
         "repairs": list(asked.repairs),
@@ -393,6 +521,10 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
         f"{counted(report['runs'], 'run')}, {counted(report['calls'], 'call')}:"
         f" {wrong or 'none'} with a departure, {harmed or 'none'} with a hole of the protocol"
     )
+    if "unplayed" in report:
+        yield f"unfinished: {counted(report['unplayed'], 'seed')} not played"
+    if "shard" in report:
+        yield Shard(**report["shard"]).notice()
 
 
 def details_of(failure: dict[str, Any], command: str) -> Iterator[str]:

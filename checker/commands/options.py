@@ -12,6 +12,7 @@ from typing import Any, Literal
 
 import click
 
+from malachi_model.checker.distribution.shards import Shard
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.output import complain
 
@@ -118,6 +119,40 @@ def search_options(command: Callable[..., Any]) -> Callable[..., Any]:
     for option in reversed(OPTIONS):
         command = option(command)
     return command
+
+
+SHARD = re.compile(r"\s*([0-9]{1,6})\s*/\s*([0-9]{1,6})\s*")
+MOST_PARTS = 10_000
+
+
+def shard(text: str) -> Shard:
+    """Return the shard that `2/4` names."""
+    found = SHARD.fullmatch(text)
+    if found is None or not 1 <= int(found[1]) <= int(found[2]) <= MOST_PARTS:
+        said = f"write it as 2/4; shards count from 1, and there are up to {MOST_PARTS:,}"
+        raise click.BadParameter(f"{text!r} is no shard: {said}")
+    return Shard(int(found[1]), int(found[2]))
+
+
+def sharing_options(parts: str) -> Callable[[Callable[..., Any]], Any]:
+    """Give a command `--scheduler`, `--shard`, and `--parts` with this help."""
+    options = (
+        click.option(
+            "--scheduler",
+            "address",
+            metavar="ADDRESS",
+            help="Let the workers of this Dask scheduler do the work, with the rules that run here."
+            " See docs/distribution.md.",
+        ),
+        click.option(
+            "--shard",
+            type=shard,
+            metavar="I/N",
+            help="Do only the Ith of N shares of the work, as one job of a CI matrix.",
+        ),
+        number("--parts", most=MOST_PARTS, metavar="N", said=parts),
+    )
+    return lambda command: options[0](options[1](options[2](command)))
 
 
 def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:

@@ -214,6 +214,8 @@ class Seen:
     """What a search with unknown integers says beside its report."""
     difference: tuple[str, ...] = ()
     """Its first new and its first lost state, where its size is not the recorded one."""
+    parts: tuple[tuple[int, ...], int] | None = None
+    """If it was split: the numbers of the parts that were searched, and how many parts it has."""
 
     def as_json(self, scope: Scope) -> dict[str, object]:
         """What it adds to the JSON of the scope."""
@@ -224,6 +226,8 @@ class Seen:
             added["traces"] = [trace_json(shown_by(scope, trace)) for trace in self.traces]
         if self.difference:
             added["difference"] = list(self.difference)
+        if self.parts is not None:
+            added["parts"] = {"searched": list(self.parts[0]), "total": self.parts[1]}
         if self.symbolic is not None:
             names = ("shapes", "covered", "regions", "questions")
             numbers = {"numbers": dict(self.symbolic.numbers)} if self.symbolic.numbers else {}
@@ -233,6 +237,9 @@ class Seen:
     def lines(self, scope: Scope, command: str) -> Iterator[str]:
         """What it adds to the text."""
         yield from (f"  {line}" for line in self.difference)
+        if self.parts is not None:
+            said = f"{len(self.parts[0]):,} of its {self.parts[1]:,} parts searched"
+            yield f"  {said}; a state counts once for each part that reaches it"
         for complaint in self.complaints or ():
             yield f"  audit: {complaint.kind}: {complaint.text}"
         if self.complaints == ():

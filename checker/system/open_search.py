@@ -3,7 +3,7 @@
 Whenever no message is under way, a closing audit brings the cluster to rest and tries it.
 """
 
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import partial
 from operator import itemgetter
 from typing import NamedTuple
@@ -42,6 +42,8 @@ class Budget(NamedTuple):
     used: Used
     start: Tasks = ()
     """The acts of the start that have not happened yet."""
+    begun: tuple[str, ...] = ()
+    """In a part of a search: the acts so far, sorted, until they decide which part has the run."""
 
 
 class Audit(NamedTuple):
@@ -92,6 +94,12 @@ class OpenSpace(Space):
         self._offered: dict[tuple[Agenda, tuple[str, ...]], tuple[Option, ...]] = {}
         self._audits: dict[Hashable, Audit] = {}
         self._order: dict[Task, str] = {}
+        self._acts, self._deciding = script.acts, 0
+        self._is_own: Callable[[tuple[str, ...]], bool] = bool
+
+    def narrow(self, acts: int, is_own: Callable[[tuple[str, ...]], bool]) -> None:
+        """Before a search, leave out the runs whose first so many acts, sorted, are not its own."""
+        self._deciding, self._is_own = acts, is_own
 
     # Acts and messages
 
@@ -135,7 +143,14 @@ class OpenSpace(Space):
             own = self.stepper.setup.frontends.index(task.front)
             records = tuple(made + (at == own) for at, made in enumerate(records))
         used = Used(records, commits + (task.name == "commit"))
-        return self._ways(ACT, task, messages, Budget(budget.acts - 1, budget.faults, used))
+        after, number = Budget(budget.acts - 1, budget.faults, used), self._acts - budget.acts + 1
+        if number <= self._deciding:
+            begun = tuple(sorted((*budget.begun, line)))
+            if number < self._deciding:
+                after = after._replace(begun=begun)
+            elif not self._is_own(begun):
+                return iter(())
+        return self._ways(ACT, task, messages, after)
 
     def _ways(self, step: int, task: Task, messages: Tasks, budget: Budget) -> Iterator[Option]:
         """Yield a task without a fault, and with one. An act that changes nothing is free."""

@@ -109,7 +109,7 @@ class Searches(ExitStack):
         left = [at for at, report in enumerate(stored) if report is None]
         if not left:
             return
-        batches = _batches(jobs, left)
+        batches = batches_of(jobs, left)
         if not all(jobs[at].is_small for at in left):
             _load_machine_code()
         # Done once, before the forks: watching begins, and a first model fills the common memos.
@@ -126,7 +126,7 @@ class Searches(ExitStack):
                     yield at, report
 
 
-def _batches(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
+def batches_of(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
     """The jobs that share a process, in the order of the first of each."""
     by_name: dict[tuple[bool, str], list[int]] = {}
     for at in left:

@@ -1,0 +1,119 @@
+"""Splits an open search by its first acts, and joins the reports of the parts.
+
+Every run is in some part: a hash of its first acts names the part, and a run with fewer acts is in
+all of them. The order of these acts does not count, so that runs which meet in one state are mostly
+in one part. A state that runs of several parts reach is searched by each of them.
+"""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from hashlib import sha256
+from typing import NamedTuple
+
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import InternalError, LawReport, Report, Trace
+from malachi_model.checker.search.tables import run_rule
+from malachi_model.checker.search.traces import trace_by
+from malachi_model.checker.system.judging import JudgedRule
+from malachi_model.checker.system.open_search import OpenSpace
+
+MISSING = "a missing part"
+"""What has stopped a search if the report of a part did not arrive."""
+
+
+class Part(NamedTuple):
+    """One of several parts of an open search."""
+
+    number: int
+    """From 1."""
+    total: int
+    acts: int
+    """How many first acts decide which part has a run."""
+
+    def __str__(self) -> str:
+        return f"part {self.number} of {self.total}"
+
+    def has(self, first_acts: tuple[str, ...]) -> bool:
+        """Return whether the runs that begin with these acts are in this part."""
+        digest = sha256("\n".join(first_acts).encode()).digest()
+        return int.from_bytes(digest[:8]) % self.total == self.number - 1
+
+    def narrow(self, model: Model) -> Model:
+        """Restrict the new model of an open search to this part, and return it."""
+        rule = model.steps[0].rule
+        assert isinstance(rule, JudgedRule), f"{model.name} is a model of the cluster"
+        assert isinstance(rule.space, OpenSpace), f"{model.name} is an open search"
+        rule.space.narrow(self.acts, self.has)
+        return model
+
+
+def parts_of(acts: int, total: int) -> list[Part]:
+    """Return so many parts of an open search that has a budget of so many acts."""
+    return [Part(number, total, max(1, acts - 2)) for number in range(1, total + 1)]
+
+
+def joined(reports: Sequence[Report], *, is_missing: bool) -> Report:
+    """Return one report for parts in which no invariant is broken. Their counts are added up."""
+    stops = [MISSING] * is_missing + [each.stopped_by for each in reports if each.stopped_by]
+    first = reports[0]
+    laws = zip(*(each.laws for each in reports), strict=True)
+    dead = (name for name in first.dead_rules if all(name in each.dead_rules for each in reports))
+    return replace(
+        first,
+        verdict="unfinished" if stops else "holds",
+        stopped_by=next(iter(stops), None),
+        states=sum(each.states for each in reports),
+        transitions=sum(each.transitions for each in reports),
+        depth=max(each.depth for each in reports),
+        seconds=sum(each.seconds for each in reports),
+        rule_calls=sum(each.rule_calls for each in reports),
+        laws=tuple(_joined_law(each, is_whole=not stops) for each in laws),
+        dead_rules=() if stops else tuple(dead),
+        layers=(),
+        known=tuple(
+            sorted(sum((Counter(dict(each.known)) for each in reports), Counter()).items())
+        ),
+    )
+
+
+def _joined_law(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
+    cases = [each.cases for each in laws if each.cases is not None]
+    met = [each.met for each in laws if each.met is not None]
+    return replace(
+        laws[0],
+        verdict="holds" if is_whole else "unfinished",
+        cases=sum(cases) if cases else None,
+        met=sum(met) if met else None,
+        is_all=all(each.is_all for each in laws),
+        but_for=tuple(sorted({name for each in laws for name in each.but_for})),
+    )
+
+
+def first_broken(whole: Model, reports: Sequence[Report]) -> Report:
+    """Return the report of the part whose counterexample the search of the whole model finds.
+
+    That is the shortest one, and of these the first in the order of steps and outcomes.
+    """
+    traced = [(_moves_of(whole, each.trace), each.trace, each) for each in reports if each.trace]
+    moves, trace, report = min(traced, key=lambda each: (len(each[0]), each[0]))
+    shortest = (each for found, _, each in traced if len(found) == len(moves))
+    broken = {law.name: law for each in shortest for law in each.laws if law.verdict == "broken"}
+    laws = tuple(broken.get(law.name, law) for law in report.laws)
+    return replace(report, laws=laws, trace=trace_by(whole, moves, trace.law))
+
+
+def _moves_of(whole: Model, trace: Trace) -> list[tuple[int, int]]:
+    """Return the number of each step and outcome of a part's trace in the whole model."""
+    places = {step.name: place for place, step in enumerate(whole.steps)}
+    state, found = whole.initial, []
+    for move in trace.moves:
+        step = whole.steps[places[move.step]]
+        outcomes = run_rule(step, [state[name] for name in step.reads])
+        labels = [each.label for each in outcomes]
+        if move.label not in labels:
+            raise InternalError(f"{whole.name}: a part makes a step that it lacks: {move.label}")
+        number = labels.index(move.label)
+        found.append((places[move.step], number))
+        state = {**state, **dict(zip(step.writes, outcomes[number].values, strict=True))}
+    return found

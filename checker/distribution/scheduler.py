@@ -1,0 +1,210 @@
+"""The client of a Dask scheduler: it has the workers make calls in the sources that run here."""
+
+import logging
+import pickle
+import sys
+import warnings
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from importlib import import_module
+from io import BytesIO
+from pathlib import Path
+from time import monotonic, sleep
+from typing import Any
+from uuid import uuid4
+from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
+
+import malachi_model
+from malachi_model.checker.checkouts import FOLDERS, INSTALLED, unused_edit
+from malachi_model.checker.exits import PROGRAM, CommandError, Exit
+from malachi_model.checker.output import Answer, Show, Task, complain
+from malachi_model.checker.processes import BREATH
+from malachi_model.checker.search.report import REQUEST
+
+RETRIES = 2
+"""How often a call is made again if its process is killed. Dask has a like limit for workers."""
+ENDS = frozenset({"finished", "error", "cancelled"})
+"""The states of a future that is done. One that is `lost` is computed again."""
+CONNECT_SECONDS = 10
+SECONDS_BETWEEN_LOOKS = 1
+"""How often the scheduler is asked whether it has workers."""
+PATIENCE = "distributed.comm.timeouts.connect"
+"""The setting of Dask that says how long a scheduler may be without workers."""
+
+
+def packed_sources() -> bytes:
+    """Return the package that runs here as a zip file. The same files give the same bytes."""
+    files = {each.name: each for each in Path(malachi_model.__file__).parent.iterdir()}
+    for path in (path for each in FOLDERS for path in (INSTALLED / each).rglob("[!.]*")):
+        if "__pycache__" not in path.parts[len(INSTALLED.parts) :]:
+            files[path.relative_to(INSTALLED).as_posix()] = path
+    packed = BytesIO()
+    with ZipFile(packed, "w") as archive:
+        for name, path in sorted(files.items()):
+            if path.is_file():
+                archive.writestr(ZipInfo(f"malachi_model/{name}"), path.read_bytes(), ZIP_DEFLATED)
+    return packed.getvalue()
+
+
+@contextmanager
+def connected(address: str) -> Iterator["Scheduler"]:
+    """Connect to a scheduler that has a worker. Raises CommandError."""
+    if not address.strip():  # Dask would start a cluster of its own
+        raise CommandError("--scheduler is empty: give an address such as tcp://10.0.0.5:8786")
+    if (edit := unused_edit()) is not None:
+        raise CommandError(f"the workers would not get {edit}: run the command of that checkout")
+    try:
+        dask, distributed = map(import_module, ("dask", "distributed"))
+    except ImportError:
+        raise CommandError("--scheduler needs Dask: pip install 'malachi-model[dask]'") from None
+    patience = dask.utils.parse_timedelta(dask.config.get(PATIENCE))
+    sources = packed_sources()
+    with _quiet():
+        try:
+            timeout = min(patience, CONNECT_SECONDS)
+            client = distributed.Client(address.strip(), timeout=timeout, set_as_default=False)
+        except Exception as error:  # noqa: BLE001 - each transport has errors of its own
+            said = f"no Dask scheduler answers at {address} ({_one_line(error)})"
+            raise CommandError(f"{said}: give the address that `dask scheduler` prints") from None
+        try:
+            yield Scheduler(client, sources, patience)
+        finally:
+            with suppress(OSError):
+                client.close(timeout)
+
+
+@contextmanager
+def _quiet() -> Iterator[None]:
+    """Silence the logs and warnings of Dask: what goes wrong is reported in one line."""
+    before = logging.root.manager.disable
+    logging.disable()
+    try:
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", module="(dask|distributed|tornado)")
+            yield
+    finally:
+        logging.disable(before)
+
+
+def _one_line(error: BaseException) -> str:
+    return " ".join(str(error).split())[:200] or type(error).__name__
+
+
+class Scheduler:
+    """A connection to a Dask scheduler."""
+
+    def __init__(self, client: Any, sources: bytes, patience: float) -> None:  # noqa: ANN401 - Dask has few types
+        self._client, self._patience = client, patience
+        self._said: set[str] = set()
+        self._topic, self._progress = f"malachi-model-{uuid4().hex}", ""
+        self._staffed = monotonic()
+        """When the scheduler was last seen to have a worker."""
+        self.threads = 0
+        """How many calls the workers could make at a time when the first of them was there."""
+        while (trouble := self._look()) is None and not self.threads:
+            sleep(BREATH)
+        if trouble is not None:
+            raise CommandError(f"nothing was done: {trouble}", Exit.UNFINISHED)
+        self._refuse_other_pythons()
+        client.subscribe_topic(self._topic, self._hear)
+        # Dask computes the result of a task again if it is lost, but not data that is scattered.
+        self._sources = client.submit(bytes, sources, key=f"sources-{self._topic}")
+
+    def _look(self) -> str | None:
+        """Ask the scheduler for its workers. Return why it is useless to wait, if it is."""
+        try:
+            threads = sum(self._client.nthreads().values())
+        except Exception as error:  # noqa: BLE001 - Dask raises a bare Exception for a closed client
+            return f"the scheduler is gone ({_one_line(error)})"
+        self.threads = self.threads or threads
+        if threads:
+            self._staffed = monotonic()
+        elif monotonic() - self._staffed > self._patience:
+            return f"the scheduler has had no worker for {self._patience:g} s: start `dask worker`"
+        return None
+
+    def _refuse_other_pythons(self) -> None:
+        """Raise CommandError if a machine could not load the byte code of `worker`."""
+        versions, own = self._client.get_versions(), [*map(str, sys.version_info[:2])]
+        for name, found in {"the scheduler": versions["scheduler"], **versions["workers"]}.items():
+            if (other := found["host"]["python"].split(".")[:2]) != own:
+                said = f"{name} runs Python {'.'.join(other)}, and this command {'.'.join(own)}"
+                raise CommandError(f"{said}: Dask needs the same everywhere")
+
+    def _hear(self, event: tuple[float, str]) -> None:
+        self._progress = event[1]
+
+    def answers(
+        self, work: Callable[[Task, Show], Answer], tasks: Sequence[Task], tell: Show | None
+    ) -> Generator[tuple[int, Answer], None, None]:
+        """Yield what `work` returns for each task, with the task's index, as the answers come.
+
+        A task that gets no answer is left out, and a line says why. An error in `work` is raised as
+        a CommandError. `tell` hears what the calls last said of their progress.
+        """
+        from malachi_model.checker.distribution import worker  # noqa: PLC0415 - it imports Dask
+
+        import_module("cloudpickle").register_pickle_by_value(worker)
+        run = worker.run
+        waiting = {
+            at: self._client.submit(
+                lambda *given: run(*given),  # noqa: PLW0108 - Dask would pickle `run` by its name
+                *(self._sources, pickle.dumps((work, task)), self._topic),
+                key=f"malachi_model-{uuid4().hex}",
+                priority=-at,
+                retries=RETRIES,
+            )
+            for at, task in enumerate(tasks)
+        }
+        try:
+            for at in self._ended(waiting, tell):
+                with suppress(TimeoutError):  # the answer died with its worker: Dask makes it again
+                    found = self._answer(waiting[at], tasks[at])
+                    del waiting[at]
+                    yield from ((at, each) for each in found)
+        finally:
+            self._progress = ""
+            with suppress(Exception):  # the scheduler may be gone
+                self._client.cancel(list(waiting.values()))
+
+    def _ended(self, waiting: dict[int, Any], tell: Show | None) -> Iterator[int]:
+        """Yield the index of each future that is done, until none is waited for."""
+        looked = monotonic()
+        while waiting and not REQUEST.is_made:
+            ended = [at for at, future in waiting.items() if future.status in ENDS]
+            yield from ended
+            sleep(0 if ended else BREATH)
+            if waiting and monotonic() - looked >= SECONDS_BETWEEN_LOOKS:
+                looked = monotonic()
+                if (trouble := self._look()) is not None:
+                    self._say(f"work is missing: {trouble}")
+                    return
+                if tell is not None:
+                    tell(self._progress)
+
+    def _answer(self, future: Any, task: object) -> list[Any]:  # noqa: ANN401 - Dask has few types
+        """Return the answer of a future that is done in a list, which is empty if it has none."""
+        try:
+            address, outcome, errors = future.result(timeout=self._patience)
+        except Exception as error:  # whatever Dask or a worker's machine raises
+            if isinstance(error, TimeoutError) and future.status != "error":
+                raise
+            is_gone = future.cancelled()
+            said = "the scheduler is gone" if is_gone else f"{task}: {_one_line(error)}"
+            self._say(f"work is missing: {said}")
+            return []
+        if outcome is None:
+            reason = (errors.strip().splitlines() or ["its process ended"])[-1]
+            said = f"the worker {address} cannot run these sources ({reason})"
+            raise CommandError(f"{said}: install this release of malachi-model there")
+        for line in errors.splitlines():
+            self._say(line.removeprefix(f"{PROGRAM}: "))
+        answer = pickle.loads(outcome)  # noqa: S301 - a client of Dask trusts its workers
+        if isinstance(answer, CommandError):
+            raise answer
+        return [answer]
+
+    def _say(self, line: str) -> None:
+        if line not in self._said:
+            self._said.add(line)
+            complain(line)

@@ -1,0 +1,204 @@
+"""`--scheduler`, on a real Dask scheduler with two worker processes on the loopback.
+
+The workers have this checkout installed. The commands run in a copy with an edited rule. They are
+processes of their own, as the threads of a Dask client would keep later tests from forking.
+"""
+
+import json
+import os
+import socket
+import subprocess
+import sys
+import time
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from bench.checkouts import Checkout
+from malachi_model.checker.commands.main import run
+from malachi_model.checker.exits import Exit
+from tests.schemas import validator
+
+ROLLING = "reference/rolling.py"
+LENGTH = "length = Count(end_offset - start)"
+ACCIDENTS = '''
+
+def _accidents():
+    """On a worker: end the worker once, or this process every time, if the test asks for it."""
+    import os, pathlib, signal
+    if "ACCIDENTS" in os.environ:
+        asked = pathlib.Path(os.environ["ACCIDENTS"])
+        if (asked / "process").exists():
+            os.kill(os.getpid(), signal.SIGKILL)
+        try:
+            (asked / "worker").unlink()
+        except FileNotFoundError:
+            return
+        os.kill(os.getppid(), signal.SIGKILL)
+'''
+LOOPBACK = ("--host", "127.0.0.1", "--no-dashboard", "--dashboard-address", "127.0.0.1:0")
+BROKEN, SPLIT = "client-roll", "open-empty-repaired:acts=2,faults=0"
+HOLDS = "open-operated:acts=2,kinds=commit,faults=0"
+
+
+@contextmanager
+def started(folder, *arguments):
+    command = [sys.executable, "-m", "dask", *arguments, *LOOPBACK]
+    variables = {"ACCIDENTS": str(folder), "DASK_TEMPORARY_DIRECTORY": str(folder)}
+    with (folder / "dask.log").open("a") as log:
+        process = subprocess.Popen(
+            command, cwd=folder, env=os.environ | variables, stdout=log, stderr=log
+        )
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.wait()
+
+
+class Dask:
+    """A scheduler, and the workers that were started for it."""
+
+    def __init__(self, folder, stack):
+        self.folder, self.stack, self.workers = folder, stack, []
+        named = folder / "scheduler.json"
+        process = stack.enter_context(
+            started(folder, "scheduler", "--port", "0", "--scheduler-file", str(named))
+        )
+        while not (named.exists() and named.read_text().endswith("}")):
+            assert process.poll() is None, (folder / "dask.log").read_text()
+            time.sleep(0.05)
+        self.address = json.loads(named.read_text())["address"]
+
+    def alive(self):
+        """Return the workers that run."""
+        return [each for each in self.workers if each.poll() is None]
+
+    def with_two_workers(self):
+        """Start workers until two are registered, and return the option that names them."""
+        while len(self.alive()) < 2:
+            options = ("--nthreads", "1", "--no-nanny", "--memory-limit", "0")
+            worker = started(self.folder, "worker", self.address, *options)
+            self.workers.append(self.stack.enter_context(worker))
+        while (log := (self.folder / "dask.log").read_text()).count("Registered to") < len(
+            self.workers
+        ):
+            assert len(self.alive()) == 2, log
+            time.sleep(0.05)
+        return "--scheduler", self.address
+
+
+@pytest.fixture(scope="module")
+def dask(tmp_path_factory):
+    with ExitStack() as stack:
+        yield Dask(tmp_path_factory.mktemp("dask"), stack)
+
+
+@pytest.fixture(scope="module")
+def copy(tmp_path_factory):
+    made = Checkout(tmp_path_factory.mktemp("edited"))
+    made.variables |= {
+        "MALACHI_MODEL_NO_CACHE": "1",
+        "DASK_DISTRIBUTED__COMM__TIMEOUTS__CONNECT": "300s",
+    }
+    text = made.with_first_line(ROLLING, "record_seal", "_accidents()")
+    assert LENGTH in text
+    (made.root / ROLLING).write_text(text.replace(LENGTH, f"{LENGTH[:-1]} + 1)") + ACCIDENTS)
+    return made
+
+
+def reported(copy, command, *arguments):
+    done = copy.run(command, *arguments, "--format", "json")
+    assert done.stdout, done.stderr
+    validator(command).validate(json.loads(done.stdout))
+    timeless = json.loads(done.stdout, object_hook=lambda each: each | {"seconds": 0})
+    return done.returncode, timeless
+
+
+def test_workers_find_an_edited_rule_broken_as_the_caller_does_though_one_is_killed(dask, copy):
+    scopes, option = (BROKEN, "fencecore-1-1-1", SPLIT, HOLDS), dask.with_two_workers()
+    (dask.folder / "worker").touch()
+
+    code, report = reported(copy, "check", *scopes, "--parts", "2", *option)
+    local_code, local = reported(copy, "check", *scopes)
+
+    assert len(dask.alive()) == 1
+    assert code == local_code == Exit.BROKEN
+    assert [each["verdict"] for each in report["scopes"]] == ["broken", "holds", "broken", "holds"]
+    assert report["scopes"][:2] == local["scopes"][:2]
+    for split, whole in zip(report["scopes"][2:], local["scopes"][2:], strict=True):
+        assert split["parts"] == {"searched": [1, 2], "total": 2}
+        assert (split["verdict"], split.get("trace")) == (whole["verdict"], whole.get("trace"))
+
+
+def test_workers_play_the_seeds_that_the_caller_would(dask, copy):
+    arguments = ("--runs", "4", "--parts", "2", "--actions", "10", "--faults", "none")
+
+    code, report = reported(copy, "cluster", *arguments, *dask.with_two_workers())
+
+    assert (code, report) == reported(copy, "cluster", *arguments)
+    assert report["runs"] == 4
+    assert report["holes"] or report["departures"]  # without faults, only the edit does harm
+
+
+def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(dask, copy):
+    option = dask.with_two_workers()
+    (dask.folder / "process").touch()
+    try:
+        done = copy.run("check", BROKEN, *option)
+    finally:
+        (dask.folder / "process").unlink()
+
+    assert done.returncode == Exit.UNFINISHED
+    assert f"work is missing: {BROKEN}: signal 9" in done.stderr
+    assert done.stdout.splitlines()[0] == f"{BROKEN}: not searched"
+    assert "holds" not in done.stdout
+
+
+def test_a_rule_that_raises_on_a_worker_is_reported_at_its_line(dask, copy):
+    text = copy.with_first_line(ROLLING, "record_seal", "1 // 0")
+
+    with copy.edited(ROLLING, text):
+        done = copy.run("check", BROKEN, *dask.with_two_workers())
+
+    (line,) = done.stderr.splitlines()
+    assert done.returncode == Exit.USAGE
+    assert line.startswith(f"malachi-model: {ROLLING}:")
+    assert "ZeroDivisionError" in line
+
+
+def test_an_address_without_a_scheduler_gets_one_line(copy, monkeypatch):
+    monkeypatch.setitem(copy.variables, "DASK_DISTRIBUTED__COMM__TIMEOUTS__CONNECT", "0.2s")
+    with socket.socket() as ours:
+        ours.bind(("127.0.0.1", 0))
+        done = copy.run("check", BROKEN, "--scheduler", f"127.0.0.1:{ours.getsockname()[1]}")
+
+    (line,) = done.stderr.splitlines()
+    assert done.returncode == Exit.USAGE
+    assert "no Dask scheduler answers at 127.0.0.1" in line
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"),
+    [
+        ("check roll", "pip install 'malachi-model[dask]'"),
+        ("check roll --checkpoint kept", "--checkpoint is for this machine"),
+        ("check roll --data symbolic", "--scheduler and --data symbolic"),
+        ("cluster --events log", "hold one run"),
+        ("cluster true", "cannot send an adapter"),
+    ],
+)
+def test_what_workers_cannot_do_is_refused_in_one_line(arguments, said, capsys, monkeypatch):
+    monkeypatch.setitem(sys.modules, "dask", None)
+
+    assert run([*arguments.split(), "--scheduler", "unused"]) == Exit.USAGE
+    (line,) = capsys.readouterr().err.splitlines()
+    assert said in line
+
+
+def test_an_edit_that_the_workers_would_not_get_is_refused(copy, capsys, monkeypatch):
+    monkeypatch.setitem(sys.modules, "dask", None)
+    monkeypatch.chdir(copy.root)
+
+    assert run(["cluster", "--scheduler", "unused"]) == Exit.USAGE
+    assert f"the workers would not get {copy.root / ROLLING}" in capsys.readouterr().err
