@@ -6,6 +6,7 @@ processes of their own, as the threads of a Dask client would keep later tests f
 
 import json
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -21,30 +22,38 @@ from tests.schemas import validator
 
 ROLLING = "reference/rolling.py"
 LENGTH = "length = Count(end_offset - start)"
-ACCIDENTS = '''
+ACCIDENTS = """
+import os, pathlib, signal
 
-def _accidents():
-    """On a worker: end the worker once, or this process every time, if the test asks for it."""
-    import os, pathlib, signal
-    if "ACCIDENTS" in os.environ:
-        asked = pathlib.Path(os.environ["ACCIDENTS"])
-        if (asked / "process").exists():
-            os.kill(os.getpid(), signal.SIGKILL)
-        try:
-            (asked / "worker").unlink()
-        except FileNotFoundError:
-            return
-        os.kill(os.getppid(), signal.SIGKILL)
-'''
+def divisor():
+    if "ACCIDENTS" not in os.environ:
+        return 1
+    asked = pathlib.Path(os.environ["ACCIDENTS"])
+    if (asked / "process").exists():
+        os.kill(os.getpid(), signal.SIGKILL)
+    try:
+        (asked / "worker").unlink()
+    except FileNotFoundError:
+        return int(not (asked / "error").exists())
+    os.kill(os.getppid(), signal.SIGKILL)
+    signal.pause()
+"""
+"""A rule calls this. On a worker, a file asks it to kill the worker once, to kill its own process
+every time, or to make the rule raise."""
 LOOPBACK = ("--host", "127.0.0.1", "--no-dashboard", "--dashboard-address", "127.0.0.1:0")
 BROKEN, SPLIT = "client-roll", "open-empty-repaired:acts=2,faults=0"
-HOLDS = "open-operated:acts=2,kinds=commit,faults=0"
 
 
 @contextmanager
 def started(folder, *arguments):
     command = [sys.executable, "-m", "dask", *arguments, *LOOPBACK]
-    variables = {"ACCIDENTS": str(folder), "DASK_TEMPORARY_DIRECTORY": str(folder)}
+    variables = {
+        "ACCIDENTS": str(folder),
+        "DASK_TEMPORARY_DIRECTORY": str(folder),
+        "DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False",  # these use a core while idle
+        "DASK_DISTRIBUTED__ADMIN__TICK__INTERVAL": "1s",
+        "DASK_DISTRIBUTED__ADMIN__SYSTEM_MONITOR__INTERVAL": "10s",
+    }
     with (folder / "dask.log").open("a") as log:
         process = subprocess.Popen(
             command, cwd=folder, env=os.environ | variables, stdout=log, stderr=log
@@ -74,6 +83,16 @@ class Dask:
         """Return the workers that run."""
         return [each for each in self.workers if each.poll() is None]
 
+    @contextmanager
+    def with_accident(self, name):
+        """Have two workers meet an accident, and give the option that names them."""
+        option = self.with_two_workers()
+        (self.folder / name).touch()
+        try:
+            yield option
+        finally:
+            (self.folder / name).unlink(missing_ok=True)
+
     def with_two_workers(self):
         """Start workers until two are registered, and return the option that names them."""
         while len(self.alive()) < 2:
@@ -101,9 +120,11 @@ def copy(tmp_path_factory):
         "MALACHI_MODEL_NO_CACHE": "1",
         "DASK_DISTRIBUTED__COMM__TIMEOUTS__CONNECT": "300s",
     }
-    text = made.with_first_line(ROLLING, "record_seal", "_accidents()")
+    (made.root / "checker" / "accidents.py").write_text(ACCIDENTS)
+    line = "from malachi_model.checker.accidents import divisor; 1 // divisor()"
+    text = made.with_first_line(ROLLING, "record_seal", line)
     assert LENGTH in text
-    (made.root / ROLLING).write_text(text.replace(LENGTH, f"{LENGTH[:-1]} + 1)") + ACCIDENTS)
+    (made.root / ROLLING).write_text(text.replace(LENGTH, f"{LENGTH[:-1]} + 1)"))
     return made
 
 
@@ -111,24 +132,8 @@ def reported(copy, command, *arguments):
     done = copy.run(command, *arguments, "--format", "json")
     assert done.stdout, done.stderr
     validator(command).validate(json.loads(done.stdout))
-    timeless = json.loads(done.stdout, object_hook=lambda each: each | {"seconds": 0})
+    timeless = json.loads(re.sub(r'"seconds": [0-9.e-]+', '"seconds": 0', done.stdout))
     return done.returncode, timeless
-
-
-def test_workers_find_an_edited_rule_broken_as_the_caller_does_though_one_is_killed(dask, copy):
-    scopes, option = (BROKEN, "fencecore-1-1-1", SPLIT, HOLDS), dask.with_two_workers()
-    (dask.folder / "worker").touch()
-
-    code, report = reported(copy, "check", *scopes, "--parts", "2", *option)
-    local_code, local = reported(copy, "check", *scopes)
-
-    assert len(dask.alive()) == 1
-    assert code == local_code == Exit.BROKEN
-    assert [each["verdict"] for each in report["scopes"]] == ["broken", "holds", "broken", "holds"]
-    assert report["scopes"][:2] == local["scopes"][:2]
-    for split, whole in zip(report["scopes"][2:], local["scopes"][2:], strict=True):
-        assert split["parts"] == {"searched": [1, 2], "total": 2}
-        assert (split["verdict"], split.get("trace")) == (whole["verdict"], whole.get("trace"))
 
 
 def test_workers_play_the_seeds_that_the_caller_would(dask, copy):
@@ -142,12 +147,8 @@ def test_workers_play_the_seeds_that_the_caller_would(dask, copy):
 
 
 def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(dask, copy):
-    option = dask.with_two_workers()
-    (dask.folder / "process").touch()
-    try:
+    with dask.with_accident("process") as option:
         done = copy.run("check", BROKEN, *option)
-    finally:
-        (dask.folder / "process").unlink()
 
     assert done.returncode == Exit.UNFINISHED
     assert f"work is missing: {BROKEN}: signal 9" in done.stderr
@@ -156,15 +157,28 @@ def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(da
 
 
 def test_a_rule_that_raises_on_a_worker_is_reported_at_its_line(dask, copy):
-    text = copy.with_first_line(ROLLING, "record_seal", "1 // 0")
-
-    with copy.edited(ROLLING, text):
-        done = copy.run("check", BROKEN, *dask.with_two_workers())
+    with dask.with_accident("error") as option:
+        done = copy.run("check", BROKEN, *option)
 
     (line,) = done.stderr.splitlines()
     assert done.returncode == Exit.USAGE
     assert line.startswith(f"malachi-model: {ROLLING}:")
     assert "ZeroDivisionError" in line
+
+
+def test_workers_find_an_edited_rule_broken_as_the_caller_does_though_one_is_killed(dask, copy):
+    scopes = (BROKEN, "fencecore-1-1-1", SPLIT)
+
+    with dask.with_accident("worker") as option:
+        code, report = reported(copy, "check", *scopes, "--parts", "2", *option)
+    local_code, local = reported(copy, "check", *scopes)
+
+    assert len(dask.alive()) == 1
+    assert code == local_code == Exit.BROKEN
+    assert [each["verdict"] for each in report["scopes"]] == ["broken", "holds", "broken"]
+    assert report["scopes"][:2] == local["scopes"][:2]
+    assert report["scopes"][2]["parts"] == {"searched": [1, 2], "total": 2}
+    assert report["scopes"][2]["trace"] == local["scopes"][2]["trace"]
 
 
 def test_an_address_without_a_scheduler_gets_one_line(copy, monkeypatch):

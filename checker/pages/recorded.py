@@ -276,6 +276,8 @@ class Expected:
             ("defect", self.defects, "caught", "a survivor", "survivors"),
             ("finding", self.findings, "still there", "gone", "gone"),
         ):
+            if not (searched.caught or searched.unsearched):
+                continue  # other shards have them
             names = searched.missed
             bad = f"{', '.join(names)} {one if len(names) == 1 else more}"
             total = counted(len(searched.caught), kind)
