@@ -16,6 +16,7 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 import malachi_model
 from malachi_model.checker.checkouts import FOLDERS, INSTALLED, unused_edit
+from malachi_model.checker.distribution import worker
 from malachi_model.checker.exits import PROGRAM, CommandError, Exit
 from malachi_model.checker.output import Answer, Show, Task, complain
 from malachi_model.checker.processes import BREATH
@@ -142,8 +143,6 @@ class Scheduler:
         A task that gets no answer is left out, and a line says why. An error in `work` is raised as
         a CommandError. `tell` hears what the calls last said of their progress.
         """
-        from malachi_model.checker.distribution import worker  # noqa: PLC0415 - it imports Dask
-
         import_module("cloudpickle").register_pickle_by_value(worker)
         run = worker.run
         waiting = {

@@ -11,13 +11,12 @@ import subprocess
 import sys
 from contextlib import suppress
 from hashlib import sha256
+from importlib import import_module
 from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Any
 from zipfile import ZipFile
-
-import distributed
 
 CALLS = "malachi_model.checker.distribution.calls"
 
@@ -27,7 +26,7 @@ def run(sources: bytes, call: bytes, topic: str) -> tuple[str, bytes | None, str
 
     Raises ChildProcessError if the process was killed, so that Dask tries again.
     """
-    worker: Any = distributed.get_worker()
+    worker = import_module("distributed").get_worker()
     folder = _unpacked(sources, Path(worker.local_directory))
     path = os.pathsep.join(filter(None, (str(folder), os.environ.get("PYTHONPATH"))))
     with (
