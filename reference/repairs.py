@@ -509,14 +509,20 @@ def _listed(view: View, segment_id: SegmentId) -> Segment | None:
 def heal_to_the_listed_replicas(
     heal: Callable[..., tuple[Frontend, Reply]], front: Frontend, *given: object
 ) -> tuple[Frontend, Reply]:
-    """[REP-14] Send repairs. A cached head then has the replicas that the view lists."""
-    front, reply = heal(front, *given)
-    for range_id, head in front.heads.items():
-        segment = _listed(front.view, head.id)
-        if segment is not None and segment.replica_set != head.replica_set:
-            listed = replace(head, replica_set=segment.replica_set)
-            front = replace(front, heads=front.heads.set(range_id, listed))
-    return front, reply
+    """[REP-14] Send repairs. A cached head follows only what the view lists of an active segment.
+
+    The new primary of a sealed segment need not be fenced, and would acknowledge above the edge.
+    """
+    after, reply = heal(front, *given)
+    for range_id, head in after.heads.items():
+        segment = _listed(after.view, head.id)
+        if segment is None or segment.length is not None:
+            replicas = front.heads[range_id].replica_set
+        else:
+            replicas = segment.replica_set
+        kept = replace(head, replica_set=replicas)
+        after = replace(after, heads=after.heads.set(range_id, kept))
+    return after, reply
 
 
 def heal_naming_the_old_set(

@@ -260,6 +260,17 @@ def test_a_head_keeps_its_replicas_in_the_log_and_in_the_cache():
     assert [each.replica_set for each in run.parts["f1"].heads.values()] == [("b1",)]
 
 
+def test_a_head_does_not_follow_the_move_of_its_sealed_segment():
+    """[REP-14] b2 is not fenced, and would acknowledge b0 above the edge of s0."""
+    moved = "f1 rolls", "f1 produces a0", "f1 replaces b1 by b4 in r0.s0"
+    heard = "f2 tries to move r0.s1 to b1 b2 b4"
+    first = ("f1 produces p0", "f2 refreshes", "f2 produces q0", *moved, heard, "f2 produces b0")
+
+    report = search(scripted("it", Script(first, brokers=4, replicas=3), 0, repaired(RAFT)))
+
+    assert report.verdict == "holds"
+
+
 def test_a_late_move_is_refused_even_if_the_replica_has_moved_back():
     """[REP-15]"""
     late = "f1 replaces b1 by b2 in r0.s0, but set_segment_replicas is late"
