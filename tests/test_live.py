@@ -329,6 +329,18 @@ def test_without_an_acknowledged_marker_no_run_passes(against, monkeypatch, tmp_
     assert not any(each.get("final") for each in history_in(tmp_path))
 
 
+def test_a_reader_that_is_refused_to_the_end_names_the_error(against, monkeypatch):
+    def unreadable(*_):
+        raise RequestError("sealed_segment_unreadable")
+
+    monkeypatch.setattr(RunningCluster, "page", unreadable)
+    with demo() as cluster:
+        code, out, _ = against(cluster, "--patience", "0.1")
+
+    assert code == 3
+    assert "auditor 1 could not read to the end (sealed_segment_unreadable)" in out
+
+
 def test_an_empty_page_before_the_markers_is_not_the_end(against, monkeypatch):
     page, turns = G1Session._page, count()  # noqa: SLF001 - the test changes the server
 

@@ -6,6 +6,7 @@ import re
 import shlex
 import subprocess
 import sys
+from itertools import combinations
 
 import pytest
 import tinyhtml5
@@ -15,6 +16,8 @@ from markdown_it import MarkdownIt
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.live.faults import read_plan
+from malachi_model.checker.live.page import LETTER, WIDTH, labels_of
+from malachi_model.checker.live.timeline import Span
 from tests.live_clusters import MARKUP, history_in, live
 from tests.schemas import validator
 from tests.simulated_time import simulated_time
@@ -137,6 +140,17 @@ def test_the_page_shades_the_faults_and_shows_the_life_of_a_record_as_text(actio
     assert all("L" in each.find("{*}path").get("d") for each in charts)
 
 
+def test_the_names_of_crowded_faults_neither_overlap_nor_leave_the_chart():
+    names = ["kill", "lose-messages", "split", "a name that is far too long"] * 20
+    faults = [Span(name, "n1", at, at + 0.5, "") for at, name in enumerate(names)]
+    labels = list(labels_of(faults, 80))
+
+    assert [each.text for each in labels[:4]] == [*names[:3], "a name that is …"]
+    assert all(each.x + LETTER * len(each.text) <= WIDTH for each in labels)
+    for left, right in combinations(labels, 2):
+        assert left.y != right.y or left.x + LETTER * len(left.text) < right.x
+
+
 def test_junit_and_markdown_show_a_value_as_text(action):
     (suite,) = JUnitXml.fromfile(str(action[2] / "junit.xml"))
     (lost,) = next(each for each in suite if "lost" in each.name).result
@@ -153,7 +167,7 @@ def test_the_manual_shows_what_a_defect_prints(capsys, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
     with simulated_time():
-        code = run(shlex.split(command)[1:])
+        code = run([*shlex.split(command)[1:], "--seconds", "1", "--patience", "0.3"])
 
     assert code == 1
     assert is_shown(shown, capsys.readouterr().out)

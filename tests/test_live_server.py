@@ -82,10 +82,9 @@ def test_routes_have_the_version_of_the_newest_encoder():
 
 
 @pytest.fixture
-def g3(monkeypatch):
+def g3():
     """Connections to the nodes of a cluster whose range has one segment, the primary first."""
-    monkeypatch.setattr("malachi_model.checker.live.demo.cluster.YOUNGEST", 10**9)
-    with demo("G3", login=None) as cluster, ExitStack() as stack:
+    with demo("G3", login=None, roll_ms=10**9) as cluster, ExitStack() as stack:
         wires = {f"b{at}": logged_in(stack, each) for at, each in enumerate(cluster.addresses, 1)}
         first = logged_in(stack, cluster.addresses[0])
         first.ask(Key.CREATE_TOPIC, topic="t", bits=8)

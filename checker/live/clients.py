@@ -22,6 +22,8 @@ class Reader(ABC):
         self.name = name
         self.got: set[str] = set()
         """The values that it was given."""
+        self.error = ""
+        """The error of its last read at the end of the run, if that failed."""
 
     @abstractmethod
     async def read(self, most: int, *, is_final: bool = False) -> bool:

@@ -7,11 +7,14 @@ import re
 from collections.abc import Mapping
 from enum import IntEnum
 from struct import Struct
+from struct import error as StructError  # noqa: N812 - it is a class
 from typing import Any, NamedTuple, Protocol
 
 Fields = dict[str, Any]
 LENGTH, REQUEST, RESPONSE = Struct(">I"), Struct(">HI"), Struct(">IH")
 """A frame begins with its length. Then come key and correlation, or correlation and code."""
+FORMS = {1: Struct(">B"), 2: Struct(">H"), 4: LENGTH, 8: Struct(">Q")}
+"""The integers, by their size."""
 LONGEST_TOKEN = 64
 WORD = re.compile(r"[a-z_]+")
 
@@ -78,6 +81,15 @@ class Cursor:
             raise FrameError("it ends too early")
         return self.data[start : self.at]
 
+    def unpack(self, form: Struct) -> tuple[int, ...]:
+        """Return the next integers."""
+        start = self.at
+        self.at += form.size
+        try:
+            return form.unpack_from(self.data, start)
+        except StructError:
+            raise FrameError("it ends too early") from None
+
 
 class Layout(Protocol):
     """How a value is written and read."""
@@ -101,7 +113,7 @@ class Integer(NamedTuple):
 
     def read(self, cursor: Cursor) -> int:
         """Return the next value."""
-        value = int.from_bytes(cursor.take(self.size))
+        (value,) = cursor.unpack(FORMS[self.size])
         if self.only is not None and value not in self.only:
             raise FrameError(f"a field cannot be {value}")
         return value
@@ -222,9 +234,26 @@ class Batch(NamedTuple):
 BYTES = Bytes()
 STR, BINARY = Maybe(Text()), Maybe(BYTES)
 TOKEN = Bytes(Integer(1, range(LONGEST_TOKEN + 1)))
-RECORD = Row(
-    key=BINARY, value=BYTES, timestamp=U64, headers=List(Row(name=BINARY, value=BINARY), U32)
-)
+HEADER = Row(name=BINARY, value=BINARY)
+
+
+class Record(Row):
+    """A record. Pages are most of what a client reads, so it takes several fields at once."""
+
+    TAIL = Struct(">QI")
+
+    def __init__(self) -> None:
+        super().__init__(key=BINARY, value=BYTES, timestamp=U64, headers=List(HEADER, U32))
+
+    def read(self, cursor: Cursor) -> Fields:
+        """Return the next value."""
+        key, value = BINARY.read(cursor), BYTES.read(cursor)
+        timestamp, count = cursor.unpack(self.TAIL)
+        headers = [HEADER.read(cursor) for _ in range(count)] if count else []
+        return {"key": key, "value": value, "timestamp": timestamp, "headers": headers}
+
+
+RECORD = Record()
 RECORDS = List(RECORD, U32)
 POS = Row(source=U16, offset=U64)
 START = Kinds(Row(), Row(), Row(token=TOKEN), Row(group=STR))

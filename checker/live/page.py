@@ -12,11 +12,13 @@ from malachi_model.checker.conform.reports.summary import plain
 from malachi_model.checker.judge import report
 from malachi_model.checker.judge.anomalies import Anomaly
 from malachi_model.checker.live.reports import Result
-from malachi_model.checker.live.timeline import Timeline
+from malachi_model.checker.live.timeline import Span, Timeline
 
 LIVES, ERRORS = 200, 30
 """The page shows so many anomalies of each kind, and so many errors."""
 WIDTH, HEIGHT = 1000, 180
+LETTER, ROW, ROWS, LONGEST_LABEL = 7.5, 15, 4, 16
+"""The names of faults above a chart: the room for a letter and a row, and how many there may be."""
 Values = Sequence[float | None]
 
 
@@ -28,6 +30,14 @@ class Chart(NamedTuple):
     """The label, the style and the path of each."""
     ticks: list[tuple[float, str]]
     """The height and the label of each line of the grid."""
+
+
+class Label(NamedTuple):
+    """The name of a fault, above its beginning."""
+
+    x: float
+    y: int
+    text: str
 
 
 def html(result: Result) -> str:
@@ -43,6 +53,7 @@ def html(result: Result) -> str:
     )
     source = files("malachi_model.checker.live").joinpath("page.html.jinja").read_text("utf-8")
     step = _round_step(timeline.seconds / 8)
+    labels = list(labels_of(timeline.faults, timeline.seconds))
     return environment.from_string(source).render(
         result=result,
         timeline=timeline,
@@ -53,9 +64,23 @@ def html(result: Result) -> str:
         outcomes=report.OUTCOMES,
         times=[at * step for at in range(int(timeline.seconds / step) + 1)],
         x=lambda seconds: round(seconds / timeline.seconds * WIDTH, 1),
+        labels=labels,
+        top=ROW - min((each.y for each in labels), default=0),
         width=WIDTH,
         height=HEIGHT,
     )
+
+
+def labels_of(faults: Sequence[Span], seconds: float) -> Iterator[Label]:
+    """Yield each fault's name in the lowest row that has room. A name without room is left out."""
+    ends = [0.0] * ROWS
+    for fault in faults:
+        is_long = len(fault.name) > LONGEST_LABEL
+        text = fault.name[: LONGEST_LABEL - 1] + "…" if is_long else fault.name
+        x = round(min(fault.began / seconds * WIDTH, WIDTH - LETTER * len(text)), 1)
+        if (row := next((at for at, end in enumerate(ends) if end <= x), None)) is not None:
+            ends[row] = x + LETTER * (len(text) + 1)
+            yield Label(x, -6 - ROW * row, text)
 
 
 def _first_of_each_kind(anomalies: Sequence[Anomaly]) -> Iterator[Anomaly]:

@@ -5,7 +5,6 @@ Each value is sent once, so whatever is delivered twice was doubled by the clust
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from itertools import count
 from random import Random
@@ -100,7 +99,7 @@ class Workload:
         readers = [*self._consumers, *self._client.auditors()]
         ends = await asyncio.gather(*(self._catch_up(each, markers) for each in readers))
         if others := errors - {NO_TOPIC}:
-            said = text_of(self._client.nodes.access.quoted(min(others)))
+            said = self._quoted(min(others))
             self.gaps.append(f"the end is not known: a marker was not acknowledged ({said})")
             return
         if errors:
@@ -139,10 +138,7 @@ class Workload:
         while not awaited <= reader.got:
             if monotonic() > deadline:
                 return is_empty
-            try:
-                is_empty = await reader.read(LARGEST_PAGE)
-            except CallError:
-                is_empty = False
+            is_empty = await self._read_on(reader)
             if most < len(reader.got) <= self._sent:
                 most, deadline = len(reader.got), monotonic() + self._patience
             else:
@@ -158,11 +154,23 @@ class Workload:
         deadline = monotonic() + self._patience
         while is_at_end and monotonic() < deadline:
             name, before = reader.name, len(reader.got)
-            with suppress(CallError):
-                if await reader.read(LARGEST_PAGE, is_final=True):
-                    return
+            if await self._read_on(reader, is_final=True):
+                return
             is_at_end = reader.name == name
             if before < len(reader.got) <= self._sent:
                 deadline = monotonic() + self._patience
             await asyncio.sleep(REST)
-        self.gaps.append(f"{reader.name} could not read to the end")
+        why = f" ({self._quoted(reader.error)})" if reader.error else ""
+        self.gaps.append(f"{reader.name} could not read to the end{why}")
+
+    async def _read_on(self, reader: Reader, *, is_final: bool = False) -> bool:
+        """Read the largest pages, and return whether they came and were empty."""
+        reader.error = ""
+        try:
+            return await reader.read(LARGEST_PAGE, is_final=is_final)
+        except CallError as error:
+            reader.error = str(error)
+            return False
+
+    def _quoted(self, error: str) -> str:
+        return text_of(self._client.nodes.access.quoted(error))

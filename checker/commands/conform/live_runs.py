@@ -38,6 +38,8 @@ ADDRESS = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]{1,253})):([0-9]{1
 PORTS = range(1, 1 << 16)
 DEMO = Settings(seconds=10, rate=300, patience=10)
 DEMO_LOGINS = 10**6
+ROLL_MS = 3000
+"""The server alone rolls seldom: each roll makes the routes of a slow G3 client stale."""
 LONGEST_TEXT = 1000
 """With this, a page of every range stays below the longest frame that is read."""
 Run = Callable[[BinaryIO, Watcher], Awaitable[Ran]]
@@ -256,7 +258,7 @@ def serve(
         raise CommandError("--key needs --cert")
     login = None if user is None else (user, password_of_user())
     tls = server_tls(cert, key) if cert else None
-    wanted = servers.Wanted((generation or "G3").upper(), wrong, login, tls, port)
+    wanted = servers.Wanted((generation or "G3").upper(), wrong, login, tls, port, roll_ms=ROLL_MS)
 
     async def until_interrupted() -> None:
         async with servers.started(wanted) as demo:

@@ -53,9 +53,6 @@ SETUP = Setup(
 )
 TICK, DELAY, LATE = 0.03, 0.004, 0.2
 """In seconds: a round of a node's timers, the longest delay of a message, and of a late one."""
-YOUNGEST = 100
-"""A segment rolls when it is so many milliseconds old, plus a tenth of the age of its topic. A
-short run then has many rolls, and a long one few segments."""
 LOSS = 0.1
 """The share of the messages that get lost while the network is lossy."""
 UNANSWERED = frozenset({"timeout", "lost", "unanswered"})
@@ -78,9 +75,10 @@ class Producing:
 class RunningCluster(Cluster):
     """Three nodes. A record's last header is a serial number, which clients do not see."""
 
-    def __init__(self, rules: Rules, seed: int) -> None:
+    def __init__(self, rules: Rules, seed: int, roll_ms: int) -> None:
         super().__init__(SETUP, rules, first_parts(SETUP)[:-1])
         self._random = Random(seed)  # noqa: S311 - delays are no secret
+        self._roll_ms = roll_ms
         self._began, self._serials = monotonic(), count()
         self._producing: dict[bytes, Producing] = {}
         self._created: dict[TopicName, Millis] = {}
@@ -132,7 +130,7 @@ class RunningCluster(Cluster):
                 continue
             if topics:
                 topic, created = topics[tick % len(topics)]
-                age = YOUNGEST + (self.surroundings.now - created) // 10
+                age = self._roll_ms + (self.surroundings.now - created) // 10
                 self.do(rolling.sweep, front, str(age), topic)
             self.do(rolling.send_fences, front)
             self.do(producing.release, front)

@@ -44,6 +44,9 @@ class Wanted:
     port: int = 0
     """That of the first node, and the others follow; 0 for free ones."""
     seed: int = 1
+    roll_ms: int = 100
+    """A segment rolls at this age, plus a tenth of the age of its topic. A short run then has many
+    rolls, and a long one few segments."""
 
 
 def rules_with(wrong: str | None) -> Rules:
@@ -62,7 +65,7 @@ class Demo:
     """Three nodes that listen."""
 
     def __init__(self, wanted: Wanted) -> None:
-        self.cluster = RunningCluster(rules_with(wanted.wrong), wanted.seed)
+        self.cluster = RunningCluster(rules_with(wanted.wrong), wanted.seed, wanted.roll_ms)
         self.shared = Shared(self.cluster, wanted.login)
         self._session = SESSIONS[wanted.generation]
         self._sessions: dict[Session, None] = {}
