@@ -3,13 +3,24 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from pathlib import Path
+from shlex import quote
 
 import click
 
-from malachi_model.checker.commands.options import Format, format_option, out_option
-from malachi_model.checker.exits import CommandError, Exit
-from malachi_model.checker.output import complain, on_two_cores, say, write_json
+from malachi_model.checker.commands.options import FOLDER, Format, format_option, out_option
+from malachi_model.checker.exits import CommandError, Exit, worst
+from malachi_model.checker.output import (
+    complain,
+    on_two_cores,
+    say,
+    writable,
+    write_file,
+    write_json,
+)
 from malachi_model.checker.pages.causes import overview
+from malachi_model.checker.pages.checklist import checklist
+from malachi_model.checker.pages.exunit.files import exunit_files
+from malachi_model.checker.pages.exunit.runs import Run, shortest_run
 from malachi_model.checker.pages.recorded import (
     keep_all,
     named,
@@ -19,7 +30,7 @@ from malachi_model.checker.pages.recorded import (
 )
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world.assumptions import ASSUMPTIONS, assumption_named
-from malachi_model.checker.world.causes import ASSUMED, CAUSES
+from malachi_model.checker.world.causes import ASSUMED
 from malachi_model.checker.world.defects import CORRECTED
 from malachi_model.checker.world.findings import (
     FINDINGS,
@@ -32,6 +43,7 @@ from malachi_model.checker.world.findings import (
 from malachi_model.checker.world.kinds import Scope
 from malachi_model.checker.world.places import PLACES, Searched, Sound
 from malachi_model.checker.world.scopes import scope_named
+from malachi_model.checker.world.today import HOLES, STATUSES, VERSION, Status, status_of
 
 
 @click.command()
@@ -50,6 +62,14 @@ from malachi_model.checker.world.scopes import scope_named
     is_flag=True,
     help="List the parts of the protocol that were searched for findings, with what was found.",
 )
+@click.option(
+    "--exunit",
+    "tests",
+    type=FOLDER,
+    metavar="DIR",
+    help="Write a failing ExUnit test for each finding that is real in Malachi into this folder,"
+    " such as test/holes of a checkout. `mix test` runs them.",
+)
 @out_option
 @format_option
 def findings(
@@ -57,15 +77,19 @@ def findings(
     is_whole: bool,
     are_closed: bool,
     is_account: bool,
+    tests: Path | None,
     folder: Path | None,
     form: Format,
 ) -> int:
-    """Show where the documented protocol breaks a promise: by cause, the five worst first.
+    """Show where the documented protocol breaks a promise: by cause, the real holes first.
 
     FINDING is a name such as F6; then you see its shortest run, and the clauses that permit each
-    step. Every finding that is shown is searched, and the command fails if one is no longer there.
-    That takes about 10 seconds on two cores.
+    step. Every finding that is shown is searched, also with the callers of today's Malachi where
+    it has a script for that, and the command fails if one is not as it is listed. That takes
+    about 10 seconds on two cores.
     """
+    if tests is not None and (is_account or are_closed or is_whole or folder or form == "json"):
+        raise CommandError("--exunit writes tests, and takes FINDING alone: leave out the others")
     if is_account:
         if names or folder is not None or are_closed:
             said = "--places tells all places, and takes no FINDING, --remedies or --out"
@@ -79,26 +103,92 @@ def findings(
         if folder is not None:
             raise CommandError("--remedies keeps no counterexamples: leave out --out")
         return try_remedies(chosen, form)
+    statuses = [STATUSES[each.name] for each in chosen if each.name in STATUSES]
+    if tests is not None:
+        return write_tests(statuses, tests)
     searched = search_recorded([record_of(each) for each in chosen])
+    is_listed = searched.unsearched or searched_today(statuses) is not None
+    code = worst([searched.exit, Exit.OK if is_listed else Exit.BROKEN])
     keep_all(searched.caught, folder)
     if form == "json":
         content = {"gone": searched.missed, "unsearched": searched.unsearched}
         write_json("findings", {"findings": searched.rows(), **content, **causes_json(chosen)})
-        return searched.exit
+        return code
     for line in () if names else overview(is_whole=is_whole):
         say(line)
     write_text([each for each in searched.caught if names or each.problem], is_told=bool(names))
     say(f"{counted(len(searched.caught), 'finding')}, {len(searched.missed)} gone")
-    return searched.exit
+    return code
+
+
+def searched_today(statuses: Sequence[Status]) -> dict[str, Run] | None:
+    """Search scripts with today's callers, and return the runs that harm, by finding.
+
+    Returns None, and reports it, if a verdict is not the one that is listed.
+    """
+    runs = {each.finding: shortest_run(each.scope) for each in statuses if each.scope}
+    wrong = [
+        STATUSES[name] for name, run in runs.items() if STATUSES[name].is_reachable != bool(run)
+    ]
+    for each in wrong:
+        found = "no invariant breaks" if each.is_reachable else "an invariant breaks"
+        complain(
+            f"{each.finding} is listed as {each.verdict} in today.toml, but {found} in {each.scope}"
+        )
+    return None if wrong else {name: run for name, run in runs.items() if run}
+
+
+def write_tests(statuses: Sequence[Status], folder: Path) -> Exit:
+    """Write the ExUnit tests of some findings. A file that somebody has changed is not replaced."""
+    tested = [each for each in statuses if each.promise]
+    if not tested:
+        having = ", ".join(name for name, each in STATUSES.items() if each.promise)
+        raise CommandError(
+            f"none of these findings has a test: name some of {having}", Exit.NOTHING
+        )
+    runs = searched_today(tested)
+    if runs is None:
+        return Exit.BROKEN
+    files = {writable(folder) / name: text for name, text in exunit_files(runs).items()}
+    for path, text in files.items():
+        if path.exists() and not (path.is_file() and path.read_bytes() == text.encode()):
+            raise CommandError(f"{path} exists and differs: remove it, or name another folder")
+    for path, text in files.items():
+        write_file(path, text)
+    holes = [each for each in HOLES if runs.keys() & each.variants]
+    for hole in holes:
+        say(f"{hole.name:<20}{', '.join(each for each in hole.variants if each in runs)}")
+    for each in (each for each in statuses if not each.promise and len(statuses) < len(STATUSES)):
+        say(f"{each.finding} has no test. It is {each.in_words}")
+    for hole in HOLES if len(statuses) == len(STATUSES) else ():
+        if status_of(hole).is_reachable and hole not in holes:
+            say(f"{hole.name:<20}no test: {status_of(hole).in_words}")
+    said = f"wrote {counted(len(runs), 'test')} for {counted(len(holes), 'hole')} to {folder}"
+    say(f"{said}; each fails on Malachi {VERSION} until its hole is closed")
+    say(f"Run them in the checkout: mix test {quote(str(folder))}")
+    return Exit.OK
 
 
 def causes_json(chosen: Sequence[Finding]) -> dict[str, object]:
     """The causes of some findings, and the assumptions that the others of them break."""
     names = {each.name for each in chosen}
+    holes = [each for each in HOLES if names.intersection(each.variants)]
     return {
-        "causes": [asdict(cause) for cause in CAUSES if names.intersection(cause.variants)],
+        "causes": [asdict(cause) for cause in holes],
+        "today": {
+            "version": VERSION,
+            "holes": {each.name: status_json(status_of(each)) for each in holes},
+            "findings": {
+                name: status_json(each) for name, each in STATUSES.items() if name in names
+            },
+        },
         "assumed": {name: each for name, each in ASSUMED.items() if name in names},
     }
+
+
+def status_json(status: Status) -> dict[str, object]:
+    """Return what a finding is in today's Malachi, for programs."""
+    return {name: getattr(status, name) for name in ("verdict", "evidence", "note", "scope")}
 
 
 def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
@@ -229,13 +319,24 @@ def states_of(sound: Sound) -> int:
 
 @click.command()
 @click.argument("names", nargs=-1, metavar="[ASSUMPTION...]")
+@click.option(
+    "--checklist",
+    "is_checklist",
+    is_flag=True,
+    help="Print the assumptions as one page of Markdown, for the review of a change of the server.",
+)
 @format_option
-def assumptions(names: tuple[str, ...], form: Format) -> int:
+def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int:
     """Give up one promise of disks, networks or people at a time, and see which invariant falls.
 
     ASSUMPTION is a name such as A1; then you also see the shortest run. If nothing falls, you see
     how many states were searched.
     """
+    if is_checklist:
+        if names or form == "json":
+            raise CommandError("--checklist prints one page, and takes no ASSUMPTION or --format")
+        say("\n".join(checklist()))
+        return Exit.OK
     chosen = named("assumption", names, ASSUMPTIONS, assumption_named)
     searched = search_recorded([record_of(each) for each in chosen])
     if form == "json":

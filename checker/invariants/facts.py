@@ -335,6 +335,8 @@ class Pages:
     pages: tuple[Page, ...]
     error: str
     is_endless: bool
+    is_elsewhere: bool = False
+    """Whether the consumer is sent to another node for this range."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -552,7 +552,8 @@ class Observer:
             self.note(bookmarks=self.history.bookmarks.set(key, mark))
         if new:
             self.promise({each.value for each in new})
-        ended: Ending = "error" if got.error else "paused" if fact.is_once and new else "caught up"
+        is_paused = got.is_elsewhere or (fact.is_once and new)
+        ended: Ending = "error" if got.error else "paused" if is_paused else "caught up"
         is_unheard = got.error == MetadataUnavailable.name and not (
             self.exposure.ends.issuperset(got.sources)
         )

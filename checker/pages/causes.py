@@ -5,7 +5,15 @@ from textwrap import fill
 
 from malachi_model.checker.protocol.repairs import with_needs
 from malachi_model.checker.world.assumptions import ASSUMPTIONS, Assumption
-from malachi_model.checker.world.causes import ASSUMED, CAUSES, CAVEAT, FOREMOST, Cause
+from malachi_model.checker.world.causes import ASSUMED, CAVEAT, FOREMOST, Cause
+from malachi_model.checker.world.today import (
+    COMMITS,
+    EVIDENCE,
+    HOLES,
+    STATUSES,
+    VERSION,
+    status_of,
+)
 
 WIDTH = 100
 
@@ -16,36 +24,90 @@ def assumed() -> dict[str, Assumption]:
     return {finding: known[name] for finding, name in ASSUMED.items()}
 
 
+def summary() -> str:
+    """Return how many holes there are, and how many of them are real."""
+    real = [status_of(each).evidence for each in HOLES if status_of(each).is_reachable]
+    return (
+        f"The documented protocol has {len(HOLES)} known holes. {len(real)} are reachable with the"
+        f" callers of Malachi {VERSION} ({COMMITS}), and come first. {real.count('run')} of those"
+        " were run on Malachi's own modules, under imitated servers and stores. The first"
+        f" {FOREMOST} matter most. {CAVEAT}"
+    )
+
+
+def today_of(hole: Cause) -> str:
+    """Return whether a hole is reachable, in which version, and how that is known."""
+    status = status_of(hole)
+    verdict = "Reachable" if status.is_reachable else "Not reachable"
+    said = f"{verdict} in {VERSION} ({EVIDENCE[status.evidence]})."
+    return f"{said} {status.finding}: {status.note}." if status.note else said
+
+
+def facts_of_hole(hole: Cause) -> dict[str, str]:
+    """Return what is told of a hole, by heading. One that is not reachable has no likelihood."""
+    facts = {"In Malachi": today_of(hole), **hole.facts}
+    if not status_of(hole).is_reachable:
+        del facts["How likely"]
+    return facts
+
+
+def variants_of(hole: Cause) -> dict[str, str]:
+    """Return a line for each variant of a hole, the reachable ones first."""
+    lines = {}
+    for status in sorted(map(STATUSES.__getitem__, hole.variants), key=lambda it: it.rank):
+        mark = f"[{status.verdict}, {status.evidence}] {hole.variants[status.finding]}"
+        lines[status.finding] = mark if status.is_reachable else f"{mark}. Today {status.note}"
+    return lines
+
+
 def overview(*, is_whole: bool) -> Iterator[str]:
     """The foremost causes in full, the others in short or in full, and what is only assumed."""
-    said = f"The documented protocol has {len(CAUSES)} known holes. These {FOREMOST} matter most."
-    yield fill(f"{said} {CAVEAT}", WIDTH)
-    for number, cause in enumerate(CAUSES, 1):
-        if number == FOREMOST + 1 and not is_whole:
-            yield from ("", "The other causes (`malachi-model findings --all` tells them in full):")
+    yield fill(summary(), WIDTH)
+    first_closed = next((each for each in HOLES if not status_of(each).is_reachable), None)
+    for number, cause in enumerate(HOLES, 1):
+        if cause is first_closed:
+            yield from ("", f"These are not reachable in Malachi {VERSION}, and need no fix there:")
+        elif number == FOREMOST + 1 and not is_whole:
+            yield from (
+                "",
+                "The other real holes (`malachi-model findings --all` has them in full):",
+            )
         yield from ("", f"{number}. {cause.title}")
-        if number <= FOREMOST or is_whole:
-            yield from in_full(cause)
-        else:
-            names = ", ".join(cause.variants)
-            yield indented("", f"{cause.seen_as} ({cause.likelihood}; {names})")
-            yield indented("", f"Repair: {', '.join(with_needs(cause.repairs))}")
+        yield from in_full(cause) if number <= FOREMOST or is_whole else in_short(cause)
     yield from ("", "These are no holes. Each needs an assumption to fail (`assumptions NAME`):")
     for finding, each in assumed().items():
         yield indented(f"{finding:<5}", f"{each.name}: {each.sentence}")
     yield ""
+    yield "Failing tests for a checkout of Malachi: findings --exunit test/holes"
     yield "The repairs hold together: check --repaired. What each costs: spec repairs"
     yield "The shortest run of one: findings F6. Where they were looked for: findings --places"
 
 
 def in_full(cause: Cause) -> Iterator[str]:
     """What is told of a cause, with a line for each variant."""
-    yield from (indented(f"{heading:<16}", text) for heading, text in cause.facts.items())
-    for place, (name, text) in enumerate(cause.variants.items()):
+    yield from (indented(f"{heading:<16}", text) for heading, text in facts_of_hole(cause).items())
+    for place, (name, text) in enumerate(variants_of(cause).items()):
         yield indented(f"{'' if place else 'Variants':<16}{name:<5}", text)
+
+
+def in_short(cause: Cause) -> Iterator[str]:
+    """Yield what a user sees of a cause, whether it is real, and its repair."""
+    statuses = [STATUSES[each] for each in variants_of(cause)]
+    names = ", ".join(it.finding + ("" if it.is_reachable else f" {it.verdict}") for it in statuses)
+    likelihood = f"{cause.likelihood}; " if status_of(cause).is_reachable else ""
+    yield indented("", f"{cause.seen_as} ({likelihood}{names})")
+    yield indented("", today_of(cause))
+    if repairs := [name for each in statuses if each.is_reachable for name in each.repairs]:
+        yield indented("", f"Repair: {', '.join(with_needs(repairs))}")
 
 
 def indented(heading: str, text: str) -> str:
     """A paragraph beside its heading."""
     first = f"   {heading}"
-    return fill(text, WIDTH, initial_indent=first, subsequent_indent=" " * len(first))
+    return fill(
+        text,
+        WIDTH,
+        initial_indent=first,
+        subsequent_indent=" " * len(first),
+        break_on_hyphens=False,
+    )

@@ -22,6 +22,7 @@ from malachi_model.checker.world.harms import HARMS, witness_for
 from malachi_model.checker.world.idling import why_idle
 from malachi_model.checker.world.scopes import SCOPES
 from malachi_model.checker.world.seeding import Defect, judging
+from malachi_model.checker.world.today import STATUSES
 from malachi_model.spec.clauses import Clause, clauses, sentence_of
 from malachi_model.spec.premises import in_words, premises
 
@@ -148,6 +149,9 @@ def of_finding(finding: Finding) -> Explanation:
 def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
     """What is said of a finding, by a word each."""
     yield "mode", finding.mode
+    if (status := STATUSES.get(finding.name)) is not None:
+        again = f". With its callers: malachi-model check {status.scope}" if status.scope else ""
+        yield "today", status.in_words + again
     if (cause := cause_of(finding.name)) is not None:
         yield "cause", f"{cause.title} ({', '.join(cause.variants)})"
     if (name := ASSUMED.get(finding.name)) is not None:

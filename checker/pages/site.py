@@ -15,7 +15,7 @@ from markupsafe import Markup, escape
 
 from malachi_model.checker.conform.reports import events
 from malachi_model.checker.conform.scenarios import shipped
-from malachi_model.checker.pages.causes import assumed
+from malachi_model.checker.pages.causes import assumed, facts_of_hole, summary, variants_of
 from malachi_model.checker.pages.citations import ID, ROOT, Place
 from malachi_model.checker.pages.explanations import Explanation
 from malachi_model.checker.pages.explorer.bundle import write_explorer
@@ -26,9 +26,9 @@ from malachi_model.checker.pages.recorded import record_of, search_recorded
 from malachi_model.checker.pages.stories import Story, everything, stories
 from malachi_model.checker.workshop.traceability import HEAD, Row, cells, rows
 from malachi_model.checker.world.assumptions import ASSUMPTIONS
-from malachi_model.checker.world.causes import CAUSES, CAVEAT, FOREMOST
 from malachi_model.checker.world.findings import FINDINGS
 from malachi_model.checker.world.scopes import SCOPES
+from malachi_model.checker.world.today import HOLES
 from malachi_model.spec.clauses import clauses, page
 
 
@@ -457,9 +457,10 @@ def write_findings(site: Site, titles: dict[str, str]) -> None:
         "findings.html",
         "findings",
         "Findings",
-        causes=CAUSES,
-        foremost=FOREMOST,
-        caveat=CAVEAT,
+        causes=HOLES,
+        summary=summary(),
+        facts_of=facts_of_hole,
+        variants_of=variants_of,
         assumed=assumed(),
         findings={each.name: each for each in FINDINGS},
         told=titles,

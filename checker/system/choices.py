@@ -145,13 +145,13 @@ class Situation:
             yield from self._at_each("F cuts overruns")
 
     def move(self) -> Lines:
-        """Move a replica of a segment to a broker that has none."""
+        """Move a replica of a segment to a broker that has none. Today nobody moves a head."""
         for each, one in (*self._sealed[-1:], *self._heads):
             spare = [broker for broker in self._live if broker not in one.replica_set]
             if spare and one.length:
                 replaced = f"{one.replica_set[0]} by {spare[-1]} in {place(each)}"
                 yield from self._at_each(f"F replaces {replaced}")
-            elif spare and one.replica_set[1:]:
+            elif spare and one.replica_set[1:] and not self.setup.is_today:
                 replicas = " ".join((*one.replica_set[:-1], spare[0]))
                 yield from self._at_each(f"F tries to move {place(each)} to {replicas}")
 

@@ -7,6 +7,7 @@ from itertools import islice
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.invariants.happenings import Paged, Served
 from malachi_model.checker.system.cluster import Cluster, act, error_of, listed_in, values_of
+from malachi_model.checker.system.leading import INVALID_POSITION, is_beyond_the_end, leader_of
 from malachi_model.checker.system.rolling import RANGE
 from malachi_model.checker.system.state import TOPIC, range_named
 from malachi_model.reference import ranges, reading
@@ -135,6 +136,9 @@ def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
 
 def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCursor) -> Answers:
     rules = cluster.rules
+    if cluster.setup.is_today and is_beyond_the_end(cluster.front, range_id, cursor):
+        yield INVALID_POSITION
+        return
     while True:
         page = rules.read_consume(
             cluster.front, range_id, cursor, budget, partial(read_copy, cluster)
@@ -163,13 +167,33 @@ def read_copy(
 
 
 def _read(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
-    """Read each range that the frontend calls active, move the cursors, and report the pages."""
-    found, most = [], cluster.setup.most_pages
+    """Read through the frontend. Today's consumers go on to each node that it redirects to."""
+    asking = [cluster.name]
+    for name in asking:
+        if name != cluster.name:
+            cluster.say(f"{cluster.name} redirects to {name}")
+            cluster.turn_to(name)
+        leaders = _read_here(cluster, asked, paging)
+        asking += [each for each in cluster.setup.frontends if each in leaders - {*asking}]
+
+
+def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[str]:
+    """Read each range that the frontend serves, move the cursors, and report the pages.
+
+    Returns the frontends that it redirects to.
+    """
+    found, most, leaders = [], cluster.setup.most_pages, set[str]()
     for range_id in ranges.active_range_ids(cluster.front, asked.topic):
-        cluster.happen(Paged(range_id))
+        leader = leader_of(cluster.front, range_id) if cluster.setup.is_today else None
+        is_elsewhere = leader not in {None, cluster.name}
+        if leader and is_elsewhere:
+            leaders.add(leader)
+        else:
+            cluster.happen(Paged(range_id))
         key = (asked.consumer, range_id)
         cursor = cluster.callers.cursors.get(key, START) if asked.consumer else START
-        answers = list(islice(paging(range_id, cursor), 1 if asked.is_once else most))
+        wanted = 0 if is_elsewhere else 1 if asked.is_once else most
+        answers = list(islice(paging(range_id, cursor), wanted))
         pages = tuple(each for each in answers if isinstance(each, Page))
         if pages and asked.consumer:
             cluster.remember(cursors=cluster.callers.cursors.set(key, pages[-1].cursor))
@@ -177,11 +201,12 @@ def _read(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
         block = metadata.ranges[range_id]
         sources = (*(each for each in block.parents if segments_of(metadata, each)), range_id)
         keys, error = range(block.key_start, block.key_end), "".join(map(error_of, answers[-1:]))
-        found.append(
-            facts.Pages(range_id, keys, sources, cursor, pages, error, len(answers) == most)
-        )
-        cluster.say(_in_words(found[-1]))
+        ending = (error, len(answers) == most, is_elsewhere)
+        found.append(facts.Pages(range_id, keys, sources, cursor, pages, *ending))
+        if not is_elsewhere:
+            cluster.say(_in_words(found[-1]))
     cluster.report(replace(asked, ranges=tuple(found)))
+    return leaders
 
 
 def _in_words(got: facts.Pages) -> str:

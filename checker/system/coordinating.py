@@ -8,7 +8,7 @@ from malachi_model.checker.invariants.facts import size_of
 from malachi_model.checker.invariants.happenings import Passed
 from malachi_model.checker.system.cluster import Cluster, act, listed_in, message, values_of
 from malachi_model.checker.system.operating import SEGMENT, segment_named
-from malachi_model.checker.system.refreshing import begin_read, install
+from malachi_model.checker.system.refreshing import refresh_quietly
 from malachi_model.checker.system.state import RECORD_SIZE, place
 from malachi_model.reference import calling, coordinating, ranges, vnodes
 from malachi_model.reference.calling import Healing
@@ -17,6 +17,7 @@ from malachi_model.reference.coordinating import FenceAnswer, RetentionPolicy
 from malachi_model.reference.store import Log
 from malachi_model.spec.commands import Command, SealSegment, SetSegmentReplicas
 from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Refusal, Unexpected
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, Offset, Segment, SegmentId
@@ -125,7 +126,10 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
             answers[segment_id] += [*answers[segment_id], *strays]
     plan = cluster.rules.failover_plan(metadata, live, answers, cluster.now, damaged)
     _say_sealed(cluster, plan)
-    cluster.front, _ = cluster.rules.apply_heal_reply(cluster.front, plan, cluster.tell)
+    for commands in [(each,) for each in plan] if cluster.setup.is_today else [plan]:
+        cluster.front, reply = cluster.rules.apply_heal_reply(cluster.front, commands, cluster.tell)
+        if isinstance(reply, Unexpected) or (isinstance(reply, Refusal) and not reply.is_definite):
+            break  # today's coordinator sends nothing after a command without an answer
     for segment_id in answers:
         cluster.report(facts.FenceEnded(COORDINATOR, segment_id))
 
@@ -265,10 +269,7 @@ def _remove(cluster: Cluster, segment_id: SegmentId) -> None:
 
 def _begin(cluster: Cluster) -> Metadata:
     """Refresh within this step, and return what the frontend lists then."""
-    earlier = len(cluster.facts)
-    install(cluster, begin_read(cluster), is_recovering=True)
-    if not cluster.has_failed:
-        cluster.facts[earlier:] = [e for e in cluster.facts[earlier:] if not isinstance(e, str)]
+    refresh_quietly(cluster)
     return ranges.metadata(cluster.front)
 
 

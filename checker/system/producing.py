@@ -1,5 +1,7 @@
 """The acts of producers: a planned produce with its messages, and one that sends by itself."""
 
+from collections.abc import Iterator
+
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.invariants.happenings import Copied, Promised, TurnedAway
 from malachi_model.checker.protocol.rules import Appending
@@ -13,6 +15,7 @@ from malachi_model.checker.system.cluster import (
     message,
     values_of,
 )
+from malachi_model.checker.system.leading import NOT_PRIMARY, reach_the_leader
 from malachi_model.checker.system.state import POLICIES, TOPIC, Request, place, record_named
 from malachi_model.reference import calling
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES
@@ -37,13 +40,19 @@ RECORDS = r"([a-z]+[0-9_-](?: [a-z]+[0-9_-])*)(?: to (\w+))?"
 @act(f"F produces {RECORDS}")
 def produce(cluster: Cluster, names: str, topic: str | None) -> None:
     """Plan the records, and send a batch to each range."""
-    plan(cluster, _request(cluster, names, topic))
+    for request in _requests(cluster, names, topic):
+        plan(cluster, request)
 
 
 @act(f"F produces {RECORDS} and waits")
 def produce_and_wait(cluster: Cluster, names: str, topic: str | None) -> None:
     """[PRD-20] Call `produce`, which sends each batch by itself."""
-    request, rules = _request(cluster, names, topic), cluster.rules
+    for request in _requests(cluster, names, topic):
+        _send_and_wait(cluster, request)
+
+
+def _send_and_wait(cluster: Cluster, request: Request) -> None:
+    rules = cluster.rules
     tried: list[tuple[Dispatch, ReplicateReply]] = []
 
     def replicate(sent: Dispatch) -> ReplicateReply:
@@ -88,6 +97,13 @@ def plan(cluster: Cluster, request: Request) -> None:
     planned = {record for sent in reply.dispatches for record in sent.records}
     if unsent := tuple(each for each in request.records if each not in planned):
         _acknowledge(cluster, unsent, ())
+
+
+@message
+def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
+    """Plan a held produce again. Another node may lead the next head."""
+    if _is_taken(cluster, request):
+        plan(cluster, request)
 
 
 @arrival
@@ -163,7 +179,7 @@ def release(cluster: Cluster) -> None:
         )
         is_recorded = is_sealed(front, segment_id)
         if rules.is_released(is_waiting, is_recorded):
-            cluster.then(plan, request)
+            cluster.then(plan_at_the_leader if cluster.setup.is_today else plan, request)
         elif rules.is_let_go(is_waiting, is_recorded):
             _fail(cluster, request, Failed("sealed"))
         else:
@@ -171,10 +187,28 @@ def release(cluster: Cluster) -> None:
         cluster.remember(held=tuple(each for each in cluster.callers.held if each != held))
 
 
-def _request(cluster: Cluster, names: str, topic: str | None) -> Request:
+def _requests(cluster: Cluster, names: str, topic: str | None) -> Iterator[Request]:
+    """Yield a request while its frontend acts. Today's clients send each key to its leader."""
     request = Request(TopicName(topic or TOPIC), tuple(map(record_named, names.split())))
+    if not cluster.setup.is_today:
+        cluster.report(facts.Requested(request.topic, request.records))
+        yield request
+        return
+    asked = cluster.name
+    for key in dict.fromkeys(each.key for each in request.records):
+        cluster.turn_to(asked)
+        part = request._replace(records=tuple(each for each in request.records if each.key == key))
+        if _is_taken(cluster, part):
+            yield part
+
+
+def _is_taken(cluster: Cluster, request: Request) -> bool:
+    """Bring a request to the node that leads its head, or else fail it."""
+    refusal = reach_the_leader(cluster, request)
     cluster.report(facts.Requested(request.topic, request.records))
-    return request
+    if refusal is not None:
+        _fail(cluster, request, refusal, is_excused=refusal == NOT_PRIMARY)
+    return refusal is None
 
 
 def _store(cluster: Cluster, sent: Dispatch) -> ReplicateReply:

@@ -6,8 +6,9 @@ from itertools import count
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.invariants.happenings import Installed
 from malachi_model.checker.system.cluster import Cluster, act, message
+from malachi_model.checker.system.leading import leader_of
 from malachi_model.checker.system.state import OTHER, TOPIC, Refresh
-from malachi_model.reference import calling, ranges, vnodes
+from malachi_model.reference import calling, ranges, repairs, vnodes
 from malachi_model.reference.calling import Ends, PendingRead
 from malachi_model.reference.frontend import without
 from malachi_model.reference.store import Log
@@ -22,8 +23,19 @@ AT_ONCE = -1
 
 @act("F refreshes")
 def refresh(cluster: Cluster) -> None:
-    """Read the control plane; later install the read and recover, with nothing between."""
+    """Read the control plane; later install the read and recover, with nothing between.
+
+    With today's callers the recovery is a task of its own, and pages are served before it.
+    """
     cluster.then(install, begin_read(cluster), True)
+
+
+def refresh_quietly(cluster: Cluster) -> None:
+    """Refresh within this step, as a pass of a coordinator begins. Only a fault is told."""
+    earlier = len(cluster.facts)
+    install(cluster, begin_read(cluster), is_recovering=not cluster.setup.is_today)
+    if not cluster.has_failed:
+        cluster.facts[earlier:] = [e for e in cluster.facts[earlier:] if not isinstance(e, str)]
 
 
 @act("F refreshes its view")
@@ -62,7 +74,8 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
     if own.read is None:
         cluster.detail(f"{name} gives up an older read")
     else:
-        cluster.detail(f"{name} installs what it read{', and recovers' if is_recovering else ''}")
+        is_one = is_recovering and not cluster.setup.is_today
+        cluster.detail(f"{name} installs what it read{', and recovers' if is_one else ''}")
         begun = tuple(each.read for each in refreshes[name] if each.read is not None)
         place = next(at for at, each in enumerate(begun) if each is own.read)
         kept = rules.still_to_install(begun, place)
@@ -78,7 +91,9 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
     left = refreshes.set(name, tuple(others)) if others else refreshes.delete(name)
     cluster.remember(refreshes=left)
     cluster.report(facts.ReadEnded(number, is_installed=own.read is not None))
-    if is_recovering and own.read is not None:
+    if is_recovering and cluster.setup.is_today:
+        cluster.then(recover)
+    elif is_recovering and own.read is not None:
         _recover_at_once(cluster)
 
 
@@ -95,7 +110,20 @@ def recover(cluster: Cluster) -> None:
     number = _free({number for name, number in under_way if name == cluster.name})
     cluster.remember(recoveries=under_way | {(cluster.name, number)})
     cluster.report(facts.RecoveryBegan(number))
-    cluster.then(ends_are_answered, number, _ends(cluster))
+    if cluster.setup.is_today:
+        cluster.detail(f"{cluster.name} asks where its ranges end")
+        cluster.then(probes_are_answered, number, _ends(cluster), _marks(cluster))
+    else:
+        cluster.then(ends_are_answered, number, _ends(cluster))
+
+
+@message
+def probes_are_answered(cluster: Cluster, number: int, ends: Ends, marks: Ends) -> None:
+    """Take the answers of a recovery as today's callers do. A range without segments is left."""
+    cluster.detail(f"{cluster.name} hears where its ranges ended")
+    cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
+    _seed(cluster, number, ends)
+    _mark(cluster, marks)
 
 
 @message
@@ -147,6 +175,32 @@ def _free(numbers: Collection[int]) -> int:
 def _recover_at_once(cluster: Cluster) -> None:
     cluster.report(facts.RecoveryBegan(AT_ONCE))
     _seed(cluster, AT_ONCE, _ends(cluster))
+    if cluster.setup.is_today:
+        _mark(cluster, _marks(cluster))
+
+
+def _marks(cluster: Cluster) -> Ends:
+    """Return what a majority holds of each head that the node leads, and has no durable mark of."""
+    found = []
+    for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
+        is_led = leader_of(cluster.front, segment_id.range_id) == cluster.name
+        if is_led and segment.length is None and segment_id.range_id not in cluster.front.durable:
+            copies, empty = cluster.copies(segment_id), Log(segment.start_offset)
+            live = filter(cluster.is_up, segment.replica_set)
+            answers = {each: copies.get(each, empty).end for each in live}
+            found.append((segment_id, repairs.durable_end(segment, answers)))
+    return tuple(found)
+
+
+def _mark(cluster: Cluster, marks: Ends) -> None:
+    """Raise the durable marks. A range whose mark stays unknown is not served."""
+    for (range_id, _), end in marks:
+        front = cluster.front
+        if end is None:
+            cluster.front = cluster.rules.seed_unrecovered_range(front, range_id, Sequence(0))
+        elif range_id not in front.unrecovered:
+            mark = max(end, front.durable.get(range_id, end))
+            cluster.front = replace(front, durable=front.durable.set(range_id, mark))
 
 
 def _ends(cluster: Cluster) -> Ends:

@@ -4,7 +4,7 @@ from malachi_model.checker.invariants import facts
 from malachi_model.checker.protocol.rules import RangeIds
 from malachi_model.checker.system.cluster import TIMEOUT, Cluster, act, arrival, message
 from malachi_model.checker.system.producing import release
-from malachi_model.checker.system.refreshing import refresh
+from malachi_model.checker.system.refreshing import refresh, refresh_quietly
 from malachi_model.checker.system.state import TOPIC, place, range_named
 from malachi_model.reference import coordinating, vnodes
 from malachi_model.spec.replies import Refusal
@@ -70,6 +70,8 @@ def _fence(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | 
 @act(r"F sweeps(?: what is (\d+) old)?(?: in (\w))?")
 def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) -> None:
     """[HEA-24] Ask for a roll of each head of a topic that has this age."""
+    if cluster.setup.is_today and len(cluster.control.ring) == 1:
+        refresh_quietly(cluster)  # with one vnode, today's sweep sees only what its frontend lists
     name, limit, now = TopicName(topic or TOPIC), Millis(int(age or 0)), cluster.now
     old = coordinating.age_rolls(vnodes.merged(cluster.control), {name: limit}, now)
     cluster.front = cluster.rules.request_rolls(cluster.front, old)
@@ -85,7 +87,10 @@ def sweep_and_fence(cluster: Cluster) -> None:
 
 @act(f"F (?:splits(?!.* and )|merges(?=.* and )) {RANGE}(?: and {RANGE})?")
 def reshape(cluster: Cluster, *names: str | None) -> None:
-    """[ROL-40] Close the head of each parent, and then send the split or the merge."""
+    """[ROL-40] Close the head of each parent, and then send the split or the merge.
+
+    Today's callers do all of that in one callback.
+    """
     next_parent(cluster, tuple(range_named(each) for each in names if each), ())
 
 
@@ -103,10 +108,12 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds) -> None:
     roll = cluster.rules.active_roll(cluster.front, ready[-1])
     if roll is None:
         next_parent(cluster, parents, ready)
-    elif closed := _fence(cluster, OPERATOR, roll):
-        cluster.then(parent_is_closed, parents, ready, roll, *closed)
-    else:
+    elif not (closed := _fence(cluster, OPERATOR, roll)):
         cluster.respond(TIMEOUT, what="the reshape")
+    elif cluster.setup.is_today:
+        parent_is_closed(cluster, parents, ready, roll, *closed)
+    else:
+        cluster.then(parent_is_closed, parents, ready, roll, *closed)
 
 
 @message
@@ -120,6 +127,8 @@ def parent_is_closed(
     cluster.report(facts.FenceEnded(OPERATOR, roll.segment_id))
     if isinstance(reply, Refusal):
         cluster.respond(reply, is_excused=not cluster.is_whole, what="the reshape")
+    elif cluster.setup.is_today:
+        next_parent(cluster, parents, ready)
     else:
         cluster.then(next_parent, parents, ready)
 

@@ -8,6 +8,7 @@ from malachi_model.checker.system.state import (
     Setup,
     position_of,
     racks_named,
+    rank_in_turns,
     rank_of,
 )
 from malachi_model.reference.frontend import DEFAULT_SEGMENT_MAX_BYTES, Options
@@ -25,6 +26,8 @@ KINDS_OF_ACTS = (
     *("stop", "failover", "heal", "move", "membership", "commit", "topic"),
 )
 """What an open script may allow. Each is a method of `choices.Situation`."""
+CHOICES = {"callers": ("documented", "today"), "leaders": ("first", "alternating")}
+"""The settings that are a word, each with its words."""
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
 """The topic `u` lives on v1. `t` hashes above both tokens, and so goes round to v2."""
 
@@ -53,6 +56,10 @@ class Script:
     """If not 0, the script is open: after `first`, any so many acts may begin at any time."""
     anytime: tuple[str, ...] = ()
     """The kinds of acts that an open script allows; empty for all of `KINDS_OF_ACTS`."""
+    callers: str = "documented"
+    """`today` for the callers and the fixes of today's Malachi: see `leading`."""
+    leaders: str = "first"
+    """Which broker leads a new segment: the first, or with `alternating` b1 and b2 in turns."""
 
     @property
     def broker_names(self) -> tuple[Broker, ...]:
@@ -71,10 +78,11 @@ class Script:
             min_domains=self.replicas if self.racks else None,
             placement_policy="hard" if self.is_hard else "soft",
             position_fun=position_of,
-            rank_fun=rank_of,
+            rank_fun=rank_of if self.leaders == "first" else rank_in_turns,
         )
         names = tuple(f"f{number}" for number in range(1, self.frontends + 1))
-        return Setup(names, options, RING[-self.vnodes :], frozenset(self.unreliable))
+        ring, unreliable = RING[-self.vnodes :], frozenset(self.unreliable)
+        return Setup(names, options, ring, unreliable, is_today=self.callers == "today")
 
     def in_words(self, faults: int) -> Mapping[str, str]:
         """Return the bounds, for the report."""
@@ -90,4 +98,5 @@ class Script:
             "replicas": f"{self.replicas}, on {', '.join(self.broker_names)}",
             "size roll": size if self.roll_at else "none",
             "faults": f"at most {faults}, of {', '.join(self.unreliable)}" if faults else "none",
+            **{name: word for name in CHOICES if (word := getattr(self, name)) != CHOICES[name][0]},
         }

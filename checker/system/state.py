@@ -56,6 +56,11 @@ def rank_of(_segment_id: SegmentId, broker: Broker) -> int:
     return -int(broker[1:])
 
 
+def rank_in_turns(segment_id: SegmentId, broker: Broker) -> int:
+    """Rank as `rank_of` does, but b2 first for the segments s1, s3 and so on."""
+    return 0 if broker == "b2" and segment_id.seq % 2 else rank_of(segment_id, broker)
+
+
 def record_named(name: str) -> Record:
     """Return the record `a0`: letters, then the key. `_` is no key, and `-` the empty one.
 
@@ -174,6 +179,8 @@ class Setup:
     """A consumer that needs more pages than this is taken to read for ever."""
     holes: frozenset[str] | None = None
     """The holes whose opening is reported; None for all."""
+    is_today: bool = False
+    """Whether the callers are those of today's Malachi. Their rules are `today.as_today`."""
 
     @property
     def names(self) -> tuple[str, ...]:

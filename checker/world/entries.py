@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from malachi_model.checker.inputs import UnreadableError, read_text, read_toml
-from malachi_model.checker.system.settings import KINDS_OF_ACTS, UNRELIABLE, Script
+from malachi_model.checker.system.settings import CHOICES, KINDS_OF_ACTS, UNRELIABLE, Script
 from malachi_model.checker.wording import MistakeError, unknown
 from malachi_model.checker.world.behaviours.parts import Left, Troubles
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, World
@@ -142,6 +142,8 @@ def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
 
 def _of_script(script: Script, faults: int | None) -> Iterator[tuple[str, str]]:
     yield from _unknown("unreliable part", script.unreliable, UNRELIABLE)
+    for key, words in CHOICES.items():
+        yield from _unknown(f"choice of {key}", [getattr(script, key)], words)
     for key, most in (("frontends", 9), ("brokers", 9), ("replicas", 9), ("vnodes", 2)):
         if not 1 <= getattr(script, key) <= most:
             yield key, f"`{key}` has to be from 1 to {most}"

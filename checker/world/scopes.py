@@ -171,7 +171,10 @@ def settings_of(base: str) -> tuple[str, ...]:
 
 
 def _settings_of_script(base: str) -> str:
-    settings = "faults=N, repairs=NAME+NAME, without=NAME after -repaired"
+    settings = (
+        "faults=N, callers=today, leaders=alternating, repairs=NAME+NAME,"
+        " without=NAME after -repaired"
+    )
     if scope_named(f"{base}:acts=1") is not None:
         settings += f", acts=N, kinds=all or some of kinds={'+'.join(KINDS_OF_ACTS)}"
     return f"after {base}: may come {settings}; put commas between them, and N is one digit"

@@ -44,6 +44,7 @@ from malachi_model.checker.world.causes import breaches_of
 from malachi_model.checker.world.entries import mistake
 from malachi_model.checker.world.goals import goals
 from malachi_model.checker.world.limits import limits
+from malachi_model.checker.world.today import breaches_today
 from malachi_model.reference import refreshing as machine
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
@@ -75,7 +76,8 @@ def model_of(
     if world.script is not None:
         for line, reason in mistakes_in(world.script):
             raise mistake(name, line, reason)
-        model = scripted(name, world.script, world.faults, rules, Tolerance(breaches_of(findings)))
+        breaches = breaches_today if world.script.callers == "today" else breaches_of
+        model = scripted(name, world.script, world.faults, rules, Tolerance(breaches(findings)))
         is_plain = rules.repairs or world.script.acts
         return model if is_plain else judged(model, world, rules, tempting, findings)
     steps = [step for behaviour in BEHAVIOURS for step in behaviour(world, rules)]

@@ -8,8 +8,9 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.protocol.repairs import REPAIRS, repaired
 from malachi_model.checker.protocol.rules import REFERENCE, Rules, in_raft
+from malachi_model.checker.protocol.today import as_today
 from malachi_model.checker.search.model import Model
-from malachi_model.checker.system.settings import IN_OPEN, KINDS_OF_ACTS, Script
+from malachi_model.checker.system.settings import CHOICES, IN_OPEN, KINDS_OF_ACTS, Script
 from malachi_model.checker.world.behaviours.calling import COMMANDED
 from malachi_model.checker.world.behaviours.parts import (
     Left,
@@ -181,6 +182,8 @@ def mode_of(name: str) -> str:
 def rules_of(name: str) -> Rules:
     """The rules that the endings of a name select, with the overlay of a world that has one."""
     world, rules = world_named(name), STORES.get(parsed(name).stores, REFERENCE)
+    if is_today(world):
+        return as_today(in_raft(rules), parsed(name).repairs)
     if world is not None and world.is_sure:
         rules = replace(rules, serve=serve_what_a_majority_holds)
     return repaired(in_raft(rules) if mode_of(name) == "raft" else rules, parsed(name).repairs)
@@ -196,7 +199,7 @@ def findings_in(name: str) -> tuple[str, ...]:
     if (
         world is not None
         and world.script is not None
-        and (world.script.acts or parsed(name).repairs)
+        and (world.script.acts or (parsed(name).repairs and not is_today(world)))
     ):
         return tuple(each.name for each in CAUSES)  # a hole cannot open once it is repaired
     if "size" in entry or "findings" in entry or world is None:
@@ -227,7 +230,8 @@ def world_named(name: str) -> World | None:
     if world is None or parsed(stem).world != stem or (repairs and (mode != "raft" or stores)):
         return None
     if world.script is not None:
-        return _script_resized(replace(world, is_sure=False) if repairs else world, settings)
+        world = _script_resized(replace(world, is_sure=False) if repairs else world, settings)
+        return None if is_today(world) and (mode != "raft" or stores) else world
     if repairs:  # the invariants of the other worlds describe the documented rules
         return None
     if world.duties is not None:
@@ -240,12 +244,15 @@ def world_named(name: str) -> World | None:
 
 
 def _script_resized(world: World, settings: str) -> World | None:
-    """Return a world with clients with other `faults`, and if it is open, `acts` and `kinds`."""
+    """Return a script with other `faults` and `CHOICES`, and if it is open, `acts` and `kinds`."""
     for setting in settings[1:].split(",") if settings else ():
         script, (name, _, value) = world.script or Script(), setting.partition("=")
         kinds = tuple(value.split("+"))
         if re.fullmatch(r"faults=\d", setting):
             world = replace(world, faults=int(value))
+        elif value in CHOICES.get(name, ()):
+            chosen: dict[str, Any] = {name: value}
+            world = replace(world, script=replace(script, **chosen))
         elif script.acts and re.fullmatch("acts=[1-9]", setting):
             world = replace(world, script=replace(script, acts=int(value)))
         elif script.acts and setting == "kinds=all":
@@ -255,6 +262,11 @@ def _script_resized(world: World, settings: str) -> World | None:
         else:
             return None
     return world
+
+
+def is_today(world: World | None) -> bool:
+    """Whether a world has today's callers."""
+    return bool(world and world.script and world.script.callers == "today")
 
 
 def is_scripted(name: str) -> bool:

@@ -93,6 +93,7 @@ defmodule Malachi.Broker do
   end
 
   defdelegate create_topic(broker, topic, bits), to: Control
+  defdelegate delete_topic(broker, topic), to: Control
   defdelegate split_range(broker, range), to: Control
   defdelegate merge_ranges(broker, first, second), to: Control
   defdelegate delete_segment(broker, segment), to: Control

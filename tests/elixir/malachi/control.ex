@@ -23,6 +23,8 @@ defmodule Malachi.Broker.Control do
 
   def create_topic(broker, topic, bits), do: tell(broker, topic, {:create_topic, topic, bits})
 
+  def delete_topic(broker, topic), do: tell(broker, topic, {:delete_topic, topic})
+
   def split_range(broker, {topic, _} = range),
     do: reshape(broker, topic, {:split_range, range})
 

@@ -1,0 +1,25 @@
+"""The callers' assumptions as one page of Markdown, for the review of a change."""
+
+from collections.abc import Iterator
+
+from malachi_model.checker.inputs import shipped_toml
+from malachi_model.checker.world.today import VERSION
+
+PARTS = shipped_toml("malachi_model.checker.world", "checklist.toml")["part"]
+
+
+def checklist() -> Iterator[str]:
+    """Yield the lines of the page."""
+    yield from ("# Checklist for a change around the Broker", "")
+    yield (
+        "The Broker is safe only if its callers keep these assumptions. Ask each question that your"
+        " change touches; the safe answer is yes. `malachi-model assumptions A21` and"
+        " `malachi-model findings F63` show the shortest run in which a no does harm."
+        f" **Not today** marks a known hole of Malachi {VERSION}."
+        " `malachi-model assumptions --checklist` prints this page."
+    )
+    for part in PARTS:
+        yield from ("", f"## {part['name']}", "")
+        for each in part["questions"]:
+            mark = " **Not today.**" if each.get("is_broken") else ""
+            yield f"- [ ] {each['ask']} If not, {each['otherwise']}. ({each['of']}){mark}"

@@ -1,0 +1,74 @@
+"""Searches the script of a finding with today's callers, and returns its shortest run."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from malachi_model.checker.invariants.facts import Fact
+from malachi_model.checker.invariants.notes import History
+from malachi_model.checker.invariants.observer import observe
+from malachi_model.checker.search.explore import search
+from malachi_model.checker.search.model import Model
+from malachi_model.checker.search.report import Trace
+from malachi_model.checker.system.judging import JudgedRule, Tolerance
+from malachi_model.checker.system.model import scripted
+from malachi_model.checker.system.settings import Script
+from malachi_model.checker.system.state import Task
+from malachi_model.checker.system.stepping import configuration_of
+from malachi_model.checker.world.behaviours.worlds import rules_of, world_named
+from malachi_model.checker.world.causes import CAUSES
+from malachi_model.spec.answers import Answer
+
+WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
+"""It notes which holes open, and lets no breach pass."""
+
+
+class Moment(NamedTuple):
+    """One step of a run."""
+
+    task: Task
+    facts: tuple[Fact, ...]
+    answers: tuple[Answer, ...]
+    """What clients were answered in it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """The shortest run of a script that breaks an invariant of harm."""
+
+    script: Script
+    moments: tuple[Moment, ...]
+    broken: Collection[str]
+    """The invariants that its last step breaks."""
+
+
+def shortest_run(scope: str) -> Run | None:
+    """Return the shortest run of a written script that harms a client; None if there is none."""
+    world = world_named(scope)
+    assert world is not None, f"{scope} names a world"
+    assert world.script is not None, f"{scope} is a script"
+    model = scripted(scope, world.script, world.faults, rules_of(scope), WATCHFUL)
+    report = search(model)
+    if report.stopped_by is not None:
+        raise KeyboardInterrupt
+    if report.trace is None:
+        return None
+    broken = tuple(each.name for each in report.laws if each.verdict == "broken")
+    return Run(world.script, tuple(_moments(model, report.trace)), broken)
+
+
+def _moments(model: Model, trace: Trace) -> Iterator[Moment]:
+    rules, parts = {step.name: step.rule for step in model.steps}, trace.initial
+    for move in trace.moves:
+        rule = rules[move.step]
+        assert isinstance(rule, JudgedRule), "it is a step of the cluster"
+        ways = rule.ways_from([parts[name] for name in rule.space.names])
+        *_, option, done = next(each.move for each in ways if each.outcome.label == move.label)
+        assert option is not None, "a written script has no audit step"
+        assert done is not None, "a written script has no audit step"
+        task, before = option.work.task, parts["history"]
+        assert isinstance(before, History), "that part is the observer's notes"
+        configuration = configuration_of(rule.space.stepper.setup)
+        answers = observe(configuration, before, done.facts, is_wrong=task.is_wrong).answers
+        yield Moment(task, done.facts, answers)
+        parts = move.parts

@@ -1,0 +1,234 @@
+"""Says a run of the cluster in Elixir, as calls of `holes_helper.exs` and one assertion."""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+
+from malachi_model.checker.invariants import facts
+from malachi_model.checker.pages.exunit.runs import Moment, Run
+from malachi_model.checker.system.state import TOPIC, Task, range_named
+from malachi_model.spec.answers import Consumed, Lookup
+from malachi_model.spec.vocabulary import RangeId, SegmentId
+from malachi_model.spec.vocabulary import Sequence as Seq
+
+FAILURES = ("no_request_fails_without_a_cause", "no_batch_goes_back_to_a_sealed_segment")
+"""The invariants that a failed produce breaks."""
+PLAIN = {
+    "restart": "restart",
+    "seal_orphans": "seal_fenced_heads",
+    "probes_are_answered": "recover",
+}
+"""The tasks that are one call of the helper on their node, with its name."""
+FAULTY = frozenset({"produce", "refresh", "sweep_and_fence", "fail_over"})
+"""The tasks whose call has an option for a fault."""
+SILENT = frozenset({"look_up", "fence_arrives"})
+"""The tasks that the line of an earlier task, or the assertion, stands for."""
+
+
+class UnsayableError(Exception):
+    """The helper has no call for a step of a run."""
+
+    def __init__(self, task: Task) -> None:
+        super().__init__(f"holes_helper.exs has no call for {task.words or task.name!r} here")
+
+
+def node(name: str) -> str:
+    """Return the node of a frontend or a broker."""
+    return f":node{name[1:]}"
+
+
+def term(value: object) -> str:
+    """Return a string, an integer or None as an Elixir term."""
+    return "nil" if value is None else json.dumps(value).replace("#{", r"\#{")
+
+
+def call(function: str, *arguments: str) -> str:
+    """Return a call of the helper. Empty arguments are left out."""
+    return f"{function}({', '.join(('cluster', *filter(None, arguments)))})"
+
+
+def listed(names: Sequence[str]) -> str:
+    """Return some frontends or brokers as a list of nodes."""
+    return f"[{', '.join(map(node, names))}]"
+
+
+def lines_of(run: Run, hole: str) -> Iterator[str]:
+    """Yield the body of a test: the cluster, the steps of a run, and the promise that it breaks."""
+    yield f"cluster = start_cluster({', '.join(_settings(run))})"
+    yield ""
+    openings = [
+        (at, each.name)
+        for at, moment in enumerate(run.moments)
+        for each in moment.facts
+        if isinstance(each, facts.HoleOpened)
+    ]
+    first = min((at for at, _ in openings), default=0)
+    marked = min((at for at, name in openings if name == hole), default=first)
+    for at, moment in enumerate(run.moments[:-1]):
+        lines = list(_calls(run, at))
+        # Once a hole is open, a fix may refuse a produce that succeeds today.
+        if at < first and any(isinstance(each, facts.Acknowledged) for each in moment.facts):
+            lines = [f":ok = {each}" for each in lines]
+        yield from ("", "# The hole opens here.", *lines) if at == marked and lines else lines
+    yield from _promise(run, list(_calls(run, len(run.moments) - 1)))
+
+
+def _settings(run: Run) -> Iterator[str]:
+    script = run.script
+    yield f"nodes: {max(script.frontends, script.brokers)}"
+    if script.brokers > 1:
+        yield f"stores: {script.brokers}"
+    if script.replicas > 1:
+        yield f"replicas: {script.replicas}"
+    aimed = [one for each in run.moments for one in each.facts if isinstance(one, facts.Aimed)]
+    if script.brokers > 1:
+        rank, root = script.setup.options.rank_fun, RangeId(TOPIC, Seq(0))
+        count = 1 + max((each.segment_id.seq for each in aimed), default=0)
+        segments = [SegmentId(root, Seq(seq)) for seq in range(count)]
+        leaders = [max(script.broker_names, key=lambda it: rank(each, it)) for each in segments]
+        yield f"leaders: {listed(leaders)}"
+
+
+def _calls(run: Run, at: int) -> Iterator[str]:
+    """Yield the lines of one step. A command that is late or unanswered times out."""
+    task = run.moments[at].task
+    fault = re.fullmatch(r"(\w+) (is late|gets no answer)", task.fault)
+    if fault is None:
+        if task.fault and task.name not in FAULTY:
+            raise UnsayableError(task)
+        yield from _act(run, at, task)
+        return
+    (line,) = _act(run, at, task._replace(fault=""))
+    yield from ("", "late =", f"  {call('time_out', f':{fault[1]}', 'fn ->')[:-1]}")
+    yield from (f"    {line}", "  end)", "")
+    if fault[2] == "gets no answer":
+        yield call("land", "late")
+
+
+def _act(run: Run, at: int, task: Task) -> Iterator[str]:  # noqa: C901, PLR0912 - one case for each task
+    later = [each.task for each in run.moments[at + 1 :]]
+    own = node(task.front)
+    match task.name, *task.given:
+        case (name, *_) if name in PLAIN:
+            yield call(PLAIN[name], own)
+        case "produce", str(record), None if task.is_whole and " " not in record:
+            key = "" if record[-1] == "0" else f"key: {record[-1]}"
+            yield call("produce", own, term(record[:-1]), key, _reached(run, task))
+        case "consume", "the consumer", None, None, None:
+            yield call("consume", own)
+        case ("refresh",) if task.is_whole and task.fault in {"", "v3 does not answer"}:
+            yield call("catch_up", own, "silent: [:new_vnode]" if task.fault else "")
+        case ("refresh" | "recover",) if not task.is_whole and _is_still(task, later):
+            pass  # the line is that of its answer
+        case "install", _, _:
+            yield call("refresh", own)
+        case ("settle",):
+            yield call("settle")
+        case ("sweep_and_fence",):
+            yield from _roll(run, task, later)
+        case "fence_is_answered", *_:
+            if at == 0 or run.moments[at - 1].task.name != "fence_arrives":
+                yield call("finish_roll", own, "answers")
+        case "reshape", str(parent), None:
+            yield call("split", own, f"range: {range_named(parent).seq}")
+        case "expire", "expires", None, "0":
+            yield call("expire", own)
+        case "fail_over", suspected if task.is_whole:
+            primary = f"from: {node(suspected or 'b1')}"
+            yield call("fail_over", own, primary, _reached(run, task))
+        case "command_lands", _:
+            yield call("land", "late")
+        case (name, *_) if name in SILENT:
+            pass
+        case _:
+            yield from _operation(task)
+
+
+def _operation(task: Task) -> Iterator[str]:
+    """Yield the lines of what an operator does, or of what happens to a store."""
+    own = node(task.front)
+    match task.name, *task.given:
+        case "create", "t", bits:
+            yield call("create_topic", own, f"bits: {bits}" if bits else "")
+        case "end_topic", "deletes", "t":
+            yield call("delete_topic", own)
+        case "create_again", "t":
+            yield from (call("delete_topic", own), call("create_topic", own))
+        case "bind", "t", str(policy):
+            yield call("bind_policy", own, term(policy))
+        case "commit", str(said), "g" if at := re.fullmatch(r"r0 at (\d+)\.(\d+)", said):
+            yield call("commit", own, f"{{{at[1]}, {at[2]}}}")
+        case "hear_of_brokers", str(brokers):
+            yield call("set_brokers", own, listed(brokers.split()))
+        case "move_topic", "t", "begins to move" | "moves" as stage, None:
+            yield from [call("move_topic_to_new_vnode")] if stage == "moves" else ()
+        case "stop" | "come_back" as name, str(broker):
+            yield call("stop_store" if name == "stop" else "start_store", node(broker))
+        case _:
+            raise UnsayableError(task)
+
+
+def _is_still(task: Task, later: Sequence[Task]) -> bool:
+    """Whether only consumers act between a question of a node and its answer."""
+    others = (each for each in later if each.name != "consume")
+    answer = next(others, None)
+    return answer is None or (answer.front == task.front and not answer.words)
+
+
+def _roll(run: Run, task: Task, later: Sequence[Task]) -> Iterator[str]:
+    """Yield a roll: in one line, unless its answer comes after other steps, or twice."""
+    given = node(task.front), "unseen: true" if run.script.vnodes > 1 else ""
+    following = [each.name for each in later[:2]]
+    if task.fault == "the fence is answered twice":
+        yield f"answers = {call('start_roll', *given)}"
+        yield call("finish_roll", given[0], "answers")
+    elif task.fault or not (task.is_whole or following[:1] == ["fence_arrives"]):
+        raise UnsayableError(task)
+    elif task.is_whole or following[1:] == ["fence_is_answered"]:
+        yield call("roll", *given)
+    else:
+        yield f"answers = {call('start_roll', *given)}"
+
+
+def _reached(run: Run, task: Task) -> str:
+    """Return the option that says which followers a batch or a fence reaches, if not all."""
+    if not task.fault:
+        return ""
+    if task.fault == "it misses every follower":
+        return "reaches: []"
+    missed = re.fullmatch(r"(?:it misses|the fence does not reach) (b\d)", task.fault)
+    if missed is None:
+        raise UnsayableError(task)
+    return f"reaches: {listed([it for it in run.script.broker_names[1:] if it != missed[1]])}"
+
+
+def _promise(run: Run, lines: Sequence[str]) -> Iterator[str]:
+    """Yield the last step of a run, and the assertion of the promise that it breaks."""
+    last = run.moments[-1]
+    if last.task.name == "produce" and any(each in run.broken for each in FAILURES):
+        yield from ("", f"assert {lines[-1]} == :ok")
+    elif last.task.name == "look_up":
+        yield from ("", f"assert {_lookup(last)}")
+    elif consumed := [each for each in last.answers if isinstance(each, Consumed)]:
+        is_false = "no_loss_is_told_that_did_not_happen" in run.broken and not consumed[0].expired
+        yield from (*lines, "", f"assert {call('skips' if is_false else 'undelivered')} == []")
+    else:
+        raise UnsayableError(last.task)
+
+
+def _lookup(moment: Moment) -> str:
+    """Return the comparison for the first setting that a node answers wrongly."""
+    (shown,) = (each for each in moment.facts if isinstance(each, facts.Shown))
+    lookups = (each for each in moment.answers if isinstance(each, Lookup))
+    setting, allowed = next(
+        (setting, lookup.allowed)
+        for ((_, setting), _), lookup in zip(shown.values, lookups, strict=False)
+        if lookup.answer not in lookup.allowed
+    )
+    own = node(moment.task.front)
+    if setting not in {"keys", "policy"}:  # a fix may refuse a commit that succeeds today
+        return f"{call('committed', own)} == {call('last_confirmed')}"
+    values = [0 if each is None and setting == "keys" else each for each in allowed]
+    terms = [*dict.fromkeys(map(term, values))]
+    expected = f"in [{', '.join(terms)}]" if terms[1:] else f"== {terms[0]}"
+    return f"{call('keys_served' if setting == 'keys' else 'policy', own)} {expected}"

@@ -1,0 +1,82 @@
+"""Which node a client reaches with today's callers: the one that leads the head by its own view.
+
+The frontend `f1` and the broker `b1` are one node, and so on. They still fail apart.
+`checker/protocol/today.py` has the rules that these callers run.
+"""
+
+from malachi_model.checker.system.cluster import Cluster
+from malachi_model.checker.system.state import POLICIES, Request
+from malachi_model.reference.controlplane import active_segment, sealed_edge
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.producing import encoded_size
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec.replies import Failed, Refusal
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, ByteSize, ConsumeCursor, Cursor, RangeId
+
+NOT_PRIMARY = Failed("not_primary")
+"""The nodes redirect to each other until they refresh, or to one that the script leaves out."""
+INVALID_POSITION = Failed("invalid_position")
+
+
+def frontend_of(broker: Broker) -> str:
+    """Return the frontend on the node of a broker."""
+    return f"f{broker[1:]}"
+
+
+def leader_of(front: Frontend, range_id: RangeId) -> str | None:
+    """Return the frontend that leads a range's head by this view; None if it shows no head."""
+    listed = active_segment(metadata_of(front.view, range_id.topic), range_id)
+    head = front.heads.get(range_id) or (listed and listed[1])
+    return frontend_of(head.replica_set[0]) if head and head.replica_set else None
+
+
+def reach_the_leader(cluster: Cluster, request: Request) -> Refusal | None:
+    """Follow redirects for records of one key, and let the node that takes them act.
+
+    Each node that is asked adopts or opens the head. Returns the refusal if none takes them.
+    """
+    for _ in cluster.setup.frontends:
+        primary = _open_head(cluster, request)
+        if isinstance(primary, Refusal):
+            return primary
+        leader = frontend_of(primary)
+        if leader == cluster.name:
+            return None
+        if leader not in cluster.setup.frontends:
+            break
+        cluster.say(f"{cluster.name} redirects to {leader}")
+        cluster.turn_to(leader)
+    return NOT_PRIMARY
+
+
+def _open_head(cluster: Cluster, request: Request) -> Broker | Refusal:
+    """Do what `stream_segment` does: a plan whose reservation is taken back. Return the primary."""
+    before = cluster.front
+    front, reply = cluster.rules.produce_plan(
+        before, request.topic, request.records, cluster.tell, POLICIES.get
+    )
+    if isinstance(reply, Refusal):
+        cluster.front = front
+        return reply
+    (sent,) = reply.dispatches
+    head = front.heads[sent.range_id]
+    head = replace(head, bytes=ByteSize(head.bytes - sum(map(encoded_size, sent.records))))
+    cluster.front = replace(
+        front,
+        offsets=front.offsets.set(sent.range_id, sent.first),
+        heads=front.heads.set(sent.range_id, head),
+        rolling=before.rolling,
+    )
+    return sent.primary
+
+
+def is_beyond_the_end(front: Frontend, range_id: RangeId, cursor: ConsumeCursor) -> bool:
+    """Whether `consume_start` refuses a cursor, as it lies above the end that the node knows."""
+    metadata = metadata_of(front.view, range_id.topic)
+    if not isinstance(cursor, Cursor) or range_id in front.unrecovered:
+        return False
+    source, offset = cursor
+    known = (front.offsets.get(range_id, 0), front.durable.get(range_id, 0))
+    end = max(*known, sealed_edge(metadata, range_id) or 0)
+    return (source, offset) > (len(metadata.ranges[range_id].parents), end)
