@@ -11,6 +11,7 @@ from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.world.causes import ASSUMED, CAUSES, FOREMOST, Likelihood
 from malachi_model.checker.world.findings import FINDINGS, finding_named
 from malachi_model.checker.world.seeding import judged_by, world_with
+from malachi_model.checker.world.today import HOLES
 
 
 def text_of(*, is_whole):
@@ -43,7 +44,10 @@ def test_what_rests_on_an_assumption_breaks_the_same_invariant_as_giving_it_up()
 def test_the_overview_tells_the_foremost_causes_in_full_and_names_every_finding():
     short, whole = text_of(is_whole=False), text_of(is_whole=True)
 
-    assert [cause for cause in CAUSES if cause.closed_by in short] == [*CAUSES[:FOREMOST]]
+    assert {cause.name for cause in HOLES if cause.way in short} == {
+        each.name for each in HOLES[:FOREMOST]
+    }
+    assert all(cause.closed_by in short for cause in HOLES[:FOREMOST])
     assert all(whole.count(cause.closed_by) == 1 for cause in CAUSES)
     assert {each.name for each in FINDINGS} <= {word.strip(",)") for word in short.split()}
     assert "a language model's judgement" in short
