@@ -225,7 +225,7 @@ def produce_past_the_closed(
     for closed, end in sorted(front.closed.values()):
         metadata = metadata_of(view, closed.range_id.topic)
         head = active_segment(metadata, closed.range_id)
-        if head is not None and head[0] <= closed:
+        if head is not None and head[0] <= closed and closed.range_id.topic == topic:
             seal = SealSegment(head[0], Count(end - head[1].start_offset), ByteSize(0), Millis(0))
             view = _with_metadata(view, closed.range_id.topic, seal_segment(metadata, seal)[0])
     after, reply = produce(replace(front, view=view), topic, *given)

@@ -269,7 +269,7 @@ def test_a_broker_as_in_production_fails_for_its_faults_alone(
     failed = {each["id"]: each for each in results if each["outcome"] != "pass"}
     assert code == Exit.BROKEN
     assert {name: each["clause"] for name, each in failed.items()} == FAULTS
-    assert "UNTAKEN-HEAL-MOVES-THE-HEAD, closed" in said
+    assert "not visible: it has listed-replicas; " in said
 
     assert "9 failures of 5 causes:" in said
     assert "A segment without replicas makes the call crash (3 scenarios)" in said

@@ -132,11 +132,10 @@ def test_what_a_frontend_can_close_are_findings_with_a_remedy() -> None:
 
 
 def test_a_run_tells_of_open_holes_and_does_not_fail_for_them(capsys) -> None:
-    only = ["--only", "heal-a-refused-move-still-moves-the-head", "--walks", "0"]
-
-    code = run(["conform", "run", "--reference", *only])
+    code = run(["conform", "run", "--reference", "--profile", "plan", "--walks", "0"])
 
     said = capsys.readouterr().out
     assert code == Exit.OK
-    assert "holes of the documented protocol: 1 open, 0 closed" in said
-    assert "F23 UNTAKEN-HEAL-MOVES-THE-HEAD, open: this frontend's produces go to a broker" in said
+    assert " open, 0 closed, " in said
+    assert "open: Offsets are used twice. It lacks fetch-topic, keep-edge\n" in said
+    assert "not visible: keep-latch lies in the stores\n" in said

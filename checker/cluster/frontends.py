@@ -8,6 +8,7 @@ from malachi_model.checker.cluster.trace import Called, Departure, Exchanged, Ha
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.conform.outcomes import brief, clause_of_call, clause_of_state
 from malachi_model.checker.conform.steps import EPOCH
+from malachi_model.checker.conform.variants import Repairs, blamed
 from malachi_model.checker.conform.ways import Ahead, planned_after
 from malachi_model.checker.differences import differences
 from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
@@ -99,6 +100,12 @@ class Node:
             raise AbortedError
         if read is not None and member.takes_logs:
             log = blanked(read.world.authority, read.world.logged, args.get("unreachable", ()))[1]
+        elif "view" in args and member.takes_logs:
+            # No log leads to a view that a caller has mixed (REP-2). The newest read does as well.
+            view, log = blanked(
+                host.world.authority, host.world.logged, args.get("unreachable", ())
+            )
+            args = {**args, "view": view}
         if front is not self.given and self.shown is self.given is not None:
             self.shown, self.allowed = front, [front] * bool(self.allowed)  # a caller changed it
         if host.happenings:
@@ -106,7 +113,8 @@ class Node:
         is_followed = front is self.shown and (not self.allowed or self.allowed[0] is front)
         if is_followed and op not in member.own and op != "open":
             return self._call_reference(host, op, args, functions, read)
-        at, effects = len(run.steps), Surroundings(host, front.view, functions)
+        at = len(run.steps)
+        effects = Surroundings(host, front.view, functions, is_remote=not member.is_local)
         before = run.blank if op == "open" else self.shown
         made = member.call(self.name, op, run.blank if op == "open" else front, args, effects, log)
         is_crashed = isinstance(made.reply, Crashed)
@@ -118,7 +126,7 @@ class Node:
         run.steps.insert(at, called)
         run.calls += 1
         allowed = self.allowed
-        if found := self._judge(run, called, made):
+        if found := self._judge(run, called, made, effects.authorities):
             run.departure = Departure(at, self.name, op, found)
         elif member.own and allowed and self.allowed:
             self.planned = planned_after(op, args, allowed[0], self.allowed[0], self.planned)
@@ -179,7 +187,9 @@ class Node:
             return front
         return Frontend(options, replace(BLANK.view, vnodes=Map({vnodes.DEFAULT_VNODE: listed})))
 
-    def _judge(self, run: Run, called: Called, made: Made) -> Mismatch | None:
+    def _judge(
+        self, run: Run, called: Called, made: Made, authorities: list[View]
+    ) -> Mismatch | None:
         op, comparison, mode = called.op, self.member.comparison, run.begun.mode
         fronts, self.allowed = [run.blank] if op == "open" else self.allowed, []
         if not fronts or run.departure:
@@ -198,9 +208,16 @@ class Node:
         effects = [(each.effect, each.answer) for each in called.effects]
         reply = written_reply(called)
         seen = Observed(op, called.args, effects, reply, mode, POLICIES, self.planned)
-        outcome = judge_call(fronts, seen, check if state else None, is_whole=bool(made.front))
+        seen.authorities = authorities
+
+        def judged(repairs: Repairs) -> list[Frontend] | Mismatch:
+            seen.repairs = repairs
+            return judge_call(fronts, seen, check if state else None, is_whole=bool(made.front))
+
+        outcome = judged(self.member.repairs)
         if isinstance(outcome, Mismatch):
-            return outcome
+            repair = blamed(self.member.repairs, op, lambda fewer: isinstance(judged(fewer), list))
+            return outcome if repair is None else outcome._replace(clause=repair.clause)
         if len(outcome) > STATES:
             run.unjudged.add(f"{self.name} may be in too many states: let it show its own (L3)")
         else:
@@ -227,10 +244,15 @@ NO_EFFECTS = NoEffects(world_of("raft"))
 class Surroundings(Ahead):
     """Passes the effects of one call on to the cluster. They take no time."""
 
-    def __init__(self, host: Host, view: View, functions: Functions) -> None:
+    def __init__(
+        self, host: Host, view: View, functions: Functions, *, is_remote: bool = False
+    ) -> None:
         super().__init__(host.world, (), EPOCH)
         self._host, self._view, self._functions = host, view, functions
+        self._is_remote = is_remote
         self.made: list[Exchanged] = []
+        self.authorities = [host.world.authority]
+        """The control plane before the call, and after each of its commands."""
 
     def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
         """Let an effect happen. One that the act does not provide for times out."""
@@ -244,6 +266,7 @@ class Surroundings(Ahead):
             topic = vnodes.topic_of(effect.command) if replied.is_answered else None
             vnode = None if topic is None else vnodes.route(host.world.authority, topic)
             answer = CommandAnswer(reply, self._coming(replied))
+            self.authorities.append(host.world.authority)
             made = Exchanged(effect, answer, is_done, host.indexes.get(vnode))
         elif isinstance(effect, ReplicateEffect) and self._functions.has(kind):
             got = self._functions.replicate(dispatch_of(effect))
@@ -264,6 +287,8 @@ class Surroundings(Ahead):
         """Return what becomes of the caller's view, as protocol 1 says it."""
         if not replied.is_answered:
             return "keep"
+        if self._is_remote and self.world.mode == "raft":
+            return "apply"  # with REP-1 it fetches the topic itself
         is_own = self._host.rules.bring is bring_own or (
             self.world.mode == "raft"
             and replied.came == commanding.raft_view(replied.held, replied.command, EPOCH)

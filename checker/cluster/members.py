@@ -16,6 +16,7 @@ from malachi_model.checker.conform.session import BROKERS as BROKER_LIST
 from malachi_model.checker.conform.session import KEY, POSITION, SEGMENT, SIZE
 from malachi_model.checker.conform.state import PARTS, State
 from malachi_model.checker.conform.turns import same_id
+from malachi_model.checker.conform.variants import OF_FRONTENDS, Repairs, with_repairs
 from malachi_model.checker.protocol.calls import Arguments
 from malachi_model.checker.protocol.environment import (
     ANSWERS,
@@ -25,7 +26,7 @@ from malachi_model.checker.protocol.environment import (
     PolicyEffect,
 )
 from malachi_model.checker.protocol.operations import OPERATIONS, operations_of
-from malachi_model.checker.protocol.repairs import repaired
+from malachi_model.checker.protocol.repairs import OF_PLANE, repaired
 from malachi_model.checker.protocol.rules import RAFT
 from malachi_model.checker.protocol.terms import MalformedError, Term, field
 from malachi_model.checker.protocol.values import LoggedView
@@ -68,6 +69,8 @@ class Member(Protocol):
     takes_logs: bool
     is_local: bool
     """Whether it runs in this process, on the very value that it is given."""
+    repairs: Repairs
+    """The repairs with which its own calls are judged."""
 
     def begin(self) -> None:
         """Forget the last run."""
@@ -92,7 +95,9 @@ class Local:
 
     def __init__(self, faulty: FaultyBroker | None = None, repairs: Collection[str] = ()) -> None:
         plain = operations_of(repaired(RAFT, repairs))
-        self._operations = plain if faulty is None else faulty.operations()
+        self._faulty, self._names = faulty, repairs
+        self._operations = plain if faulty is None else with_repairs(faulty.operations(), repairs)
+        self.repairs = Repairs(OF_PLANE.intersection(repairs), OF_FRONTENDS.intersection(repairs))
         self.name = "reference" if faulty is None else faulty.name
         self.ops: Collection[str] = OPERATIONS
         self.own: Collection[str] = () if faulty is None else faulty.calls
@@ -124,14 +129,18 @@ class Local:
 
     def bench(self) -> Bench:
         """The same functions behind protocol 1."""
-        return Bench(lambda: InProcess(reference_adapter(self._operations)), Limits())
+        operations = OPERATIONS if self._faulty is None else self._faulty.operations()
+        adapter = reference_adapter(operations, repairs=self._names)
+        return Bench(lambda: InProcess(adapter), Limits())
 
 
 class Remote:
     """An adapter. Its methods raise ChannelError where it breaks the protocol or goes away."""
 
-    def __init__(self, bench: Bench) -> None:
+    def __init__(self, bench: Bench, repairs: Collection[str] = ()) -> None:
         welcome = bench.welcome()
+        found = bench.probe(welcome.level).repairs
+        self.repairs = Repairs(found, OF_FRONTENDS.intersection(repairs))
         self._bench, self._number = bench, 0
         self._can, self._is_shown = welcome.capabilities, welcome.level == "L3"
         self.name = welcome.implementation
@@ -204,6 +213,8 @@ class Remote:
         return got
 
     def _answer(self, effects: Environment, message: Message) -> Message:
+        if messages.is_fetch(message):
+            return messages.fetched(message, effects.world, is_logged=self.takes_logs)
         kind, effect = messages.read_effect(message)
         if isinstance(effect, PolicyEffect):
             got: object = effects.policy(effect.name)

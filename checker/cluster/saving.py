@@ -55,6 +55,7 @@ def case_of_departure(run: Run, member: Member) -> CallCase | None:
     def fails(steps: tuple[AnyStep, ...]) -> bool:
         try:
             scenario = scenario_of("cluster", replace(case, steps=steps))
+            scenario = replace(scenario, demanded=member.repairs.demanded)
         except MalformedError:
             return False
         finding = bench.play(scenario, scenario.steps, max(bench.welcome().level, "L2")).finding

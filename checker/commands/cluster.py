@@ -4,7 +4,7 @@ import math
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
-from itertools import takewhile
+from itertools import islice, takewhile
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +27,7 @@ from malachi_model.checker.cluster.saving import case_of_departure, case_of_hole
 from malachi_model.checker.cluster.schedule import FAULTS, SEED, Shape
 from malachi_model.checker.cluster.stories import story_of
 from malachi_model.checker.cluster.trace import Run
-from malachi_model.checker.commands.conform.run import misspoken, unstarted
+from malachi_model.checker.commands.conform.run import misspoken, repair_arguments, unstarted
 from malachi_model.checker.commands.options import (
     FILE,
     FOLDER,
@@ -45,6 +45,7 @@ from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.conform.processes import StartError
 from malachi_model.checker.conform.reports.summary import pasted
+from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.distribution.shards import Shard
 from malachi_model.checker.exits import PROGRAM, CommandError, Exit, unknown_name, worst
 from malachi_model.checker.judge.logs.events import KINDS, MODES
@@ -59,7 +60,7 @@ from malachi_model.checker.output import (
 )
 from malachi_model.checker.protocol.environment import Mode
 from malachi_model.checker.protocol.operations import OPERATIONS
-from malachi_model.checker.protocol.repairs import REPAIRS
+from malachi_model.checker.protocol.repairs import OF_PLANE, REPAIRS, with_needs
 from malachi_model.checker.protocol.terms import MalformedError, printable, write_line
 from malachi_model.checker.wording import counted
 from malachi_model.spec.clauses import sentence_of
@@ -166,9 +167,7 @@ class Asked:
         for name in ("frontends", "config", "actions", "mode", "faults"):
             if getattr(self, name) != defaults.get(name):
                 words += [f"--{name}", str(getattr(self, name))]
-        if self.repairs:
-            is_all = len(self.repairs) == len(REPAIRS)
-            words += ["--repaired"] if is_all else ["--repairs", ",".join(self.repairs)]
+        words += repair_arguments(self.repairs) if self.repairs else []
         return pasted([*words, *(("--", *self.argv) if self.argv else ())])
 
 
@@ -217,13 +216,14 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
     kinds = chosen("kind of event", asked.kinds, KINDS)
     if asked.repairs and asked.mode != "raft":
         raise CommandError("the repairs are for the mode raft: leave out --mode")
-    shape = Shape(len(asked.names), asked.actions, asked.mode, faults, repairs=asked.repairs)
     asked.check_sharing()
     asked.check_files()
     adapter, limits = adapter_of(asked)
-    remotes: list[Remote] = []
     with ExitStack() as stack, rarely_collecting():
-        campaign = Campaign(list(members_of(asked, adapter, limits, remotes, stack)), shape)
+        remotes = remotes_of(asked, adapter, limits, stack)
+        repairs = repairs_of(asked, remotes)
+        shape = Shape(len(asked.names), asked.actions, asked.mode, faults, repairs=repairs)
+        campaign = Campaign(list(members_of(asked.names, remotes, repairs)), shape)
         try:
             code = played(asked, campaign, kinds)
             report = report_of(asked, campaign, is_hurried=code is Exit.UNFINISHED)
@@ -262,33 +262,52 @@ def adapter_of(asked: Asked) -> tuple[Adapter, Limits]:
     return Adapter(asked.argv) if asked.argv else Adapter(**named), replace(Limits(), **limits)
 
 
+def remotes_of(asked: Asked, adapter: Adapter, limits: Limits, stack: ExitStack) -> list[Remote]:
+    """Return the adapter of each frontend that has one. Another is started when one is full."""
+    remotes: list[Remote] = []
+    while (left := asked.names.count(OWN) - len(remotes)) > 0:
+        remote = started(adapter, limits, asked.repairs, stack)
+        remotes += [remote] * min(left, max(1, remote.bench().welcome().capabilities.brokers))
+    return remotes
+
+
+def repairs_of(asked: Asked, remotes: list[Remote]) -> tuple[str, ...]:
+    """Return the cluster's repairs: those asked for, and the adapter's that others must share."""
+    if not remotes:
+        return asked.repairs
+    found = remotes[0].repairs.allowed
+    lacking = [each for each in asked.repairs if each in OF_PLANE - found]
+    if lacking and remotes[0].takes_logs:
+        said = f"the adapter makes its views with a control plane that lacks {', '.join(lacking)}"
+        raise CommandError(f"{said}: name other repairs with --repairs", Exit.UNDETERMINED)
+    if lacking := [each for each in asked.repairs if each in OF_FRONTENDS - found]:
+        complain(f"the adapter lacks {', '.join(lacking)}: `conform run` shows each on its own")
+    return with_needs({*asked.repairs, *found & {*OF_PLANE, "no-replay"}})
+
+
 def members_of(
-    asked: Asked, adapter: Adapter, limits: Limits, remotes: list[Remote], stack: ExitStack
+    names: list[str], remotes: Iterable[Remote], repairs: Collection[str]
 ) -> Iterator[Member]:
-    """The member behind each frontend. An adapter is started again only when it is full."""
-    room = 0
-    for name in asked.names:
+    """Yield the member behind each frontend."""
+    left = iter(remotes)
+    for name in names:
         if name == OWN:
-            if not room:
-                remotes.append(started(adapter, limits, stack))
-                room = remotes[-1].bench().welcome().capabilities.brokers
-            room -= 1
-            yield remotes[-1]
+            yield from islice(left, 1)
         elif name == "reference":
-            yield Local(repairs=asked.repairs)
+            yield Local(repairs=repairs)
         elif faulty := faulty_broker_named(name.capitalize()):
-            yield Local(faulty, asked.repairs)
+            yield Local(faulty, repairs)
         else:
             known = ["reference", OWN, *(each.name for each in FAULTY_BROKERS)]
             raise unknown_name("frontend", name, known, "malachi-model conform list --wrong")
 
 
-def started(adapter: Adapter, limits: Limits, stack: ExitStack) -> Remote:
+def started(adapter: Adapter, limits: Limits, repairs: Collection[str], stack: ExitStack) -> Remote:
     """An adapter that has answered, and has the calls that a cluster needs."""
     bench = adapter.bench(limits)
     stack.callback(bench.close)
     try:
-        remote = Remote(bench)
+        remote = Remote(bench, repairs)
     except StartError as error:
         raise unstarted(error) from None
     except ChannelError as error:
@@ -413,7 +432,7 @@ def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str
         **({"unplayed": missing} if missing else {}),
         "frontends": [each.name for each in campaign.members],
         "mode": asked.mode,
-        "repairs": list(asked.repairs),
+        "repairs": list(campaign.shape.repairs),
         "runs": campaign.runs,
         "calls": campaign.calls,
         "judged": judged,

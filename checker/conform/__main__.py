@@ -7,6 +7,8 @@ import argparse
 import sys
 
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
+from malachi_model.checker.protocol.repairs import REPAIRS, with_needs
+from malachi_model.checker.wording import MistakeError
 
 
 def main() -> None:
@@ -14,16 +16,22 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m malachi_model.checker.conform")
     parser.add_argument("--tcp", action="store_true")
     parser.add_argument("--wrong", metavar="DEFECT")
+    parser.add_argument("--repaired", action="store_true")
+    parser.add_argument("--repairs", metavar="NAME,...", default="")
     given = parser.parse_args()
+    try:
+        repairs = with_needs(REPAIRS if given.repaired else given.repairs.replace(",", " ").split())
+    except MistakeError as error:
+        parser.error(str(error))
     if given.wrong is None:
-        adapter = reference_adapter()
+        adapter = reference_adapter(repairs=repairs)
     else:
         from malachi_model.checker.conform import faulty  # noqa: PLC0415 - slow to import
 
         broker = faulty.faulty_broker_named(given.wrong)
         if broker is None:
             parser.error(f"there is no wrong broker {given.wrong}")
-        adapter = broker.adapter()
+        adapter = broker.adapter(repairs)
     if given.tcp:
         serve_socket(adapter)
     else:

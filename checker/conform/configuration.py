@@ -34,6 +34,8 @@ class Adapter:
     reference: bool = False
     folder: Path | None = None
     """Where the program is started; none where that is the current folder."""
+    repairs: tuple[str, ...] = ()
+    """The repairs of the reference, where that is the adapter."""
 
     def connect(self, limits: Limits) -> Connect:
         """What starts the adapter, or connects to it: exactly one way has to be named."""
@@ -42,7 +44,7 @@ class Adapter:
             said = "name a program to start, or --connect HOST:PORT, or --reference: one of them"
             raise CommandError(said)
         if self.reference:
-            adapter = reference_adapter()
+            adapter = reference_adapter(repairs=self.repairs)
             return lambda: InProcess(adapter, limits.effects)
         if self.address is not None:
             return partial(connect, *host_and_port(self.address), limits)

@@ -5,7 +5,7 @@ is played in that call; one of the control plane, of stores or of callers in how
 they answer.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from inspect import signature
@@ -90,9 +90,11 @@ class FaultyBroker:
         }
         return {**OPERATIONS, **wrong}
 
-    def adapter(self) -> ReferenceAdapter:
+    def adapter(self, repairs: Collection[str] = ()) -> ReferenceAdapter:
         """The broker, ready to be judged."""
-        return reference_adapter(self.operations(), f"wrong broker {self.name} {self.title}")
+        return reference_adapter(
+            self.operations(), f"wrong broker {self.name} {self.title}", repairs
+        )
 
 
 # How a broker plays a fault of those around it

@@ -8,9 +8,17 @@ from typing import Any, Literal, get_args
 from malachi_model.checker.conform.state import PARTS, options, state_of
 from malachi_model.checker.conform.state import state as state_codec
 from malachi_model.checker.protocol.calls import Kind
-from malachi_model.checker.protocol.codecs import Codec, Schema, boolean, string
-from malachi_model.checker.protocol.environment import EFFECTS, Effect
+from malachi_model.checker.protocol.codecs import (
+    Codec,
+    Schema,
+    boolean,
+    option,
+    record_schema,
+    string,
+)
+from malachi_model.checker.protocol.environment import EFFECTS, Effect, World
 from malachi_model.checker.protocol.operations import OPERATIONS
+from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.protocol.terms import (
     MalformedError,
     Term,
@@ -69,6 +77,10 @@ class Capabilities:
     opaque: frozenset[str] = frozenset()
     brokers: int = 1
     """The most that are open at once."""
+    defensive: bool = True
+    """Whether it is also given inputs that no caller and no control plane produce."""
+    unseen: frozenset[str] = frozenset()
+    """The repairs that would lie in code which the adapter imitates."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +217,8 @@ CAPABILITIES: Mapping[str, Codec[Any]] = MappingProxyType(
         "view": word("value", "log"),
         "opaque": several(word(*sorted(OPAQUE))),
         "brokers": NUMBER,
+        "defensive": boolean,
+        "unseen": several(word(*REPAIRS)),
     }
 )
 
@@ -258,6 +272,26 @@ def read_effect(message: Message) -> tuple[Kind, Effect]:
         if kind == known:
             return known, codec.decode(message["args"], f"effect.{known}")
     raise wrong("kind", " or ".join(EFFECTS), kind)
+
+
+FETCH = "fetch"
+"""The effect that asks what the log lists now (REP-1). It changes nothing."""
+FETCHED = option(view)
+
+
+def is_fetch(message: Message) -> bool:
+    """Return whether a message asks for the log's copy of a topic. Raises MalformedError."""
+    if message.get("kind") != FETCH or message.get("type") != "effect":
+        return False
+    exactly(message, "id", "call", "kind", "args")
+    text(fields(message["args"], "effect.fetch").get("topic"), "effect.fetch.topic")
+    return True
+
+
+def fetched(message: Message, world: World, *, is_logged: bool) -> Message:
+    """Answer a fetch with the control plane's view, or with none if there is no shared log."""
+    listed = world.logged if is_logged else world.authority
+    return answer(message["id"], FETCHED.encode(None if world.mode == "memory" else listed))
 
 
 def protocol_schema() -> Schema:
@@ -314,7 +348,7 @@ def from_harness() -> dict[str, Schema]:
         )
         for op in OPERATIONS
     ]
-    answers = defined(*(f"Answer.{kind}" for kind in EFFECTS))
+    answers = {"anyOf": [*(defined(f"Answer.{kind}") for kind in EFFECTS), FETCHED.used()]}
     return {
         "hello": described(
             "hello",
@@ -341,11 +375,10 @@ def from_adapter() -> dict[str, Schema]:
         "properties": {name: codec.schema for name, codec in CAPABILITIES.items()},
         "additionalProperties": False,
     }
+    asked = {kind: defined(f"Effect.{kind}") for kind in EFFECTS}
     effects = [
-        described(
-            "effect", id=number, call=number, kind={"const": kind}, args=defined(f"Effect.{kind}")
-        )
-        for kind in EFFECTS
+        described("effect", id=number, call=number, kind={"const": kind}, args=args)
+        for kind, args in (*asked.items(), (FETCH, record_schema({"topic": WORD})))
     ]
     replies = defined(*(f"Reply.{op}" for op in OPERATIONS))
     return {

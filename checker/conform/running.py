@@ -3,20 +3,25 @@
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import cache, partial
 from typing import Any
 
 from malachi_model.checker.conform.channel import Channel, ChannelError, Line, Recorder
 from malachi_model.checker.conform.messages import Level, Limits, Welcome
 from malachi_model.checker.conform.oracles import OracleAnswers
 from malachi_model.checker.conform.outcomes import Finding, Outcome
+from malachi_model.checker.conform.probes import Probe, Probed, Seen, probed, probes
 from malachi_model.checker.conform.processes import StartError
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.session import Session, greet
 from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.steps import Call, Step
+from malachi_model.checker.conform.variants import Repairs, blamed
 from malachi_model.checker.protocol.calls import Profile
 from malachi_model.checker.protocol.operations import OPERATIONS
+from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.protocol.terms import printable
+from malachi_model.reference.vnodes import View
 
 Connect = Callable[[], Channel]
 """Starts an adapter, or connects to one."""
@@ -62,8 +67,6 @@ class Result:
     """What passed, where it was to be kept."""
     seconds: float = field(default=0.0, compare=False)
     """How long it took, the runs that made a failure small among them."""
-    holes: Mapping[str, bool] = field(default_factory=dict)
-    """The findings whose holes it met, by their names, and whether they were closed."""
     behind: tuple[Failure, ...] = ()
     """What a random run shows without the steps that failed, one for each other cause."""
 
@@ -95,6 +98,8 @@ class Bench:
     restarts: int = 0
     fatal: set[str] = field(default_factory=set)
     """What ended the adapter in two runs of one scenario, by signature: no chance, then."""
+    found: Probed | None = None
+    """What the probes found, once they were played."""
     _channel: Channel | None = None
     _welcome: Welcome | None = None
     _knowledge: OracleAnswers | None = None
@@ -110,17 +115,40 @@ class Bench:
         """The conversation with the adapter. Raises as `welcome` does."""
         return self._greeted()[0]
 
-    def play(self, scenario: Scenario, steps: tuple[Step, ...], level: Level) -> Played:
+    def probe(self, level: Level) -> Probed:
+        """Find out which repairs the broker has, once. Later runs allow them."""
+
+        def play(scenario: Scenario, repairs: Repairs) -> Finding | None:
+            return self.play(scenario, scenario.steps, max(level, "L1"), repairs).finding
+
+        if self.found is None:
+            self.found = probed(partial(obstacle, self.welcome()), play)
+        return self.found
+
+    def repairs(self, demanded: frozenset[str]) -> Repairs:
+        """Return the repairs with which the broker is judged where these are demanded."""
+        return repairs_of(self.found.repairs if self.found else frozenset(), demanded)
+
+    def play(
+        self,
+        scenario: Scenario,
+        steps: tuple[Step, ...],
+        level: Level,
+        repairs: Repairs | None = None,
+    ) -> Played:
         """Play steps, and start the adapter anew before, where it had gone away.
 
         Raises StartError where that is not possible.
         """
+        repairs = self.repairs(scenario.demanded) if repairs is None else repairs
         try:
             channel, welcome = self._greeted()
         except ChannelError as error:
             return Played(Finding(error.outcome, 0, "", "", str(error)), 0, self.complaints())
         recorder = Recorder(channel) if self.keep_lines else None
-        session = Session(recorder or channel, welcome, scenario.world, level, self._knowledge)
+        session = Session(
+            recorder or channel, welcome, scenario.world, level, self._knowledge, repairs
+        )
         finding = session.run(steps)
         complaints = b""
         if finding is not None and finding.outcome.startswith("error/"):
@@ -168,6 +196,18 @@ class Bench:
         return self._left_behind
 
 
+repairs_of = cache(Repairs)
+"""Returns the same object for the same repairs, so that earlier ways are known again."""
+
+
+def obstacle(welcome: Welcome, probe: Probe) -> Seen | None:
+    """Return why a probe cannot be played on an adapter, or None."""
+    if probe.repair in welcome.capabilities.unseen:
+        return "unseen"
+    is_unfit = lacking(welcome, probe.scenario) or is_out_of_reach(welcome, probe.scenario)
+    return "unsupported" if is_unfit else None
+
+
 def not_started(error: ChannelError, complaints: bytes) -> StartError:
     """Builds the error for an adapter that sent no welcome.
 
@@ -213,7 +253,7 @@ class Trial:
             missing = tuple(sorted(scenario.ops - bench.welcome().ops))
             lacks = tuple(sorted({OPERATIONS[op].profile for op in missing}))
             return Result(scenario, "unsupported", None, 0, lacks=lacks, missing=missing, note=lack)
-        first = self._play(scenario.steps)
+        first = self._first()
         if first.finding is None and not first.calls:
             return self._result(first, "inconclusive", note="it makes no call of an open broker")
         if first.finding is None:
@@ -226,6 +266,27 @@ class Trial:
             # It could be started before this scenario.
             note = f"the adapter could not be started again: {error}"
             return self._ended(first, first.finding, note)
+
+    def _first(self) -> Played:
+        """Play the scenario. The first failure of a broker may be a repair, so it is probed."""
+        first = self._play(self.scenario.steps)
+        is_wrong = first.finding is not None and first.finding.outcome in LOWER
+        if is_wrong and self.bench.found is None and self.bench.probe(self.level).repairs:
+            return self._play(self.scenario.steps)
+        return first
+
+    def _blamed(self, finding: Finding, steps: tuple[Step, ...]) -> Finding:
+        """Return a finding with the demanded repair that the call lacks, if that is all."""
+
+        def passes(repairs: Repairs) -> bool:
+            until = steps[: finding.step + 1]
+            return self.bench.play(self.scenario, until, self.level, repairs).finding is None
+
+        repairs = self.bench.repairs(self.scenario.demanded)
+        repair = blamed(repairs, finding.op, passes) if finding.op in OPERATIONS else None
+        if probe := next((each for each in probes() if each.scenario.id == self.scenario.id), None):
+            repair = REPAIRS[probe.repair] if self.scenario.path is None else repair
+        return finding if repair is None else replace(finding, clause=repair.clause)
 
     def _play(self, steps: tuple[Step, ...]) -> Played:
         return self.bench.play(self.scenario, steps, self.level)
@@ -242,7 +303,7 @@ class Trial:
             outcome,
             level,
             first.calls,
-            **{"complaints": first.complaints, "lines": first.lines, "holes": first.holes, **more},
+            **{"complaints": first.complaints, "lines": first.lines, **more},
         )
 
     def _ended(self, played: Played, finding: Finding, note: str = "") -> Result:
@@ -262,7 +323,7 @@ class Trial:
         small = self._small(self.scenario.steps, found) if self.is_shrunk else self.scenario.steps
         shown = self._play(small)
         behind = tuple(self._found_behind(found))
-        finding = shown.finding or found
+        finding = self._blamed(shown.finding or found, small)
         level = self._passed_level(finding.outcome)
         more = {"steps": small, "lines": shown.lines, "behind": behind}
         return self._result(first, finding.outcome, level, finding=finding, **more)
@@ -355,5 +416,7 @@ def is_out_of_reach(welcome: Welcome, scenario: Scenario) -> bool:
 
     Who brings a hash of its own is not asked where topics live, and so always has one vnode.
     """
-    has_routes = len(scenario.world.authority.ring) != 1
+    given = (each.args.get("view") for each in scenario.steps if isinstance(each, Call))
+    views = (scenario.world.authority, *(each for each in given if isinstance(each, View)))
+    has_routes = any(len(each.ring) > 1 for each in views) or not views[0].ring
     return has_routes and welcome.capabilities.position == "oracle"

@@ -52,6 +52,10 @@ class Scenario:
     """The profiles that it speaks for; those of its calls, where none is named."""
     path: Path | None = None
     """The file of the user's that it was read from."""
+    demanded: frozenset[str] = frozenset()
+    """The repairs that a broker has to follow in it."""
+    is_tamed: bool = False
+    """Whether inputs were taken out of it that no caller and no control plane produce."""
 
     @property
     def ops(self) -> frozenset[str]:

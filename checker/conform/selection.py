@@ -9,8 +9,10 @@ from pathlib import Path
 from malachi_model.checker.conform.configuration import Adapter
 from malachi_model.checker.conform.known import Known, KnownError, read_known
 from malachi_model.checker.conform.messages import Level, Limits
+from malachi_model.checker.conform.probes import probes
 from malachi_model.checker.conform.reports.summary import Rerun
 from malachi_model.checker.conform.scenarios import Scenario, of_paths, shipped_named, shipped_names
+from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.conform.walks import WalkKind, walk, walks
 from malachi_model.checker.exits import CommandError, unknown_name
 from malachi_model.checker.protocol.calls import PROFILES, Profile
@@ -37,6 +39,7 @@ class Settings:
     seed: int = 0
     level: Level | None = None
     known_path: Path | None = None
+    repairs: tuple[str, ...] = ()
     start_ms: int = Limits().start_ms
     turn_ms: int = Limits().turn_ms
     effects: int = Limits().effects
@@ -45,6 +48,11 @@ class Settings:
     def limits(self) -> Limits:
         """How long and how large, as it was asked for."""
         return replace(Limits(), start_ms=self.start_ms, turn_ms=self.turn_ms, effects=self.effects)
+
+    @property
+    def demanded(self) -> frozenset[str]:
+        """The repairs that were asked for, and that a frontend shows."""
+        return OF_FRONTENDS.intersection(self.repairs)
 
     def available(self) -> list[Scenario]:
         """What a run may choose from: the scenarios of files, else those that ship and some walks.
@@ -59,7 +67,8 @@ class Settings:
         if not self.files:
             drawn = walks(profiles, self.walks, self.seed) if may_draw(self.only) else ()
             wanted = (name for name in shipped_names() if is_wanted(name, self.only))
-            known = [*map(shipped_named, wanted), *drawn]
+            own = (each.scenario for each in probes() if each.repair in self.demanded)
+            known = [*own, *map(shipped_named, wanted), *drawn]
         names = {one.id for one in known}
         others = (walk_named(name) for name in dict.fromkeys(self.only) if name not in names)
         return known + [one for one in others if one is not None]
@@ -104,7 +113,7 @@ def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> N
 
     Walks, and what is made of the transitions of a scope, are not all there in every run.
     """
-    names = {*(one.id for one in scenarios), *shipped_names()}
+    names = {*(one.id for one in scenarios), *shipped_names(), *(e.scenario.id for e in probes())}
     for one in known:
         if one.id not in names and not one.id.startswith(("walk-", "local-")):
             raise CommandError(f"no scenario is called {one.id!r}, which the known failures name")

@@ -6,8 +6,9 @@ exchanged.
 
 import os
 import socket
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, BinaryIO, cast
 
 from malachi_model.checker.conform import messages
@@ -15,6 +16,7 @@ from malachi_model.checker.conform.channel import AnswerFun
 from malachi_model.checker.conform.messages import Message
 from malachi_model.checker.conform.processes import HOST, PORT, TOKEN
 from malachi_model.checker.conform.state import BLANK, State, options, state, written
+from malachi_model.checker.conform.variants import FETCH, with_repairs
 from malachi_model.checker.protocol.calls import Kind
 from malachi_model.checker.protocol.environment import (
     ANSWERS,
@@ -30,6 +32,7 @@ from malachi_model.checker.protocol.environment import (
 )
 from malachi_model.checker.protocol.operations import OPERATIONS, Operation
 from malachi_model.checker.protocol.recorded import owned
+from malachi_model.checker.protocol.repairs import decided
 from malachi_model.checker.protocol.terms import (
     MalformedError,
     Term,
@@ -39,9 +42,12 @@ from malachi_model.checker.protocol.terms import (
     write_line,
 )
 from malachi_model.checker.protocol.values import as_view, ring
+from malachi_model.checker.wording import counted
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.reference.repairs import with_topic
 from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
 from malachi_model.spec.vocabulary import (
     Millis,
     PolicyName,
@@ -63,27 +69,41 @@ class CrashError(Exception):
 class Remote(Environment):
     """The environment of one call, asked for over the wire."""
 
-    def __init__(self, number: Term, now: Millis, ask: AnswerFun) -> None:
+    def __init__(self, number: Term, now: Millis, ask: AnswerFun, repairs: Collection[str]) -> None:
         super().__init__(ELSEWHERE, (), now)
         self._number = number
         self._ask = ask
+        self._repairs = repairs
         self._count = 0
 
     def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
         """Ask for an effect."""
-        self._count += 1
-        asked: Message = {"type": "effect", "id": self._count, "call": self._number, "kind": kind}
-        said = self._ask(asked | {"args": EFFECTS[kind].encode(effect)})
-        answer: Any = ANSWERS[kind].decode(said["value"], "answer")
+        answer: Any = ANSWERS[kind].decode(
+            self._asked(kind, EFFECTS[kind].encode(effect)), "answer"
+        )
         if isinstance(answer, CommandAnswer) and isinstance(effect, CommandEffect):
             match answer.view:
                 case Installed(told):
                     view = as_view(told)
                 case "apply":
-                    view = vnodes.submit(view, effect.command, self.now)[0]
+                    view = self._applied(view, effect.command)
                 case "keep":
                     pass
         return Settled(self.world, answer, view)
+
+    def _asked(self, kind: str, args: Term) -> Term:
+        self._count += 1
+        asked: Message = {"type": "effect", "id": self._count, "call": self._number, "kind": kind}
+        return self._ask(asked | {"args": args})["value"]
+
+    def _applied(self, view: View, command: Command) -> View:
+        """Return the view after an answered command: fetched (REP-1), or with it applied."""
+        topic = vnodes.topic_of(command)
+        if FETCH in self._repairs and topic is not None:
+            said = self._asked(messages.FETCH, {"topic": topic})
+            if (listed := messages.FETCHED.decode(said, "answer")) is not None:
+                return with_topic(view, as_view(listed), topic)
+        return decided(self._repairs, partial(vnodes.submit, now=self.now), view, command)[0]
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
         """Look up a policy."""
@@ -105,6 +125,7 @@ class ReferenceAdapter:
     implementation: str = IMPLEMENTATION
     token: str = ""
     blank: Frontend = BLANK
+    repairs: Collection[str] = ()
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
         """Answer one message; `bye` is not answered."""
@@ -141,7 +162,7 @@ class ReferenceAdapter:
         args = operation.decode(message["args"])
         now = Millis(count(message["now"], "now"))
         front = self.blank if operation.name == "open" else self.brokers[name]
-        effects = Remote(message["id"], now, effect)
+        effects = Remote(message["id"], now, effect, self.repairs)
         try:
             front, reply = operation.run(front, args, effects)
         except CrashError as error:
@@ -201,10 +222,16 @@ def frontend_told(message: Message, hashing: Options) -> Frontend:
 
 
 def reference_adapter(
-    operations: Mapping[str, Operation] = OPERATIONS, implementation: str = IMPLEMENTATION
+    operations: Mapping[str, Operation] = OPERATIONS,
+    implementation: str = IMPLEMENTATION,
+    repairs: Collection[str] = (),
 ) -> ReferenceAdapter:
     """The reference, or a broker that departs from it in some of its calls."""
-    return ReferenceAdapter(operations, {}, implementation, os.environ.get(TOKEN, ""))
+    if repairs:
+        operations = with_repairs(operations, repairs)
+        implementation += f" with {counted(len(repairs), 'repair')}"
+    token = os.environ.get(TOKEN, "")
+    return ReferenceAdapter(operations, {}, implementation, token, repairs=repairs)
 
 
 def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> None:

@@ -23,6 +23,7 @@ from malachi_model.checker.conform.steps import (
     WorldOfRun,
 )
 from malachi_model.checker.conform.turns import Turn, orders, same_id
+from malachi_model.checker.conform.variants import NONE, Repairs
 from malachi_model.checker.conform.ways import UNLEARNED, Asked, Branch, Way, planned_after, ways
 from malachi_model.checker.protocol.calls import Arguments
 from malachi_model.checker.protocol.codecs import Codec, Memoized
@@ -59,11 +60,13 @@ class Session:
         begun: World,
         level: Level = "L3",
         knowledge: OracleAnswers | None = None,
+        repairs: Repairs = NONE,
     ) -> None:
+        self._repairs = repairs
         self._channel = channel
         self._welcome = welcome
         self._level = level
-        self._outside = WorldOfRun(begun)
+        self._outside = WorldOfRun(with_plane(begun, repairs) if repairs.of_plane else begun)
         self._is_logged = welcome.capabilities.view == "log"
         self._is_shown = level == "L3" and welcome.capabilities.show
         """Whether the state comes with each reply, and nobody has to ask for it."""
@@ -204,13 +207,15 @@ class Session:
 
     def _turn(self, asked: Asked, branches: tuple[Branch, ...], broker: str) -> Turn:
         """A turn. The oracles are asked for all that the reference needs for it."""
-        world = self._outside.world
+        world, repairs = self._outside.world, self._repairs
         self._oracles.ask = self._answer_of_oracle
         try:
-            found = [way for each in branches for way in ways(asked, each, world, self._foresee)]
+            found = [
+                way for each in branches for way in ways(asked, each, world, self._foresee, repairs)
+            ]
             if asked.operation.name == UNLEARNED.name:
                 found += self._unlearned(asked, branches, broker)
-            others = orders(asked, tuple(each.front for each in branches), found, world)
+            others = orders(asked, tuple(each.front for each in branches), found, world, repairs)
         finally:
             self._oracles.ask = None
         return Turn(
@@ -223,6 +228,7 @@ class Session:
             self._is_logged,
             self._is_shown,
             partial(self._last, broker),
+            repairs,
         )
 
     def _unlearned(self, asked: Asked, branches: tuple[Branch, ...], broker: str) -> list[Way]:
@@ -327,6 +333,12 @@ class Session:
         if len(branches) > 1:
             kept = {id(front) for front in fronts}
             self._branches[broker] = tuple(each for each in branches if id(each.front) in kept)
+
+
+@Memoized
+def with_plane(begun: World, repairs: Repairs) -> World:
+    """Return a world whose control plane has these repairs."""
+    return replace(begun, repairs=repairs.of_plane)
 
 
 def asked_of(step: Call, operation: Operation, args: Arguments) -> Asked:

@@ -1,6 +1,6 @@
 """What a frontend shows of itself: all that it holds but its options, the view as one."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any
@@ -8,7 +8,7 @@ from typing import Any
 from malachi_model.checker.protocol.calls import OPTIONS
 from malachi_model.checker.protocol.codecs import Codec, fields_writer, once, record_of
 from malachi_model.checker.protocol.terms import Term, fields, text_of
-from malachi_model.checker.protocol.values import BOOK, parts_of, record_codec
+from malachi_model.checker.protocol.values import BOOK, as_listed, parts_of, record_codec
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
@@ -35,7 +35,7 @@ class State:
     view: Metadata
 
 
-merged = once(vnodes.merged)
+merged: Callable[[vnodes.View], Metadata] = once(lambda view: as_listed(vnodes.merged(view)))
 """All vnodes of a view as one."""
 
 

@@ -11,6 +11,8 @@ from malachi_model.checker.conform.messages import (
     answer,
     effect,
     exactly,
+    fetched,
+    is_fetch,
     read_effect,
     reply,
     type_of,
@@ -24,6 +26,7 @@ from malachi_model.checker.conform.outcomes import (
     clause_of_reply,
     nearest,
 )
+from malachi_model.checker.conform.variants import Repairs
 from malachi_model.checker.conform.ways import (
     Asked,
     Branch,
@@ -83,7 +86,9 @@ class Turn:
         is_logged: bool,
         is_shown: bool,
         last: LastFun,
+        repairs: Repairs,
     ) -> None:
+        self._repairs = repairs
         self._asked = asked
         self._world = world
         self._level = level
@@ -140,6 +145,8 @@ class Turn:
 
     def answer(self, message: Message) -> Message:
         """Answer an effect, the right one or not."""
+        if is_fetch(message):
+            return fetched(message, self._world, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
         return answer(message["id"], self._answered(kind, asked))
 
@@ -284,7 +291,7 @@ class Turn:
         if not self._heard:
             return False
         fronts = list({id(each.front): each.front for each in self._alive}.values())
-        found = informed_ways(self._asked, fronts, self._world, self._heard)
+        found = informed_ways(self._asked, fronts, self._world, self._heard, self._repairs)
         kept = [each for each in found if each.reply == observed]
         if kept:
             self._alive = kept
@@ -345,7 +352,7 @@ class Turn:
 
 
 def orders(
-    asked: Asked, fronts: tuple[Frontend, ...], ways: list[Way], world: World
+    asked: Asked, fronts: tuple[Frontend, ...], ways: list[Way], world: World, repairs: Repairs
 ) -> Iterator[Way] | None:
     """The ways with the ranges in another order; none for calls that know no order.
 
@@ -354,7 +361,7 @@ def orders(
     """
     if asked.operation.grouped is None:
         return None
-    others = (each for front in fronts for each in other_ways(asked, front, world))
+    others = (each for front in fronts for each in other_ways(asked, front, world, repairs))
     is_whole = not any(isinstance(each.reply, Refusal) for each in ways)
     is_asked = asked.operation.grouped.is_hashed and not is_whole
     return iter(list(others)) if is_asked else others

@@ -5,13 +5,14 @@ it ends are what a broker may do. Beside the reference stand other orders of ran
 findings, and what `spec.freedoms` leaves open.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from itertools import permutations
 from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.outcomes import unobserved_clauses
+from malachi_model.checker.conform.variants import NONE, Repairs, Variant, variants, wrapped
 from malachi_model.checker.protocol.calls import Answered, Arguments, Effects, Passing, Run
 from malachi_model.checker.protocol.codecs import Memoized
 from malachi_model.checker.protocol.environment import (
@@ -24,7 +25,14 @@ from malachi_model.checker.protocol.environment import (
     World,
     settle,
 )
-from malachi_model.checker.protocol.operations import ALIKE, OPERATIONS, Operation, operation_with
+from malachi_model.checker.protocol.operations import (
+    ALIKE,
+    GROUPED,
+    OPERATIONS,
+    GroupsRun,
+    Operation,
+    operation_with,
+)
 from malachi_model.checker.protocol.values import on_the_wire
 from malachi_model.checker.world.faults.readings import choices, together
 from malachi_model.checker.world.findings import FINDINGS, Finding
@@ -33,6 +41,7 @@ from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import Command, MergeRanges, SplitRange
 from malachi_model.spec.freedoms import READS
+from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Ok, ReadReply, Records, Refusal, Unexpected
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Count, Millis, Offset, RangeId, SegmentId, State
@@ -118,7 +127,9 @@ def foreseen(asked: Asked, front: Frontend, world: World) -> Way:
     return WAYS(*asked, front, world)
 
 
-def other_ways(asked: Asked, front: Frontend, world: World) -> Iterator[Way]:
+def other_ways(
+    asked: Asked, front: Frontend, world: World, repairs: Repairs = NONE
+) -> Iterator[Way]:
     """The ways that handle the ranges of a produce, or the segments of a heal, in another order."""
     grouped = asked.operation.grouped
     if grouped is None:
@@ -126,13 +137,32 @@ def other_ways(asked: Asked, front: Frontend, world: World) -> Iterator[Way]:
     groups = grouped.route(front, asked.args)
     if isinstance(groups, Refusal):
         return
-    for tried, order in enumerate(permutations(groups)):
+    for tried, order in enumerate(permutations(range(len(groups)))):
         if tried >= ORDERS:
             return
         for run in (grouped.run, *(grouped.others if len(groups) > 1 else ())):
             if tried > 0 or run is not grouped.run:
-                ahead = Ahead(world, asked.faults, asked.now)
-                yield ahead.way(asked.operation, *run(front, order, ahead))
+                ordered = in_order(asked.operation.name, order, run)
+                for variant in variants(ordered.name, repairs, front, asked.args, world):
+                    yield way_of(*asked._replace(operation=varied(ordered, variant)), front, world)
+
+
+@cache
+def in_order(op: str, order: tuple[int, ...], run: GroupsRun) -> Operation:
+    """Return a call that takes its groups in this order."""
+
+    def ordered(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        groups: Any = GROUPED[op].route(front, args)
+        return run(front, [groups[at] for at in order if at < len(groups)], effects)
+
+    return replace(OPERATIONS[op], run=ordered)
+
+
+@Memoized
+def varied(operation: Operation, variant: Variant, bring: "Function | None" = None) -> Operation:
+    """Return a call as a variant makes it. `bring` counts where the variant fetches no view."""
+    made, bring = wrapped(operation, variant.changes), variant.bring or bring
+    return made if bring is None else replace(made, run=bringing(made, bring))
 
 
 Function = Callable[..., Any]
@@ -217,6 +247,8 @@ def bringing(operation: Operation, bring: Function) -> Run:
     return run
 
 
+Reads = Sequence[ReadEffect]
+"""The reads that a call was seen to make."""
 Foresee = Callable[[Asked, Frontend, World], Way]
 """Answers the way of a call from a state, in a world."""
 
@@ -229,8 +261,48 @@ class Branch(NamedTuple):
     """What its past would say of holes: their names, and whether they are closed."""
 
 
-def ways(asked: Asked, branch: Branch, world: World, foresee: Foresee) -> Iterator[Way]:
-    """The documented way first, and then those that differ from it."""
+def ways(
+    asked: Asked,
+    branch: Branch,
+    world: World,
+    foresee: Foresee,
+    repairs: Repairs = NONE,
+    reads: Reads = (),
+) -> Iterator[Way]:
+    """Yield each way that a call may go, that with all of the broker's repairs first."""
+    if not repairs:
+        yield from documented_ways(asked, branch, world, foresee)
+        return
+    found: list[Way] = []
+    for operation in allowed_calls(asked, branch.front, world, repairs, reads):
+        way = foresee(asked._replace(operation=operation), branch.front, world)
+        # Of two ways that differ only in what a repair remembers, the first remembers more.
+        bare = way._replace(front=replace(way.front, durable=NO_MARKS, closed=NO_MARKS))
+        if all(is_other(bare, each) for each in found):
+            found.append(bare)
+            yield way
+
+
+NO_MARKS: Map[RangeId, Any] = Map()
+
+
+def allowed_calls(
+    asked: Asked, front: Frontend, world: World, repairs: Repairs, reads: Reads = ()
+) -> Iterator[Operation]:
+    """Yield the call in each variant, and then with each remedy and freedom too."""
+    op = asked.operation.name
+    several = tuple(variants(op, repairs, front, asked.args, world, reads))
+    yield from (varied(asked.operation, variant) for variant in several)
+    for each in alternatives(op, front):
+        for variant in several:
+            if each.bring is None:
+                yield varied(each.operation, variant)
+            elif variant.bring is None:
+                yield varied(asked.operation, variant, each.bring)
+
+
+def documented_ways(asked: Asked, branch: Branch, world: World, foresee: Foresee) -> Iterator[Way]:
+    """Yield the documented way, and then those that differ from it."""
     documented = foresee(asked, branch.front, world)
     found: list[tuple[Remedied, Way]] = []
     of_views = any(is_telling(each) for each in documented.exchanges)
@@ -351,20 +423,17 @@ def known_of(front: Frontend, segment_id: SegmentId, answer: ReadReply) -> ReadR
     segment = metadata_of(front.view, range_id.topic).segments[segment_id]
     if not isinstance(answer, Records) or segment.state is not State.ACTIVE:
         return answer
-    end = front.offsets.get(range_id, 0)
+    end = max(front.offsets.get(range_id, 0), front.durable.get(range_id, 0))
     return Records(tuple(each for each in answer.records if (each.offset or 0) < end))
 
 
 def informed_ways(
-    asked: Asked, fronts: list[Frontend], world: World, heard: list[Heard]
+    asked: Asked, fronts: list[Frontend], world: World, heard: list[Heard], repairs: Repairs
 ) -> list[Way]:
     """What a reader may answer that heard this: the right page, or the failure of a store."""
     found = []
     for front in fronts:
-        for operation in (
-            asked.operation,
-            *(each.operation for each in alternatives(asked.operation.name, front)),
-        ):
+        for operation in allowed_calls(asked, front, world, repairs, [e.effect for e in heard]):
             for knows in (None, front):
                 ahead = Informed(asked, world, heard, knows)
                 found.append(ahead.way(operation, *operation.run(front, asked.args, ahead)))

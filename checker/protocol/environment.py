@@ -6,11 +6,13 @@ in an environment, which takes the world on with each effect and keeps what was 
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from types import MappingProxyType
 from typing import Any, Literal, NamedTuple, get_args
 
 from malachi_model.checker.protocol.calls import Kind
 from malachi_model.checker.protocol.codecs import Codec, bare, record_of, single, variant
+from malachi_model.checker.protocol.repairs import decided
 from malachi_model.checker.protocol.terms import MalformedError
 from malachi_model.checker.protocol.values import BOOK, LoggedView, codec_of, record_codec, view
 from malachi_model.reference import commanding, store, vnodes
@@ -168,6 +170,8 @@ class Fault:
     """What becomes of the view of who sent a command."""
     followers: frozenset[Broker] | None = None
     """The followers that a batch reaches. Its answer is then the quorum's, and not the fault's."""
+    authority: View | None = None
+    """The control plane after a command, where somebody has seen it."""
 
     def hits(self, number: int, tag: str) -> bool:
         """Whether the effect of this number is meant."""
@@ -213,6 +217,8 @@ class World:
     policies: Map[PolicyName, TopicPolicy] = Map()
     copies: Map[SegmentId, Held] = Map()
     """The replicas of each segment where they do not hold the same."""
+    repairs: frozenset[str] = frozenset()
+    """The repairs with which commands are applied, in the control plane and in each view."""
 
     @property
     def logged(self) -> LoggedView:
@@ -261,8 +267,10 @@ def settle(
                 return _submit(world, command, view, now)
             # Whether the command took, and whether a view comes back, is the fault's to say.
             after = _unanswered(world, command, now) if fault.is_applied else world
+            if fault.authority is not None:
+                after = replace(after, authority=fault.authority)
             answer = CommandAnswer(told_by(fault), fault.view)
-            return Settled(after, answer, came(fault.view, view, command, now))
+            return Settled(after, answer, came(fault.view, view, command, now, world.repairs))
         case ReplicateEffect():
             return _replicate(world, effect, fault)
         case ReadEffect():
@@ -278,19 +286,23 @@ def told_by(fault: Fault) -> Any:  # noqa: ANN401 # a reply to an effect of its 
     return fault.answer
 
 
-def came(coming: Coming, view: View, command: Command, now: Millis | None) -> View:
+def came(
+    coming: Coming, view: View, command: Command, now: Millis | None, repairs: Collection[str] = ()
+) -> View:
     """The view of who sent a command, once its answer is there."""
     match coming:
         case Installed(newest):
             found: View = newest
             return found
         case "apply":
-            return vnodes.command(view, command, now)[0]
+            return decided(repairs, partial(vnodes.command, now=now), view, command)[0]
         case "keep":
             return view
 
 
 def _submit(world: World, command: Command, view: View, now: Millis | None) -> Settled:
+    if world.repairs:
+        return _submit_repaired(world, command, view, now)
     match world.mode:
         case "memory":
             view, reply = commanding.in_memory(view, command, now)
@@ -305,10 +317,27 @@ def _submit(world: World, command: Command, view: View, now: Millis | None) -> S
             return Settled(after, CommandAnswer(reply, "apply"), view)
 
 
+def _submit_repaired(world: World, command: Command, view: View, now: Millis | None) -> Settled:
+    own, reply = _decided(world, view, command, now)
+    if world.mode == "memory":
+        return Settled(world, CommandAnswer(reply, "apply"), own)
+    authority, reply = _decided(world, world.authority, command, now)
+    after = commanded(world, authority, command, now)
+    if world.mode == "raft":
+        return Settled(after, CommandAnswer(reply, "apply"), own)
+    return Settled(after, CommandAnswer(reply, Installed(authority)), authority)
+
+
+def _decided(
+    world: World, view: View, command: Command, now: Millis | None
+) -> tuple[View, CommandReply]:
+    send = vnodes.submit if world.mode == "raft" else vnodes.command
+    return decided(world.repairs, partial(send, now=now), view, command)
+
+
 def _unanswered(world: World, command: Command, now: Millis | None) -> World:
     """The world after a command whose answer nobody hears, also where each view is its own."""
-    send = vnodes.submit if world.mode == "raft" else vnodes.command
-    authority, _ = send(world.authority, command, now)
+    authority, _ = _decided(world, world.authority, command, now)
     return commanded(world, authority, command, now)
 
 
@@ -317,13 +346,16 @@ def commanded(world: World, authority: View, command: Command, now: Millis | Non
     if authority is world.authority:
         return world
     told = Told(world.told, command, now)
-    return World(world.mode, authority, told, world.logs, world.policies, world.copies)
+    return World(
+        world.mode, authority, told, world.logs, world.policies, world.copies, world.repairs
+    )
 
 
 def tell(world: World, command: Command, now: Millis | None = None) -> tuple[World, CommandReply]:
     """Somebody else's command. A migration mark goes to the vnode that has the topic."""
     if not isinstance(command, BeginMigration | EndMigration):
-        authority, reply = vnodes.command(world.authority, command, now)
+        send = partial(vnodes.command, now=now)
+        authority, reply = decided(world.repairs, send, world.authority, command)
         return commanded(world, authority, command, now), reply
     owner = vnodes.route(world.authority, command.topic)
     if owner is None:
@@ -363,7 +395,9 @@ def with_log(world: World, segment_id: SegmentId, log: Log) -> World:
             elif is_behind:
                 held = held.set(broker, replace(one, records=log.records))
         copies = copies.set(segment_id, held)
-    return World(world.mode, world.authority, world.told, logs, world.policies, copies)
+    return World(
+        world.mode, world.authority, world.told, logs, world.policies, copies, world.repairs
+    )
 
 
 def append_at(

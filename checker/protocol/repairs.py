@@ -10,6 +10,8 @@ from malachi_model.reference import repairs
 from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply
 
 READS = ("read", "read_consume", "stream_history", "read_history")
 PRODUCES = ("produce", "produce_plan")
@@ -157,6 +159,19 @@ REPAIRS: Mapping[str, Repair] = {
     )
 }
 """All repairs, in the order in which they are wrapped around a rule: the first is innermost."""
+
+OF_PLANE = frozenset(name for name, each in REPAIRS.items() if "command" in each.changes)
+"""The repairs that change how a command is applied."""
+
+
+def decided(
+    names: Collection[str], decide: repairs.Deciding, view: View, command: Command
+) -> tuple[View, CommandReply]:
+    """Apply a command as a control plane does that has these repairs."""
+    for repair in REPAIRS.values() if names else ():
+        if repair.name in names and callable(change := repair.changes.get("command")):
+            decide = partial(change, decide)
+    return decide(view, command)
 
 
 def repaired(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:

@@ -29,6 +29,7 @@ from malachi_model.checker.protocol.codecs import (
     one_of,
     option,
     record_of,
+    record_schema,
     set_of,
     single,
     string,
@@ -37,8 +38,10 @@ from malachi_model.checker.protocol.codecs import (
     whole_number,
     whole_record,
 )
+from malachi_model.checker.protocol.terms import Term
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.repairs import MovedSegment, RememberingMetadata
 from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands, replies
 from malachi_model.spec.commands import Command, ExtractTopic, InsertTopic, OtherCommand, Positions
@@ -78,6 +81,8 @@ NAMES: Mapping[Any, str] = {
     TopicPolicy | None: "PolicyAnswer",
 }
 """Types that are published under another name than that of a class."""
+EXTENDED: Mapping[type, type] = {Segment: MovedSegment, Metadata: RememberingMetadata}
+"""Records to which a repair adds a field. No message of the documented protocol has it."""
 NOT_SENT = {ExtractTopic, InsertTopic, OtherCommand, Exported}
 """Alternatives that no message holds."""
 TAGS: Mapping[type, str] = {
@@ -93,7 +98,16 @@ INVALID_ARGUMENT = InvalidArgument("", "")
 
 def on_the_wire(reply: object) -> object:
     """A reply without what no message says."""
+    if isinstance(reply, RememberingMetadata):
+        return as_listed(reply)
     return INVALID_ARGUMENT if isinstance(reply, InvalidArgument) else reply
+
+
+def as_listed(found: Metadata) -> Metadata:
+    """Return what a vnode lists, without the ids that it keeps of deleted topics (REP-11)."""
+    if type(found) is Metadata:
+        return found
+    return Metadata(found.topics, found.ranges, found.segments, found.committed, found.migrating)
 
 
 @cache
@@ -149,7 +163,22 @@ def _codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for 
         return one_of(*kind)
     if issubclass(kind, tuple):
         return tuple_of(kind, *parts_of(kind).values())
-    return record_codec(kind)
+    return _extended(kind, EXTENDED[kind]) if kind in EXTENDED else record_codec(kind)
+
+
+def _extended(kind: type, subclass: type) -> Codec[Any]:
+    """Return the codec of a record that may also have the further fields of a subclass."""
+    plain, longer, names = record_codec(kind), record_codec(subclass), field_names(kind)
+
+    def decode(term: Term, path: str) -> object:
+        is_longer = isinstance(term, dict) and len(term) > len(names)
+        return (longer if is_longer else plain).decode(term, path)
+
+    return Codec(
+        lambda value: (plain if type(value) is kind else longer).encode(value),
+        decode,
+        {**record_schema(parts_of(subclass)), "required": list(names)},
+    )
 
 
 def _union(kinds: Collection[Any]) -> Codec[Any]:
@@ -195,13 +224,15 @@ def _refusals() -> Codec[Refusal]:
             for each in vars(replies).values()
             if is_refusal_type(each) and each not in {Refusal, InvalidArgument}
         ),
-        bare(InvalidArgument.name, INVALID_ARGUMENT),
+        replace(bare(InvalidArgument.name, INVALID_ARGUMENT), is_mine=lambda _: True),
     )
 
 
 def _commands() -> Codec[Command]:
     sent = [each for each in get_args(Command) if each not in NOT_SENT]
-    return variant(*(whole_record(each.tag, each, **parts_of(each)) for each in sent))
+    tags = {each: each.tag for each in sent}
+    tags[commands.ReplaceSegmentReplicas] = "replace_segment_replicas"
+    return variant(*(whole_record(tag, each, **parts_of(each)) for each, tag in tags.items()))
 
 
 def _cursors(*words: str) -> Codec[Any]:

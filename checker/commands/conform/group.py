@@ -10,7 +10,7 @@ from malachi_model.checker.commands.conform.history import history
 from malachi_model.checker.commands.conform.live import demo_server, live
 from malachi_model.checker.commands.conform.run import limit, misspoken, run, today, unstarted
 from malachi_model.checker.commands.conform.trace import trace
-from malachi_model.checker.commands.options import Once
+from malachi_model.checker.commands.options import Once, repair_options
 from malachi_model.checker.commands.runs import replay
 from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.configuration import Adapter
@@ -61,15 +61,16 @@ conform.add_command(replay)
 @conform.command("serve")
 @click.option("--tcp", is_flag=True, help="Connect to where the environment says.")
 @click.option("--wrong", metavar="DEFECT", help="Be the wrong broker of this defect instead.")
-def serve_command(*, tcp: bool, wrong: str | None) -> int:
+@repair_options
+def serve_command(*, tcp: bool, wrong: str | None, repairs: tuple[str, ...]) -> int:
     """Be the adapter of the reference: answer protocol 1 on standard input and output."""
-    adapter = reference_adapter()
+    adapter = reference_adapter(repairs=repairs)
     if wrong is not None:
         broker = faulty_broker_named(wrong)
         if broker is None:
             names = [each.name for each in FAULTY_BROKERS]
             raise unknown_name("wrong broker", wrong, names, "malachi-model conform list --wrong")
-        adapter = broker.adapter()
+        adapter = broker.adapter(repairs)
     if tcp:
         serve_socket(adapter)
     else:

@@ -12,6 +12,7 @@ import click
 from click.core import ParameterSource
 
 from malachi_model.checker.cases.files import written
+from malachi_model.checker.commands.options import repair_options
 from malachi_model.checker.conform.channel import ChannelError, transcript
 from malachi_model.checker.conform.configuration import (
     NAMES_ADAPTER,
@@ -53,6 +54,7 @@ from malachi_model.checker.conform.selection import (
 from malachi_model.checker.differences import shown
 from malachi_model.checker.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.output import complain, deliver, progress_line, say
+from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.protocol.terms import printable
 
 
@@ -246,6 +248,7 @@ def limit(option: str, default: int, said: str) -> Callable[[Callable[..., int]]
 @click.option(
     "--level", type=click.Choice(LEVELS), help="Judge at this level, whatever the adapter declares."
 )
+@repair_options
 @click.option(
     "-j", "--jobs", default=1, show_default=True, help="How many adapters share the scenarios."
 )
@@ -325,7 +328,8 @@ class Asked(Settings):
 def asked_for(given: dict[str, Any]) -> Asked:
     """The options as one value."""
     left = dict(given)
-    named = {name: left.pop(name) for name in Adapter.__dataclass_fields__}
+    named = {name: left[name] for name in Adapter.__dataclass_fields__}
+    left = {name: left[name] for name in left.keys() - named.keys() | {"repairs"}}
     written = {name: left.pop(name) for name in Reports.__dataclass_fields__}
     adapter = Adapter(**named)
     rerun = rerun_of(given, adapter)
@@ -349,9 +353,16 @@ def rerun_of(given: dict[str, Any], adapter: Adapter) -> Rerun:
             value = given[each.name]
             for one in value if isinstance(value, tuple) else (value,):
                 options += [each.opts[0]] if one is True else [each.opts[0], str(one)]
+    if repairs := given["repairs"]:
+        options += repair_arguments(repairs)
     if any(map(is_said, ("argv", "address", "reference"))):
         return Rerun(tuple(options), adapter.arguments)
     return Rerun(tuple(options), ("--tcp",) if is_said("tcp") else ())
+
+
+def repair_arguments(repairs: tuple[str, ...]) -> list[str]:
+    """Return the options that ask for these repairs."""
+    return ["--repaired"] if len(repairs) == len(REPAIRS) else ["--repairs", ",".join(repairs)]
 
 
 def by(asked: Asked) -> str:
@@ -400,13 +411,17 @@ def judged(
     found: dict[int, Weighed] = {}
     stream = events.Writer(asked.reports.events_path, welcome.implementation, level)
     trouble: KeyboardInterrupt | WorkerError | StartError | None = None
+    probed = None
     try:
+        scenarios = demanding(asked, bench, scenarios, level)
         with progress_line() as show:
             for place, result in placed(asked, bench, make, scenarios, level):
                 found[place] = weigh(result, known, today())
                 stream.add(place, found[place])
                 if show is not None:
                     show(f"{len(found)}/{len(scenarios)} {result.scenario.id}")
+        if not asked.only and any(each.result.outcome == "pass" for each in found.values()):
+            probed = bench.probe(level)
     except (KeyboardInterrupt, WorkerError, StartError) as error:
         trouble = error
     weighed = tuple(found[place] for place in sorted(found))
@@ -422,8 +437,24 @@ def judged(
         files_of(asked),
         str(trouble) if isinstance(trouble, StartError) else "",
         asked.unmatched([*available, *every]) if scenarios else (),
+        asked.repairs,
+        probed,
     )
     return Judged(summary, stream, trouble)
+
+
+def demanding(
+    asked: Asked, bench: Bench, scenarios: list[Scenario], level: Level
+) -> list[Scenario]:
+    """Return the scenarios, each with the repairs that it demands.
+
+    A repair that the broker lacks fails its probe, and is then demanded of no other scenario.
+    """
+    if not asked.demanded:
+        return scenarios
+    probed = {name for each in scenarios for name in each.demanded}
+    lacking = {name for name in probed if not bench.probe(level).has(name)}
+    return [replace(each, demanded=each.demanded | asked.demanded - lacking) for each in scenarios]
 
 
 def nothing_judged(asked: Asked, error: StartError, count: int) -> tuple[Summary, events.Writer]:

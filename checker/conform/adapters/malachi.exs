@@ -14,6 +14,10 @@
 # five arguments, or with the segment's format as the sixth. On a checkout that it cannot drive, the
 # adapter writes one line on standard error and ends with exit code 2.
 #
+# Where the checkout has them, it runs the code that clients reach. Answered commands go through
+# ReplicatedMetadata.apply_command/3, with the harness in the place of MetadataServer. Consumers read
+# through consume_view/2, and the adapter raises the durable marks as the server does.
+#
 # What the document leaves open is settled here as follows. Brokers and vnodes are atoms. A command
 # function takes the sharded view, the topic and the command. Commands are tuples of their word and
 # their arguments. Views are made by sending commands to Malachi.Cluster.DSRSM, so no metadata is
@@ -87,7 +91,12 @@ defmodule Conform.Checkout do
   def functions(@sharded), do: @views
 
   @doc "Call a function of the checkout by its name."
-  def called(module, name, args), do: apply(module, name, args)
+  def called(module, name, args) do
+    apply(module, name, args)
+  after
+    # No tail call: in a stacktrace, this frame marks where the checkout's code begins.
+    :ok
+  end
 
   @doc """
   Finds out which functions the modules on the code path export.
@@ -107,6 +116,7 @@ defmodule Conform.Checkout do
       refuse("it lacks #{inspect(module)}.#{name}/#{arity}")
     end
 
+    Code.ensure_loaded(Malachi.Cluster.ReplicatedMetadata)
     exported = @broker.module_info(:exports)
     known = functions(@broker)
 
@@ -133,13 +143,25 @@ defmodule Conform.Checkout do
   @doc "Whether a commit has a generation. Where a checkout has both forms, clients use that one."
   def generation?, do: function_exported?(@broker, :commit_offset, 5)
 
+  @doc "Whether the checkout has the function through which a frontend's commands go."
+  def applies? do
+    has?(Malachi.Cluster.ReplicatedMetadata, apply_command: 3) and has?(@sharded, update_vnode: 3)
+  end
+
+  @doc "Whether the checkout's consumers read a snapshot that ends at the horizon."
+  def horizon?,
+    do: has?(@broker, consume_view: 2, read_consume_view: 5, mark_durable: 2, seed_durable: 3)
+
+  defp has?(module, functions) do
+    Enum.all?(functions, fn {name, arity} -> function_exported?(module, name, arity) end)
+  end
+
   @doc "Whether the adapter's own code raised an exception, and not the checkout's."
   def own?(stacktrace) do
     modules = for {module, _, _, _} <- stacktrace, do: inspect(module)
     first = Enum.find(modules, &String.starts_with?(&1, ["Conform.", "Malachi."]))
 
-    first not in [nil, "Conform.Broker", "Conform.Sharded", "Conform.Checkout"] and
-      String.starts_with?(first, "Conform.")
+    first not in [nil, "Conform.Checkout"] and String.starts_with?(first, "Conform.")
   end
 
   @doc "Says on standard error what the adapter leaves out of this checkout."
@@ -193,12 +215,8 @@ for {module, own} <- [
     for {name, arity} <- Conform.Checkout.functions(module) do
       args = Macro.generate_arguments(arity, __MODULE__)
 
-      def unquote(name)(unquote_splicing(args)) do
-        Conform.Checkout.called(unquote(module), unquote(name), unquote(args))
-      after
-        # No tail call: in a stacktrace, this frame marks where the checkout's code begins.
-        :ok
-      end
+      def unquote(name)(unquote_splicing(args)),
+        do: Conform.Checkout.called(unquote(module), unquote(name), unquote(args))
     end
   end
 end
@@ -486,7 +504,12 @@ defmodule Conform.Write do
   end
 
   defp segment(segment) do
-    record(
+    moves = if (segment[:moves] || 0) > 0, do: [moves: integer(segment.moves)], else: []
+    record(listed(segment) ++ moves)
+  end
+
+  defp listed(segment) do
+    [
       range_id: range_id(segment.range_id),
       replica_set: brokers(segment.replica_set),
       start_offset: integer(segment.start_offset),
@@ -495,7 +518,7 @@ defmodule Conform.Write do
       byte_size: option(segment[:byte_size], &integer/1),
       opened_at: option(segment[:opened_at], &integer/1),
       sealed_at: option(segment[:sealed_at], &integer/1)
-    )
+    ]
   end
 
   def command({word, topic, bits}) when word == :create_topic,
@@ -533,6 +556,15 @@ defmodule Conform.Write do
 
   def command({:set_segment_replicas = word, segment, replicas}),
     do: command(word, segment_id: segment_id(segment), replica_set: brokers(replicas))
+
+  def command({:set_segment_replicas, segment, replicas, expected, moves}) do
+    command(:replace_segment_replicas,
+      segment_id: segment_id(segment),
+      replica_set: brokers(replicas),
+      expected: brokers(expected),
+      moves: integer(moves)
+    )
+  end
 
   def command({:commit_offset = word, group, topic, positions}),
     do: command(word, group: text(group), topic: text(topic), positions: positions(positions))
@@ -648,6 +680,11 @@ defmodule Conform.Given do
 
   defp command(:set_segment_replicas, args),
     do: {:set_segment_replicas, args["segment_id"], brokers(args["replica_set"])}
+
+  defp command(:replace_segment_replicas, args) do
+    {word, segment, replicas} = command(:set_segment_replicas, args)
+    {word, segment, replicas, brokers(args["expected"]), args["moves"]}
+  end
 
   defp command(:commit_offset, args), do: List.to_tuple([:commit_offset | commit(args)])
 
@@ -803,6 +840,75 @@ defmodule Conform.Wire do
   def say({:port, port}, message), do: Port.command(port, [message, ?\n])
 end
 
+defmodule Conform.Log do
+  @moduledoc """
+  Takes the place of MetadataServer, so that the checkout's own apply_command/3 runs.
+
+  The harness has answered the command already. A query is passed on to it.
+  """
+
+  alias Conform.Checkout
+
+  @doc "Replaces MetadataServer in this program. Its `server` is a process and a reply."
+  def install do
+    functions =
+      quote do
+        def command({_, reply}, _command, _timeout \\ nil), do: {:ok, reply}
+
+        def query({owner, _}, function, _timeout \\ nil) do
+          send(owner, {:query, self()})
+          receive do: ({:listed, metadata} -> {:ok, function.(metadata)})
+        end
+      end
+
+    Code.put_compiler_option(:ignore_module_conflict, true)
+    Module.create(Malachi.Cluster.MetadataServer, functions, __ENV__)
+  end
+
+  @doc "Returns the view and the reply after apply_command/3. `fetch` returns the log's view."
+  def applied(view, topic, command, reply, fetch) do
+    args = &[{self(), reply}, &1, command]
+    listed = fn -> elem(in_vnode(fetch.(), topic, &{&1, &1}), 1) end
+
+    case in_vnode(view, topic, &serving(args.(&1), listed)) do
+      {view, {:error, :no_vnode}} -> {view, reply}
+      outcome -> outcome
+    end
+  end
+
+  defp in_vnode(view, topic, function),
+    do: Checkout.called(Malachi.Cluster.DSRSM, :update_vnode, [view, topic, function])
+
+  # apply_command may query from any process, and only this one can talk to the harness.
+  defp serving(args, listed) do
+    {_, monitor} = spawn_monitor(fn -> exit({:done, outcome(args)}) end)
+    served(monitor, listed)
+  end
+
+  defp outcome(args) do
+    {:ok, Checkout.called(Malachi.Cluster.ReplicatedMetadata, :apply_command, args)}
+  catch
+    kind, reason -> {kind, reason, __STACKTRACE__}
+  end
+
+  defp served(monitor, listed) do
+    receive do
+      {:query, asking} ->
+        send(asking, {:listed, listed.()})
+        served(monitor, listed)
+
+      {:DOWN, ^monitor, _, _, {:done, {:ok, outcome}}} ->
+        outcome
+
+      {:DOWN, ^monitor, _, _, {:done, {kind, reason, stacktrace}}} ->
+        :erlang.raise(kind, reason, stacktrace)
+
+      {:DOWN, ^monitor, _, _, reason} ->
+        exit(reason)
+    end
+  end
+end
+
 defmodule Conform.Effects do
   @moduledoc """
   The functions that a broker is given: each asks the harness, and waits.
@@ -810,7 +916,7 @@ defmodule Conform.Effects do
   Without a wire, as in the probe, they write the same requests and answer them themselves.
   """
 
-  alias Conform.{Given, Json, Sharded, Views, Wire, Write}
+  alias Conform.{Checkout, Given, Json, Log, Sharded, Views, Wire, Write}
 
   defstruct [:wire, :counts, :replicate_arity]
 
@@ -824,7 +930,7 @@ defmodule Conform.Effects do
   end
 
   defp ask(%{wire: nil}, "replicate", _args), do: {:variant, "ok", 0}
-  defp ask(%{wire: nil}, "policy", _args), do: nil
+  defp ask(%{wire: nil}, kind, _args) when kind in ["policy", "fetch"], do: nil
   defp ask(%{wire: nil}, "read", _args), do: {:variant, "eof", {}}
 
   defp ask(effects, kind, args) do
@@ -847,26 +953,38 @@ defmodule Conform.Effects do
     end
   end
 
-  def command_fun(%{wire: nil}) do
+  def command_fun(%{wire: nil} = effects) do
     fn view, topic, command ->
       Write.command(command)
-      Sharded.command(view, topic, command)
+      applied(effects, view, topic, command, elem(Sharded.command(view, topic, command), 1))
     end
   end
 
   def command_fun(effects) do
     fn view, topic, command ->
       answer = ask(effects, "command", command: Write.command(command))
-      {coming(answer["view"], view, topic, command), Given.answer(answer["reply"])}
+      reply = Given.answer(answer["reply"])
+
+      case answer["view"] do
+        {:variant, "keep", {}} -> {view, reply}
+        {:variant, "set", told} -> {Views.made(told), reply}
+        {:variant, "apply", {}} -> applied(effects, view, topic, command, reply)
+      end
     end
   end
 
-  defp coming({:variant, "keep", {}}, view, _topic, _command), do: view
-  defp coming({:variant, "set", told}, _view, _topic, _command), do: Views.made(told)
+  defp applied(effects, view, topic, command, reply) do
+    own = fn -> elem(Sharded.command(view, topic, command), 0) end
 
-  defp coming({:variant, "apply", {}}, view, topic, command) do
-    {view, _reply} = Sharded.command(view, topic, command)
-    view
+    fetch = fn ->
+      if told = ask(effects, "fetch", topic: Write.text(topic)),
+        do: Views.made(told),
+        else: own.()
+    end
+
+    if Checkout.applies?(),
+      do: Log.applied(view, topic, command, reply, fetch),
+      else: {own.(), reply}
   end
 
   def replicate_fun(effects), do: with_arity(replicate(effects), effects.replicate_arity)
@@ -923,7 +1041,7 @@ end
 defmodule Conform.Calls do
   @moduledoc "Each call of the protocol as the function of the broker that it stands for."
 
-  alias Conform.{Broker, Effects, Given, Sharded, Views, Write}
+  alias Conform.{Broker, Checkout, Effects, Given, Sharded, Views, Write}
 
   @ok Write.variant("ok")
 
@@ -960,8 +1078,12 @@ defmodule Conform.Calls do
     records = Given.records(args["records"])
 
     case Broker.produce(broker, args["topic"], records, Effects.replicate_fun(effects)) do
-      {broker, {:ok, placements}} -> {broker, Write.variant("ok", Write.placements(placements))}
-      {broker, {:error, reason}} -> {broker, Write.error(reason)}
+      {broker, {:ok, placements}} ->
+        {marked(broker, :mark_durable, [placements]),
+         Write.variant("ok", Write.placements(placements))}
+
+      {broker, {:error, reason}} ->
+        {broker, Write.error(reason)}
     end
   end
 
@@ -985,8 +1107,11 @@ defmodule Conform.Calls do
     end
   end
 
-  def call("adopt_offsets", broker, args, _),
-    do: {Broker.adopt_offsets(broker, args["range"], args["segment"], args["last"]), @ok}
+  def call("adopt_offsets", broker, args, _) do
+    %{"range" => range, "segment" => segment, "last" => last} = args
+    adopted = Broker.adopt_offsets(broker, range, segment, last)
+    {marked(adopted, :mark_durable, [%{range => {last, last}}]), @ok}
+  end
 
   def call("active_roll", broker, args, _) do
     case Broker.active_roll(broker, args["range"]) do
@@ -1042,7 +1167,7 @@ defmodule Conform.Calls do
   def call("read_consume", broker, args, effects) do
     %{"range" => range, "cursor" => cursor, "max" => max} = args
 
-    case Broker.read_consume(broker, range, Given.cursor(cursor), max, Effects.read_fun(effects)) do
+    case page(broker, range, Given.cursor(cursor), max, Effects.read_fun(effects)) do
       {:ok, records, cursor, skips} ->
         page = [
           records: Write.records(records),
@@ -1093,7 +1218,8 @@ defmodule Conform.Calls do
 
   def call("seed_range_state", broker, args, _) do
     %{"range" => range, "next_offset" => offset, "min_seq" => floor} = args
-    {Broker.seed_range_state(broker, range, offset, floor), @ok}
+    seeded = Broker.seed_range_state(broker, range, offset, floor)
+    {marked(seeded, :seed_durable, [range, offset]), @ok}
   end
 
   def call("seed_unrecovered_range", broker, args, _),
@@ -1145,6 +1271,22 @@ defmodule Conform.Calls do
   def call("domain_violations_over", broker, args, _) do
     flat = Sharded.merged_metadata(Views.made(args["view"]))
     {broker, counts(Broker.domain_violations(broker, flat))}
+  end
+
+  defp page(broker, range, cursor, max, read) do
+    if Checkout.horizon?() do
+      view = Checkout.called(Malachi.Broker, :consume_view, [broker, range])
+      Checkout.called(Malachi.Broker, :read_consume_view, [view, range, cursor, max, read])
+    else
+      Broker.read_consume(broker, range, cursor, max, read)
+    end
+  end
+
+  # The server raises the durable mark after an acknowledgement and after a recovery.
+  defp marked(broker, function, args) do
+    if Checkout.horizon?(),
+      do: Checkout.called(Malachi.Broker, function, [broker | args]),
+      else: broker
   end
 
   @doc "The whole state of a broker, less what the checkout cannot show."
@@ -1428,6 +1570,7 @@ defmodule Conform.Serve do
 
   def run(checkout) do
     wire = Wire.open()
+    if Checkout.applies?(), do: Conform.Log.install()
     {checkout, replicate_arity} = Conform.Probe.probed(checkout)
     Checkout.warn(checkout)
     Process.put(:tables, :ets.all())
@@ -1507,6 +1650,7 @@ defmodule Conform.Serve do
           placement: ~s("phash2"),
           opaque: Write.many(checkout.opaque, &Write.text/1),
           brokers: "64",
+          unseen: if(Checkout.applies?(), do: "[]", else: ~s(["fetch-topic"])),
           fork: "true",
           show: "true",
           load: Write.flag(checkout.patterns != nil)

@@ -9,13 +9,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from glob import escape
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from malachi_model.checker.conform.diagnosis import diagnosed
 from malachi_model.checker.conform.exhaustive import Exhaustive
 from malachi_model.checker.conform.known import Mistake, Mistakes, Weighed, key_of
 from malachi_model.checker.conform.messages import LEVELS
 from malachi_model.checker.conform.outcomes import OUTCOMES, Finding, Outcome, brief, sentence
+from malachi_model.checker.conform.probes import Probed
 from malachi_model.checker.conform.running import WALK, Failure
 from malachi_model.checker.conform.scenarios import (
     profiles_of,
@@ -26,7 +26,6 @@ from malachi_model.checker.exits import Exit, worst
 from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import counted
-from malachi_model.checker.world.findings import FINDINGS, finding_named
 from malachi_model.spec.clauses import sentence_of
 
 
@@ -243,10 +242,6 @@ def titled(weighed: Weighed, failure: Failure | None) -> str:
     return said if is_plain(weighed) else f"{said} ({weighed.complaint})"
 
 
-if TYPE_CHECKING:
-    from malachi_model.checker.world.findings import Finding as Hole
-
-
 @dataclass(frozen=True)
 class Summary:
     """All results of a run, weighed against the known failures."""
@@ -271,6 +266,10 @@ class Summary:
     """Why the adapter could not be started, at first or again."""
     unmatched: tuple[str, ...] = ()
     """The options that name no scenario, as `--only roll-typo`."""
+    repairs: tuple[str, ...] = ()
+    """The repairs that were asked for."""
+    probed: Probed | None = None
+    """What the probes found, if the run reports the holes."""
 
     @cached_property
     def mistakes(self) -> Mistakes:
@@ -329,15 +328,6 @@ class Summary:
     def calls(self) -> int:
         """Calls that were made, each scenario counted once."""
         return sum(each.result.calls for each in self.weighed)
-
-    @property
-    def holes(self) -> Mapping[str, bool]:
-        """The findings whose holes it met, by their names, and whether it has closed them."""
-        found: dict[str, bool] = {}
-        for each in self.weighed:
-            for name, is_closed in each.result.holes.items():
-                found[name] = is_closed and found.get(name, True)
-        return {each.name: found[each.name] for each in FINDINGS if each.name in found}
 
     @property
     def scopes(self) -> tuple[str, ...]:
@@ -423,24 +413,3 @@ def profile_lines(summary: Summary) -> Iterator[str]:
             found = counts[profile]
             said = ", ".join(f"{found[one]:,} {one}" for one in OUTCOMES if found[one])
             yield f"{profile:<8} {level:<4} {said}"
-
-
-def hole_lines(summary: Summary) -> Iterator[str]:
-    """What the documented protocol leaves open, and whether this broker does: no failure of its.
-
-    Findings that one rule closes stand in one line.
-    """
-    by_rule: dict[tuple[str, bool], list[Hole]] = {}
-    for name, is_closed in summary.holes.items():
-        finding = finding_named(name)
-        assert finding is not None, f"{name} is a finding"
-        assert finding.remedy is not None, f"{name} has a remedy"
-        by_rule.setdefault((finding.remedy.rule, is_closed), []).append(finding)
-    if not by_rule:
-        return
-    closed = sum(summary.holes.values())
-    yield f"holes of the documented protocol: {len(summary.holes) - closed} open, {closed} closed"
-    for (_, is_closed), findings in sorted(by_rule.items(), key=lambda each: each[0][1]):
-        names = ", ".join(each.name for each in findings)
-        said = "closed" if is_closed else f"open: {findings[0].seen_as}"
-        yield f"  {names} {findings[0].title}, {said}"

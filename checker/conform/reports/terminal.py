@@ -4,12 +4,12 @@ from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.conform.known import Weighed
 from malachi_model.checker.conform.outcomes import worded
+from malachi_model.checker.conform.reports.holes import demand_lines, hole_lines
 from malachi_model.checker.conform.reports.summary import (
     Rerun,
     Summary,
     causes_line,
     counted_line,
-    hole_lines,
     profile_lines,
 )
 from malachi_model.checker.conform.running import Result
@@ -49,7 +49,9 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
         yield f"left out, as topics are routed by another hash there: {number:,} ({names})"
     if summary.interruption:
         yield summary.interruption
-    yield from hole_lines(summary)
+    if summary.probed is not None:
+        yield from hole_lines(summary.probed)
+    yield from demand_lines(summary.repairs)
     yield from summary.gaps
     yield f"claim: {summary.claim}"
 

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from malachi_model.checker.conform import outcomes
 from malachi_model.checker.conform.steps import EPOCH
+from malachi_model.checker.conform.variants import NONE, Repairs
 from malachi_model.checker.conform.ways import (
     UNLEARNED,
     Ahead,
@@ -82,6 +83,9 @@ class Observed:
     """The ranges whose counters only plans may have raised."""
     brings_view: bool = False
     """Whether a log shows that another view came with the answer to a command."""
+    repairs: Repairs = NONE
+    authorities: Sequence[View] = ()
+    """The control plane before the call and after each command, where that is known."""
 
 
 class Mismatch(NamedTuple):
@@ -197,7 +201,7 @@ def judge_call(
     Where the check sees the whole state, the first way that fits is enough.
     """
     is_determined = len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query)
-    if is_determined and (found := as_documented(fronts[0], seen, check)):
+    if is_determined and not seen.repairs and (found := as_documented(fronts[0], seen, check)):
         return [found]
     fitting: list[Frontend] = []
     wrong: list[tuple[int, Mismatch]] = []
@@ -210,6 +214,8 @@ def judge_call(
             wrong.append((2, differs))
         elif way.front not in fitting:
             fitting.append(way.front)
+            if is_determined and seen.repairs:
+                break
     return fitting or max(wrong, key=lambda pair: pair[0])[1]
 
 
@@ -223,17 +229,24 @@ def allowance_of(op: str) -> str:
 
 def allowed_ways(front: Frontend, seen: Observed) -> Iterator[Way]:
     """Every way in which the call may go with the answers that it got."""
-    world = World(seen.mode, front.view, policies=seen.policies)
+    authority = seen.authorities[0] if seen.authorities else front.view
+    world = World(seen.mode, authority, policies=seen.policies, repairs=seen.repairs.of_plane)
     asked = Asked(OPERATIONS[seen.op], seen.args, tuple(script_of(seen)), EPOCH)
+    repairs = seen.repairs
     if seen.op not in READS.calls:
-        yield from ways(asked, Branch(front), world, lambda one, *rest: way_of(*one, *rest))
-        yield from other_ways(asked, front, world)
+        yield from ways(
+            asked, Branch(front), world, lambda one, *rest: way_of(*one, *rest), repairs
+        )
+        yield from other_ways(asked, front, world, repairs)
         if seen.op == UNLEARNED.name and seen.args["range"] in seen.planned & {*front.offsets}:
             yield way_of(*asked._replace(operation=UNLEARNED), front, world)
         return
     reads = [(one, got) for one, got in seen.effects if isinstance(one, ReadEffect)]
+    made = [one for one, _ in reads]
     for knows in (None, front):
-        yield from ways(asked, Branch(front), world, partial(reading_way, reads, knows))
+        yield from ways(
+            asked, Branch(front), world, partial(reading_way, reads, knows), repairs, made
+        )
     yield from (Way((), got, front) for _, got in reads if isinstance(got, Refusal))
 
 
@@ -243,7 +256,8 @@ def script_of(seen: Observed) -> Iterator[Fault]:
         answers = (got for effect, got in seen.effects if KINDS[type(effect)] == kind)
         for at, got in enumerate(answers):
             if isinstance(got, CommandAnswer):
-                yield Fault(kind, at, got.reply, view=got.view)
+                authority = seen.authorities[at + 1] if seen.authorities else None
+                yield Fault(kind, at, got.reply, view=got.view, authority=authority)
             else:
                 yield Fault(kind, at, got)
         yield Fault(kind, None, UNANSWERED)

@@ -40,7 +40,10 @@ defmodule Malachi.Repairs do
       committed_offsets: &elem(&1, 1)
     ]
 
-    Enum.reduce(owners, own, fn {part, owner}, mixed ->
+    mark = if topic in other.migrating, do: &MapSet.put/2, else: &MapSet.delete/2
+
+    Enum.reduce(owners, %{own | migrating: mark.(own.migrating, topic)}, fn {part, owner},
+                                                                            mixed ->
       of_topic? = fn {key, _} -> owner.(key) == topic end
       fetched = Map.filter(Map.fetch!(other, part), of_topic?)
       Map.update!(mixed, part, &Map.merge(Map.reject(&1, of_topic?), fetched))

@@ -105,8 +105,12 @@ defmodule Malachi.Broker.Streams do
   end
 
   @doc "Returns a page of a snapshot."
-  def read_consume_view(view, range, cursor, max, read),
-    do: Reading.read_consume(view.broker, range, cursor, max, read)
+  def read_consume_view(view, range, cursor, max, read) do
+    Reading.read_consume(view.broker, range, cursor, max, fn replica, {of, _} = id, from, most ->
+      left = if of == range, do: min(most, view.ends[range] - from), else: most
+      if left > 0, do: read.(replica, id, from, left), else: :eof
+    end)
+  end
 
   @doc "Returns a page of a snapshot, in which each record comes with a position."
   def read_consume_positioned(view, range, cursor, max, read) do

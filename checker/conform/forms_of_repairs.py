@@ -1,0 +1,263 @@
+"""Other forms in which a broker may implement a repair, beside that of `reference/repairs.py`.
+
+Each follows the repair's clause, and differs in the state that it leaves. Like a repair, each takes
+the function that it amends first.
+"""
+
+from collections.abc import Collection, Iterable
+from typing import Any
+
+from malachi_model.checker.protocol.calls import CALLS
+from malachi_model.checker.protocol.environment import World
+from malachi_model.checker.protocol.repairs import decided
+from malachi_model.checker.protocol.rules import Function
+from malachi_model.reference import producing, repairs, rolling, vnodes
+from malachi_model.reference.controlplane import active_segment, segments_of
+from malachi_model.reference.frontend import Frontend, keep_view
+from malachi_model.reference.refreshing import never_back
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.commands import Command, CommitOffset, SealSegment
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import (
+    CommandReply,
+    Eof,
+    Planned,
+    Produced,
+    ReadReply,
+    Refusal,
+    ReplicateReply,
+    Sealed,
+)
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import (
+    Broker,
+    ByteSize,
+    Count,
+    Dispatch,
+    Millis,
+    Offset,
+    RangeId,
+    Record,
+    SegmentId,
+    Sequence,
+    TopicName,
+)
+
+# Views
+
+
+def fetch_topic(_: object, newest: View, held: View, request: Command, reply: CommandReply) -> View:
+    """[REP-1] Return the view with the log's copy of the command's topic."""
+    return repairs.fetch_topic(newest, held, request, reply)
+
+
+def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: object) -> View:
+    """[REP-1] Return the view with all that the log of the command's vnode lists."""
+    topic = vnodes.topic_of(request)
+    vnode = None if topic is None else vnodes.route(held, topic)
+    if topic is None or vnode is None:
+        return held
+    return replace(held, vnodes=held.vnodes.set(vnode, metadata_of(newest, topic)))
+
+
+def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401
+    """[REP-1] Make a call, and keep the view of each reply, whatever the call answers."""
+    call, came = CALLS[op], list[tuple[View, Command]]()
+    at = len(call.arguments) + [kind for _, kind in call.reached].index("command")
+
+    def tell(held: View, request: Command) -> tuple[View, CommandReply]:
+        view, reply = given[at](held, request)
+        came.extend([(view, request)] if view is not held else [])
+        return view, reply
+
+    after, reply = call.sort(front, inner(front, *given[:at], tell, *given[at + 1 :]))
+    kept = front
+    for view, request in came:
+        kept = keep_view(kept, view, request)
+    return call.unsort(replace(after, view=kept.view, journal=kept.journal), reply)
+
+
+def maybe_older(held: View, read: View, world: World) -> list[TopicName]:
+    """Return the topics of which a view may have a newer copy than a read of the control plane."""
+    topics = sorted({*vnodes.merged(held).topics, *vnodes.merged(read).topics})
+    return [
+        each
+        for each in topics
+        if repairs.with_topic(read, held, each) is not read
+        and (world.mode == "memory" or repairs.with_topic(read, world.authority, each) != read)
+    ]
+
+
+def put_cache_keeping(
+    topics: Iterable[TopicName], put_cache: Function, front: Frontend, view: View, unread: object
+) -> object:
+    """[REP-2] Install a read, but keep the topics whose copies have a higher index."""
+    for topic in topics:
+        view = repairs.with_topic(view, front.view, topic)
+    return put_cache(front, view, unread)
+
+
+def replay_with(
+    names: Collection[str], _replay: object, front: Frontend, commands: Iterable[Command]
+) -> Frontend:
+    """[RFR-8] Replay commands with these repairs of the control plane."""
+    view = front.view
+    for command in commands:
+        raised = never_back(view, command) if isinstance(command, CommitOffset) else command
+        view = decided(names, vnodes.command, view, raised)[0]
+    return replace(front, view=view)
+
+
+# Produces: the reference prepares every range of the topic, and this form only those that it opens
+
+
+def plan_by_range(
+    plan: Function, front: Frontend, topic: TopicName, records: tuple[Record, ...], *funs: Function
+) -> tuple[Frontend, Planned | Refusal]:
+    """[REP-4, REP-5] Plan one range after the other, all or none."""
+    groups = producing.route(front, topic, records)
+    if isinstance(groups, Refusal):
+        return front, groups
+    after, whole = front, Planned((), ())
+    for range_id, batch in groups:
+        after, reply = _in_range(plan, after, range_id, (batch,), *funs)
+        if isinstance(reply, Refusal):
+            return front, reply
+        whole = Planned(whole.placements + reply.placements, whole.dispatches + reply.dispatches)
+    return after, whole
+
+
+def produce_by_range(
+    produce: Function,
+    front: Frontend,
+    topic: TopicName,
+    records: tuple[Record, ...],
+    *funs: Function,
+) -> tuple[Frontend, Produced | Refusal]:
+    """[REP-4, REP-5] Produce to one range after the other, up to the first that fails."""
+    groups = producing.route(front, topic, records)
+    if isinstance(groups, Refusal):
+        return front, groups
+    whole, sent = Produced(()), list[SegmentId]()
+
+    def replicate(dispatch: Dispatch) -> ReplicateReply:
+        sent.append(dispatch.segment_id)
+        answer: ReplicateReply = funs[0](dispatch)
+        return answer
+
+    for range_id, batch in groups:
+        sent.clear()
+        after, reply = _in_range(produce, front, range_id, (batch, replicate), *funs[1:])
+        if isinstance(reply, Sealed) and sent:
+            closed = (range_id, sent[0], reply.end_offset)
+            return repairs.note_refusal(rolling.forget_sealed, front, *closed), reply
+        if isinstance(reply, Refusal):
+            return front, reply
+        front, whole = after, Produced(whole.placements + reply.placements)
+    return front, whole
+
+
+def sending_the_true_view(
+    produce: Function,
+    front: Frontend,
+    *given: Any,  # noqa: ANN401 # of either produce
+) -> object:
+    """[REP-5] Produce, and let no command be applied to a view with a closed segment sealed."""
+    *before, command_fun, policy_fun = given
+    true = front.view
+
+    def tell(held: View, request: Command) -> tuple[View, CommandReply]:
+        nonlocal true
+        view, reply = command_fun(true, request)
+        is_silent = view is true and isinstance(reply, Refusal) and not reply.is_definite
+        true = view
+        return held if is_silent else view, reply
+
+    return produce(front, *before, tell if front.closed else command_fun, policy_fun)
+
+
+def passing_nothing(inner: Function, front: Frontend, *given: object) -> object:
+    """[REP-4] Produce without REP-5: remember no refusal."""
+    after, reply = inner(replace(front, closed=Map()), *given)
+    return replace(after, closed=front.closed), reply
+
+
+def _in_range(
+    produce: Function, front: Frontend, range_id: RangeId, given: tuple[Any, ...], *funs: Function
+) -> tuple[Frontend, Any]:
+    """Produce one group. Commands are sent with the true view, though the call sees another."""
+    command_fun, policy_fun = funs
+    kept = front
+
+    def tell(_seen: View, request: Command) -> tuple[View, CommandReply]:
+        nonlocal kept
+        view, reply = command_fun(front.view, request)
+        kept = keep_view(front, view, request)
+        return view, reply
+
+    after, reply = produce(
+        _before_opening(front, range_id), range_id.topic, *given, tell, policy_fun
+    )
+    return replace(after, view=kept.view, journal=kept.journal), reply
+
+
+def _before_opening(front: Frontend, range_id: RangeId) -> Frontend:
+    """Return a frontend that opens a range's next segment after the last sealed or closed one."""
+    head, closed = front.heads.get(range_id), front.closed.get(range_id)
+    if head is not None and not rolling.is_sealed(front, head.id):
+        return front
+    front = rolling.evict_head(front, range_id)
+    metadata = metadata_of(front.view, range_id.topic)
+    active = active_segment(metadata, range_id)
+    if active and closed and active[0] <= closed[0]:
+        seal = SealSegment(active[0], Count(0), ByteSize(0), Millis(0))
+        front = replace(front, view=vnodes.command(front.view, seal)[0])
+    elif active:
+        return front
+    ends = [(closed[0], False, closed[1])] if closed else []
+    for segment_id, segment in segments_of(metadata, range_id)[-1:]:
+        ends += [] if (edge := edge_of(segment)) is None else [(segment_id, True, edge)]
+    if not ends:
+        return front
+    last, _, end = max(ends)
+    front = rolling.raise_sequence(front, range_id, Sequence(last.seq + 1))
+    return replace(front, offsets=front.offsets.set(range_id, end))
+
+
+# Reads: Malachi's own horizon also moves with each seal, so a range of horizons is allowed
+
+
+def marks_follow_counters(op: str, inner: Function, front: Frontend, *given: object) -> object:
+    """Make a call, and lower each durable mark that is then above its counter."""
+    after, reply = CALLS[op].sort(front, inner(front, *given))
+    if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
+        marks = {e: min(mark, after.offsets.get(e, Offset(0))) for e, mark in after.durable.items()}
+        after = replace(after, durable=Map(marks))
+    return CALLS[op].unsort(after, reply)
+
+
+def lowest_horizon(front: Frontend, range_id: RangeId) -> int:
+    """Return the end of all that is sealed or was acknowledged through this frontend."""
+    listed = segments_of(metadata_of(front.view, range_id.topic), range_id)
+    mark = min(front.durable.get(range_id, 0), front.offsets.get(range_id, 0))
+    return max([mark, *(edge_of(each) or 0 for _, each in listed)])
+
+
+def read_to_own_horizon(
+    above: int,
+    read: Function,
+    front: Frontend,
+    range_id: RangeId,
+    *given: Any,  # noqa: ANN401
+) -> object:
+    """[REP-6] Read a range up to so many offsets above its lowest horizon."""
+    end = Offset(lowest_horizon(front, range_id) + above)
+
+    def below(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:
+        left = min(most, end - offset) if segment_id.range_id == range_id else most
+        found: ReadReply = given[-1](broker, segment_id, offset, left) if left > 0 else Eof()
+        return found
+
+    seen = replace(front, offsets=front.offsets.set(range_id, end))
+    return read(seen, range_id, *given[:-1], below)

@@ -1,0 +1,104 @@
+"""What a run says of each hole of the documented protocol, and of the repairs that it demanded."""
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
+from typing import Literal, NamedTuple
+
+from malachi_model.checker.conform.probes import Probe, Probed, Seen, probes
+from malachi_model.checker.conform.variants import OF_FRONTENDS
+from malachi_model.checker.protocol.repairs import OF_PLANE, REPAIRS, with_needs
+from malachi_model.checker.world.causes import CAUSES, Cause
+
+Status = Literal["open", "closed", "not visible"]
+OUTSIDE: Mapping[str, str] = {
+    "fence-primary": "the coordinator",
+    "enough-fences": "the coordinator",
+    "keep-latch": "the stores",
+    "orphan-sweep": "the stores",
+}
+"""Where the repairs lie that no call of a frontend shows."""
+OF_CALLERS: Mapping[str, str] = {
+    "expected-replicas": "the coordinator may name the old set itself",
+    "fixed-head": "the callers may never send that command",
+}
+"""Repairs whose absence in a frontend leaves no hole for certain, each with the reason."""
+UNKNOWN: Mapping[Seen | None, str] = {
+    "neither": "{probe} goes neither as documented nor as {repair} says",
+    "unsupported": "the adapter cannot play {probe}",
+    "unseen": "the adapter imitates the code that {repair} changes",
+    None: "the adapter broke down before {probe} was played",
+}
+
+
+class Verdict(NamedTuple):
+    """What the probes show of one hole."""
+
+    hole: str
+    status: Status
+    reason: str
+
+
+def verdicts(found: Probed) -> tuple[Verdict, ...]:
+    """Return a verdict for each hole, the most important hole first."""
+    return tuple(_verdict(cause, found) for cause in CAUSES)
+
+
+def _verdict(cause: Cause, found: Probed) -> Verdict:
+    """A hole is open if one of its repairs is absent, and closed if all were seen."""
+    lacking, unknown, had = [], [], []
+    for repair in with_needs(cause.repairs):
+        odd = [each for each in _probes_of(repair, cause) if found.of(each) != "repaired"]
+        if repair in OUTSIDE:
+            unknown.append(f"{repair} lies in {OUTSIDE[repair]}")
+        elif not odd:
+            had.append(repair)
+        elif all(found.of(each) != "documented" for each in odd):
+            said = UNKNOWN[found.of(odd[0])]
+            unknown.append(said.format(probe=odd[0].scenario.id, repair=repair))
+        elif repair in OF_CALLERS:
+            unknown.append(OF_CALLERS[repair])
+        else:
+            lacking.append(repair)
+    own = [each for each in had if each in cause.repairs]
+    has = f"it has {', '.join(own)}" if own else ""
+    is_elsewhere = bool(unknown) and not set(lacking) & set(cause.repairs)
+    if lacking and not is_elsewhere:
+        suffered = cause.seen_as.partition(". ")[0].removesuffix(".")
+        return Verdict(cause.name, "open", f"{suffered}. It lacks {', '.join(lacking)}")
+    if unknown:
+        return Verdict(cause.name, "not visible", "; ".join(filter(None, (has, *unknown))))
+    return Verdict(cause.name, "closed", has)
+
+
+def _probes_of(repair: str, cause: Cause) -> list[Probe]:
+    every = [each for each in probes() if each.repair == repair]
+    return [each for each in every if each.hole == cause.name] or every
+
+
+def hole_lines(found: Probed) -> Iterator[str]:
+    """Yield a line for each hole; a single line if no probe could be played."""
+    if not {"repaired", "documented", "neither"}.intersection(found.seen.values()):
+        yield "holes of the documented protocol: not visible, as the adapter can play no probe"
+        return
+    every = verdicts(found)
+    counts = Counter(each.status for each in every)
+    yield (
+        f"holes of the documented protocol: {counts['open']} open, {counts['closed']} closed,"
+        f" {counts['not visible']} not visible from here"
+    )
+    width = max(len(each.hole) for each in every)
+    yield from (f"  {each.hole:<{width}}  {each.status}: {each.reason}" for each in every)
+
+
+def demand_lines(asked: Collection[str]) -> Iterator[str]:
+    """Yield which of the repairs that were asked for are demanded, and which cannot be."""
+    if demanded := [each for each in REPAIRS if each in asked and each in OF_FRONTENDS]:
+        yield f"repairs demanded: {', '.join(demanded)}"
+    places: dict[str, list[str]] = {}
+    for name in REPAIRS:
+        if name in asked and name not in OF_FRONTENDS:
+            place = "the control plane" if name in OF_PLANE else OUTSIDE[name]
+            places.setdefault(place, []).append(name)
+    if places:
+        said = "; ".join(f"{', '.join(names)} in {place}" for place, names in places.items())
+        yield f"not demanded, as they lie outside a frontend: {said}"

@@ -1,0 +1,217 @@
+"""The calls of a broker that has repairs, and the variants of a call that it may then make.
+
+A repair is wrapped around a call, so it combines with a freedom, a remedy or a seeded defect.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cache, partial
+from itertools import combinations, islice, product
+from typing import Any, NamedTuple, cast
+
+from malachi_model.checker.conform import forms_of_repairs as forms
+from malachi_model.checker.protocol.calls import CALLS, Answered, Arguments, Effects, Passing
+from malachi_model.checker.protocol.environment import ReadEffect, World
+from malachi_model.checker.protocol.operations import ALIKE, Operation
+from malachi_model.checker.protocol.repairs import (
+    OF_PLANE,
+    PRODUCES,
+    READS,
+    REPAIRS,
+    Repair,
+)
+from malachi_model.checker.protocol.rules import Function
+from malachi_model.checker.protocol.values import as_view, on_the_wire
+from malachi_model.reference import repairs as reference
+from malachi_model.reference import vnodes
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.replies import Ok
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import TopicName
+
+FETCH, HORIZON, STEADY = "fetch-topic", "read-horizon", "steady-horizon"
+AT_EDGE, PAST_CLOSED = "open-at-edge", "pass-closed"
+OF_FRONTENDS = frozenset(name for name, each in REPAIRS.items() if CALLS.keys() & each.changes)
+"""The repairs that change a call of a frontend."""
+MOST = 64
+"""The most horizons that are tried for a read, and sets of topics for a refresh."""
+
+
+@dataclass(frozen=True, slots=True)
+class Repairs:
+    """The repairs with which a broker is judged."""
+
+    allowed: frozenset[str] = frozenset()
+    """Those that it was seen to have. A call may follow each of them or not."""
+    demanded: frozenset[str] = frozenset()
+    """Those that every call has to follow."""
+
+    def __bool__(self) -> bool:
+        """Return whether there is any."""
+        return bool(self.allowed or self.demanded)
+
+    @property
+    def every(self) -> frozenset[str]:
+        """All of them."""
+        return self.allowed | self.demanded
+
+    @property
+    def optional(self) -> frozenset[str]:
+        """Those that a call may follow or not."""
+        return self.allowed - self.demanded
+
+    @property
+    def of_plane(self) -> frozenset[str]:
+        """Those with which commands are applied."""
+        return self.every & OF_PLANE
+
+    def waiving(self, names: Collection[str]) -> "Repairs":
+        """Return the same repairs, of which some are no longer demanded."""
+        return Repairs(self.every, self.demanded.difference(names))
+
+
+NONE = Repairs()
+
+
+def blamed(repairs: Repairs, op: str, passes: Callable[[Repairs], bool]) -> Repair | None:
+    """Return the demanded repair that a failed call lacks, if it passes without that demand."""
+    names = [each for each in REPAIRS if each in repairs.demanded and _changes(each, op)]
+    if not names or not passes(repairs.waiving(names)):
+        return None
+    alone = (each for each in names if not passes(repairs.waiving({*names} - {each})))
+    return REPAIRS[next(alone, names[0])]
+
+
+def _changes(name: str, op: str) -> bool:
+    """Return whether a repair changes a call."""
+    is_sent = name == FETCH and "command" in CALLS[op].effects
+    return is_sent or ALIKE.get(op, op) in REPAIRS[name].changes
+
+
+class Variant(NamedTuple):
+    """One way in which a broker with repairs makes a call."""
+
+    changes: tuple[Function, ...] = ()
+    """What is wrapped around the call, innermost first."""
+    bring: Function | None = None
+    """What the view becomes after a command, where the broker fetches it."""
+
+
+def variants(
+    op: str,
+    repairs: Repairs,
+    front: Frontend,
+    args: Arguments,
+    world: World,
+    reads: Iterable[ReadEffect] = (),
+) -> Iterator[Variant]:
+    """Yield the variants of a call, that with all repairs first. `reads` are those that it made."""
+    has_topics = (
+        len({*vnodes.merged(front.view).topics, *vnodes.merged(world.authority).topics}) > 1
+    )
+    yield from (
+        each for each in _variants(op, repairs) if has_topics or each.bring is not forms.fetch_vnode
+    )
+    if op == "put_cache" and "no-replay" in repairs.every:
+        older = forms.maybe_older(front.view, as_view(args["view"]), world)
+        subsets = (some for n in range(len(older)) for some in combinations(older, len(older) - n))
+        yield from (_keeping(repairs, some) for some in islice(subsets, MOST))
+    if op in READS and HORIZON in repairs.optional:
+        low, own = forms.lowest_horizon(front, args["range"]), args["range"]
+        high = max(front.offsets.get(own, 0), reference.horizon(front, own))
+        asked = (each.offset + each.max for each in reads if each.segment.range_id == own)
+        ends = {*range(low, min(high + 1, low + MOST)), *(each for each in asked if each > low)}
+        yield from (_with_horizon(op, repairs, end - low) for end in sorted(ends))
+
+
+@cache
+def _variants(op: str, repairs: Repairs) -> tuple[Variant, ...]:
+    """Return the variants with all repairs, with all but one, and with only the demanded ones."""
+    optional = [each for each in REPAIRS if each in repairs.optional and _changes(each, op)]
+    if op not in {*READS, "seed_unrecovered_range"} and HORIZON in optional:
+        optional.remove(HORIZON)  # there it only keeps its marks
+    last: tuple[Function, ...] = ()
+    if HORIZON in repairs.optional and STEADY not in repairs.every and not CALLS[op].is_query:
+        last = (partial(forms.marks_follow_counters, ALIKE.get(op, op)),)
+    found = [
+        each._replace(changes=each.changes + last)
+        for left_out in dict.fromkeys([(), *((each,) for each in optional), tuple(optional)])
+        for each in islice(_forms(op, repairs, left_out), 1 if left_out else None)
+    ]
+    return tuple(found)
+
+
+def _forms(op: str, repairs: Repairs, left_out: Collection[str]) -> Iterator[Variant]:
+    """Yield a call with some repairs as the reference has them, and then in their other forms."""
+    names = repairs.every.difference(left_out)
+    is_fetched = FETCH in names and _changes(FETCH, op)
+    bring = forms.fetch_topic if is_fetched else None
+    yield Variant(changes_of(op, names), bring)
+    inner = [changes_of(op, names - {FETCH})]
+    if op in PRODUCES and AT_EDGE in names:
+        by_range = forms.produce_by_range if op == "produce" else forms.plan_by_range
+        own = (by_range,) if PAST_CLOSED in names else (by_range, forms.passing_nothing)
+        inner.append(own + changes_of(op, names - {FETCH, AT_EDGE, PAST_CLOSED}))
+    if not is_fetched:
+        yield from map(Variant, inner[1:])
+        return
+    yield Variant(changes_of(op, names), forms.fetch_vnode)
+    outer: list[tuple[Function, ...]] = [(partial(forms.keep_every_view, ALIKE.get(op, op)),)]
+    # A broker whose command function alone was repaired drops the view of a call that fails.
+    outer += [()] if FETCH in repairs.optional else []
+    for changes, keeping, fetch in product(inner, outer, (forms.fetch_topic, forms.fetch_vnode)):
+        yield Variant(changes + keeping, fetch)
+
+
+@cache
+def _with_horizon(op: str, repairs: Repairs, above: int) -> Variant:
+    other = partial(forms.read_to_own_horizon, above)
+    changes = changes_of(op, repairs.every)
+    return Variant(tuple(other if e is reference.read_to_the_horizon else e for e in changes))
+
+
+@cache
+def _keeping(repairs: Repairs, topics: tuple[TopicName, ...]) -> Variant:
+    changes = changes_of("put_cache", repairs.every)
+    return Variant((*changes, partial(forms.put_cache_keeping, topics)))
+
+
+def changes_of(op: str, names: Collection[str]) -> tuple[Function, ...]:
+    """Return what some repairs wrap around a call, innermost first."""
+    found = (each.changes.get(ALIKE.get(op, op)) for each in REPAIRS.values() if each.name in names)
+    changes = tuple(cast("Function", each) for each in found if each is not None)
+    if op == "replay_journal" and (of_plane := OF_PLANE.intersection(names)):
+        return (partial(forms.replay_with, of_plane), *changes)
+    if op in PRODUCES and PAST_CLOSED in names:
+        return (*changes, forms.sending_the_true_view)
+    return changes
+
+
+def wrapped(operation: Operation, changes: tuple[Function, ...]) -> Operation:
+    """Return a call with changes wrapped around it. Each takes the inner function first."""
+    if not changes:
+        return operation
+    call = CALLS[ALIKE.get(operation.name, operation.name)]
+    names, kinds = tuple(call.arguments), [kind for _, kind in call.reached]
+
+    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        def inner(seen: Frontend, *given: Any) -> object:  # noqa: ANN401 # of any call
+            passed = Passing(effects, **dict(zip(kinds, given[len(names) :], strict=True)))
+            return call.unsort(*operation.run(seen, dict(zip(names, given, strict=False)), passed))
+
+        function: Function = inner
+        for change in changes:
+            function = partial(change, function)
+        given = [as_view(args[name]) if name == "view" else args[name] for name in names]
+        found = function(front, *given, *(getattr(effects, kind) for kind in kinds))
+        after, reply = call.sort(front, found)
+        return after, Ok() if operation.name in ALIKE else on_the_wire(reply)
+
+    return replace(operation, run=run)
+
+
+def with_repairs(
+    operations: Mapping[str, Operation], names: Collection[str]
+) -> Mapping[str, Operation]:
+    """Return the calls of a broker that has these repairs."""
+    return {op: wrapped(each, changes_of(op, names)) for op, each in operations.items()}
