@@ -375,7 +375,7 @@ class Range:
         first, runs = self.seeds
         asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
         with ExitStack() as stack, rarely_collecting():
-            members = list(members_of(asked, Adapter(), Limits(), [], stack))
+            members = list(members_of(asked.names, (), asked.repairs))
             campaign = Campaign(members, self.shape)
             play_here(asked, campaign, (), lambda said: show(f"from seed {first}: {said}"))
         return replace(campaign, members=())
