@@ -48,8 +48,8 @@ def test_the_overview_tells_the_foremost_causes_in_full_and_names_every_finding(
         each.name for each in HOLES[:FOREMOST]
     }
     assert all(cause.closed_by in short for cause in HOLES[:FOREMOST])
-    assert all(whole.count(cause.closed_by) == 1 for cause in CAUSES)
-    assert {each.name for each in FINDINGS} <= {word.strip(",)") for word in short.split()}
+    assert all(whole.count(cause.way) == 1 and cause.closed_by in whole for cause in CAUSES)
+    assert {each.name for each in FINDINGS} <= {word.strip("(,)") for word in short.split()}
     assert "a language model's judgement" in short
 
 
