@@ -89,6 +89,15 @@ defmodule Malachi.Holes do
     end
   end
 
+  @doc "Appends a record. If that fails, it tries once more after the timers have run."
+  def produce_with_retry(cluster, node, value, options \\ []) do
+    with {:error, _} <- produce(cluster, node, value, options) do
+      seal_fenced_heads(cluster, node)
+      settle(cluster)
+      produce(cluster, node, value, options)
+    end
+  end
+
   # A node takes an append only if it leads the head by its own view. Otherwise it redirects.
   defp find_leader(_cluster, _node, _records, 0), do: {:error, :not_primary}
 

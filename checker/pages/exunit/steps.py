@@ -66,9 +66,10 @@ def lines_of(run: Run, hole: str) -> Iterator[str]:
     marked = min((at for at, name in openings if name == hole), default=first)
     for at, moment in enumerate(run.moments[:-1]):
         lines = list(_calls(run, at))
-        # Once a hole is open, a fix may refuse a produce that succeeds today.
-        if at < first and any(isinstance(each, facts.Acknowledged) for each in moment.facts):
-            lines = [f":ok = {each}" for each in lines]
+        if any(isinstance(each, facts.Acknowledged) for each in moment.facts):
+            # Once a hole is open, a fix may refuse the first try of a produce that succeeds today.
+            function = "produce" if at < first else "produce_with_retry"
+            lines = [f":ok = {function}{each.removeprefix('produce')}" for each in lines]
         yield from ("", "# The hole opens here.", *lines) if at == marked and lines else lines
     yield from _promise(run, list(_calls(run, len(run.moments) - 1)))
 
