@@ -143,6 +143,26 @@ def install_keeping_newer(
     return install(front, replace(read, view=view))
 
 
+def journal_each_success(
+    place: int, call: Callable[..., tuple[Frontend, Reply]], front: Frontend, *given: object
+) -> tuple[Frontend, Reply]:
+    """[REP-2] Make a call, and journal also a command that brought the view that was held.
+
+    Such a command has undone another frontend's, which a read under way may still show.
+    """
+    undoing: list[Command] = []
+
+    def tell(held: View, request: Command) -> tuple[View, CommandReply]:
+        view, reply = cast("CommandFun", given[place])(held, request)
+        undoing.extend([request] if reply == Ok() and view == held else [])
+        return view, reply
+
+    after, reply = call(front, *given[:place], tell, *given[place + 1 :])
+    if undoing and after.journal is not None:
+        after = replace(after, journal=(*after.journal, *undoing))
+    return after, reply
+
+
 def replay_nothing(front: Frontend, _commands: Iterable[Command]) -> Frontend:
     """[REP-2] Replay no command. The journal only tells which topics are newer than the read."""
     return front

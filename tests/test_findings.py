@@ -15,6 +15,7 @@ from malachi_model.checker.search.model import Goal
 from malachi_model.checker.world.assumptions import assumption_named
 from malachi_model.checker.world.behaviours.model import model_of as shared_world
 from malachi_model.checker.world.behaviours.worlds import world_named
+from malachi_model.checker.world.causes import cause_of
 from malachi_model.checker.world.findings import (
     FINDINGS,
     Fallen,
@@ -39,12 +40,13 @@ LARGE = 45_000
 
 
 def remedy_of(finding: Finding) -> Remedy:
-    """The remedy, which every finding has."""
+    """The remedy of a finding that has one."""
     assert finding.remedy is not None
     return finding.remedy
 
 
-SMALL = [each for each in FINDINGS if remedy_of(each).states < LARGE]
+REMEDIED = [each for each in FINDINGS if each.remedy is not None]
+SMALL = [each for each in REMEDIED if remedy_of(each).states < LARGE]
 
 
 @pytest.mark.parametrize("finding", SMALL, ids=lambda finding: finding.name)
@@ -67,7 +69,7 @@ def test_each_step_of_a_finding_rests_on_clauses_or_on_what_is_assumed(finding: 
     assert finding.seen_as
 
 
-@pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
+@pytest.mark.parametrize("finding", REMEDIED, ids=lambda finding: finding.name)
 def test_a_remedy_is_tried_in_scopes_that_there_are(finding: Finding) -> None:
     remedy = remedy_of(finding)
     fallen = {each.scope or finding.scope for each in (*remedy.gives_up, *remedy.leaves)}
@@ -75,6 +77,10 @@ def test_a_remedy_is_tried_in_scopes_that_there_are(finding: Finding) -> None:
     assert all(scope_named(scope) is not None for scope in remedy.elsewhere)
     assert fallen <= {finding.scope, *remedy.elsewhere}
     assert all(each.reason for each in (*remedy.gives_up, *remedy.leaves))
+
+
+def test_every_finding_has_a_remedy_or_belongs_to_a_hole_with_repairs() -> None:
+    assert all(each.remedy or cause_of(each.name).repairs for each in FINDINGS)
 
 
 def small(name: str) -> Finding:
@@ -169,7 +175,7 @@ def test_a_place_names_findings_assumptions_and_worlds_that_are_searched_whole(
 def test_every_finding_belongs_to_a_place_or_to_none_that_was_named_before() -> None:
     placed = {name for place in PLACES for name in place.findings}
 
-    others = {finding.name for finding in FINDINGS} - placed
+    others = {finding.name for finding in REMEDIED} - placed
 
     assert others == {"F2", "F4", "F12", "F24", "F25", "F28", "F36", "F39", "F41", "F42"} | {
         "F50",

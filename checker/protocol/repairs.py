@@ -47,8 +47,9 @@ def instead(function: Function) -> Function:
     return change
 
 
-def _keeping(place: int) -> Function:
-    return wraps(repairs.keep_what_came)(partial(repairs.keep_what_came, place))
+def _at(place: int, function: Function) -> Function:
+    """Return a repair of a call whose `command_fun` is at a place."""
+    return wraps(function)(partial(function, place))
 
 
 def _install(install: Function, front: Frontend, read: View | PendingRead, *tell: object) -> object:
@@ -65,13 +66,20 @@ REPAIRS: Mapping[str, Repair] = {
             "REP-1",
             {
                 "bring": instead(repairs.fetch_topic),
-                **{name: _keeping(place) for name, place in COMMAND_FUNS.items()},
+                **{
+                    name: _at(place, repairs.keep_what_came) for name, place in COMMAND_FUNS.items()
+                },
             },
         ),
         Repair(
             "no-replay",
             "REP-2",
-            {"install": _install, "replay_journal": instead(repairs.replay_nothing)},
+            {
+                "install": _install,
+                "replay_journal": instead(repairs.replay_nothing),
+                "bind_topic_policy": _at(2, repairs.journal_each_success),
+                "apply_heal_reply": _at(1, repairs.journal_each_success),
+            },
             needs=("fetch-topic",),
         ),
         Repair("keep-topics", "REP-3", {"put_cache": repairs.put_cache_by_topic}),

@@ -23,7 +23,7 @@ from malachi_model.spec.vocabulary import (
 
 Lines = Iterator[str]
 LETTERS = ("abcde", "ijklm", "rstuv")
-"""The names of the records that each frontend produces. Starts use p and q, the audit w to z."""
+"""The names of the records that each frontend produces. Starts use n to q, the audit w to z."""
 
 
 class Used(NamedTuple):
@@ -162,9 +162,10 @@ class Situation:
 
     def commit(self) -> Lines:
         """Commit the next position of a group, bind a policy, or ask for both."""
-        for each, _ in self._active[:1]:
+        for each, _ in self._active:
             at = f"r{each.seq} at 0.{self.used.commits + 1}"
             yield from self._at_each(f"F commits {at} for {GROUPS[0]}")
+        if self._active:
             is_bound = self.listed.topics[TOPIC].policy is not None
             yield from self._at_each(f"F binds t to {'nothing' if is_bound else 'anywhere'}")
         yield from self._at_each("F is asked")
@@ -192,6 +193,7 @@ class Situation:
                 yield from self._at_each(f"F hears that the brokers are {' '.join(brokers)}")
             yield from ("things settle", f"{first} looks for orphaned fences", "things settle")
 
+        yield from self._at_each("F is asked") if self.listed.committed else ()
         yield from [f"{first} creates t"] if TOPIC not in self.listed.topics else ()
         if self.down:  # after a failover, writes go on without the broker
             yield f"{first} fails over"

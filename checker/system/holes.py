@@ -127,6 +127,13 @@ def replay_invents(it: Installed, cluster: "Cluster") -> bool:
     )
 
 
+@opens("stale-replay", "no-replay")
+def command_is_not_journaled(it: Replied, cluster: "Cluster") -> bool:
+    """While a read is under way, a new binding leaves the caller's view as it was."""
+    is_silent = isinstance(it.command, commands.BindTopicPolicy) and it.came == it.held
+    return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes
+
+
 @opens("older-read", "no-replay")
 def read_takes_back(it: Installed, cluster: "Cluster") -> bool:
     """A refresh replaces a topic that a reply had brought up to the log by an older one."""

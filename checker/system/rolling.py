@@ -91,23 +91,23 @@ def reshape(cluster: Cluster, *names: str | None) -> None:
 
     Today's callers do all of that in one callback.
     """
-    next_parent(cluster, tuple(range_named(each) for each in names if each), ())
+    next_parent(cluster, tuple(range_named(each) for each in names if each), (), False)
 
 
 @message
-def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds) -> None:
+def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited: bool) -> None:
     """Fence the next head, or send the command when none is left."""
     if cluster.rules.is_due(parents, ready):
         names = " and ".join(f"r{each.seq}" for each in parents)
         cluster.detail(f"{cluster.name} asks to retire {names}")
         cluster.front, reply = cluster.rules.reshape(cluster.front, parents, cluster.tell)
         # Between the steps of a split, a producer may open the next head.
-        cluster.respond(reply, is_excused=not cluster.is_whole)
+        cluster.respond(reply, is_excused=has_waited and not cluster.is_whole)
         return
     ready = parents[: len(ready) + 1]
     roll = cluster.rules.active_roll(cluster.front, ready[-1])
     if roll is None:
-        next_parent(cluster, parents, ready)
+        next_parent(cluster, parents, ready, has_waited)
     elif not (closed := _fence(cluster, OPERATOR, roll)):
         cluster.respond(TIMEOUT, what="the reshape")
     elif cluster.setup.is_today:
@@ -128,9 +128,9 @@ def parent_is_closed(
     if isinstance(reply, Refusal):
         cluster.respond(reply, is_excused=not cluster.is_whole, what="the reshape")
     elif cluster.setup.is_today:
-        next_parent(cluster, parents, ready)
+        next_parent(cluster, parents, ready, True)
     else:
-        cluster.then(next_parent, parents, ready)
+        cluster.then(next_parent, parents, ready, True)
 
 
 @act("time passes")
