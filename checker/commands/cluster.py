@@ -374,7 +374,7 @@ class Range:
         """Play the seeds, and return their campaign without its members."""
         first, runs = self.seeds
         asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
-        with ExitStack() as stack, rarely_collecting():
+        with rarely_collecting():
             members = list(members_of(asked.names, (), asked.repairs))
             campaign = Campaign(members, self.shape)
             play_here(asked, campaign, (), lambda said: show(f"from seed {first}: {said}"))
