@@ -1,4 +1,4 @@
-"""`python -m checker` is `malachi-model`."""
+"""Entry point for `python -m checker`, which runs the `malachi-model` command."""
 
 from malachi_model.checker.commands.entry import main
 

@@ -8,14 +8,14 @@ ROOT = Path("/")
 
 
 def memory_limits(root: Path = ROOT) -> Iterator[int]:
-    """Return the bytes that each group of this process may hold."""
+    """Yield the memory limit, in bytes, of each control group of this process."""
     for group in _groups("memory", root):
         for name in ("memory.max", "memory.limit_in_bytes"):
             yield from _numbers(group / name)
 
 
 def cpu_quotas(root: Path = ROOT) -> Iterator[float]:
-    """Return how many cores each group of this process may keep busy."""
+    """Yield the CPU quota, in cores, of each control group of this process."""
     for group in _groups("cpu", root):
         for names in (("cpu.max",), ("cpu.cfs_quota_us", "cpu.cfs_period_us")):
             match [number for name in names for number in _numbers(group / name)]:
@@ -26,7 +26,7 @@ def cpu_quotas(root: Path = ROOT) -> Iterator[float]:
 
 
 def _groups(controller: str, root: Path) -> Iterator[Path]:
-    """Return the folders of this process's groups, and of the groups around them."""
+    """Yield the folders of this process's control groups and of their ancestors."""
     with suppress(OSError, ValueError):
         for line in (root / "proc/self/cgroup").read_text("utf-8").splitlines():
             _number, controllers, path = line.split(":", 2)
@@ -38,7 +38,7 @@ def _groups(controller: str, root: Path) -> Iterator[Path]:
 
 
 def _numbers(file: Path) -> list[int]:
-    """Return the integers in a file; none where it is missing or says `max`."""
+    """Return the integers in a file, or an empty list if it is missing or contains `max`."""
     try:
         return [int(word) for word in file.read_text("ascii").split()]
     except (OSError, ValueError):

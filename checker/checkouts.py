@@ -1,28 +1,28 @@
-"""Which copy of the sources runs, and which one the user stands in."""
+"""Finds the copy of the sources that is running, and the checkout that the user is in."""
 
 from contextlib import suppress
 from pathlib import Path
 
 FOLDERS = ("spec", "reference", "checker")
 MODELLED = ("spec", "reference", "checker/world")
-"""The folders that models are made of."""
+"""The source folders that define the models."""
 INSTALLED = Path(__file__).resolve().parents[1]
 
 
 def is_version(folder: Path) -> bool:
-    """Whether a folder is a checkout, or the installed package."""
+    """Return whether a folder is a checkout, or the installed package."""
     with suppress(OSError):
         return all((folder / each / "__init__.py").is_file() for each in FOLDERS)
     return False
 
 
 def working_copy() -> Path:
-    """The checkout that the current folder is in; else what is installed."""
+    """Return the checkout that contains the current folder, or else the installed package."""
     return next(filter(is_version, (Path.cwd(), *Path.cwd().parents)), INSTALLED)
 
 
 def unused_edit() -> Path | None:
-    """A file of the working copy's models that differs from the one that runs, if there is any."""
+    """Return a model source file of the checkout that differs from the running copy, or None."""
     with suppress(OSError):
         root = working_copy()
         patterns = [f"{each}/**/*.{end}" for each in MODELLED for end in ("py", "toml")]
@@ -34,7 +34,7 @@ def unused_edit() -> Path | None:
 
 
 def in_model(file: str) -> str | None:
-    """The path of a file within the sources that run, if models are made of it."""
+    """Return a file's path relative to the running sources, or None if it defines no model."""
     path = Path(file).resolve()
     is_modelled = any(path.is_relative_to(INSTALLED / each) for each in MODELLED)
     return path.relative_to(INSTALLED).as_posix() if is_modelled else None

@@ -1,4 +1,4 @@
-"""What differs between two values, path by path."""
+"""Compares two nested values and lists the paths at which they differ."""
 
 from collections.abc import Callable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Absent:
-    """Stands for a value that one side does not have."""
+    """A placeholder for a value that is missing on one side of a comparison."""
 
     def __repr__(self) -> str:
         return "nothing"
@@ -20,34 +20,34 @@ class Difference(NamedTuple):
     """One place where two values differ."""
 
     path: str
-    """As in Python: `offsets[t.0]`, `heads[2].end`."""
+    """The path to the differing member, in Python syntax: `offsets[t.0]`, `heads[2].end`."""
     before: object
     after: object
 
 
 class Content(NamedTuple):
-    """What a value consists of."""
+    """The members of a compound value, and how to print the value."""
 
     members: dict[str, object]
-    """By the last part of the path: `.end`, `[2]`."""
+    """The members, keyed by the last part of their path: `.end`, `[2]`."""
     opening: str
-    """How it is shown: `(` and `)` for a tuple, `Segment(` and `)` for a class."""
+    """The string printed before the members: `(` for a tuple, `Segment(` for a class."""
     closing: str
     has_names: bool
-    """Whether its members are shown with their names."""
+    """Whether the members are printed with their names."""
 
 
 def differences(before: object, after: object, path: str = "") -> tuple[Difference, ...]:
-    """Answer the smallest places in which two values differ, in a stable order.
+    """Return the innermost paths at which two values differ, in a stable order.
 
-    Looks into dataclasses, named tuples, tuples, lists, mappings and sets. Values of one kind
-    that compare equal do not differ; values of two kinds differ as a whole.
+    Recurses into dataclasses, named tuples, tuples, lists, mappings and sets. Equal values of the
+    same kind do not differ; values of different kinds differ as a whole.
     """
     return tuple(_walk(before, after, path))
 
 
 def changes(before: Mapping[str, object], after: Mapping[str, object]) -> tuple[str, ...]:
-    """What changed between two states, a line for each place."""
+    """Return one line `path: old -> new` for each difference between two states."""
     return tuple(
         f"{each.path}: {shown(each.before)} -> {shown(each.after)}"
         for name in before
@@ -56,7 +56,7 @@ def changes(before: Mapping[str, object], after: Mapping[str, object]) -> tuple[
 
 
 def single(value: object) -> str:
-    """Answer the text of a value that has no members."""
+    """Format a value that has no members, such as a number or a function."""
     if callable(value):
         # A function's own text names where it lies in memory, which no two processes share.
         return str(getattr(value, "__qualname__", type(value).__qualname__))
@@ -64,9 +64,9 @@ def single(value: object) -> str:
 
 
 def shown(value: object, leaf: Callable[[object], str] = single) -> str:
-    """Answer a value as a short text that is the same in every process.
+    """Format a value as a short string that is the same in every process.
 
-    `leaf` writes what has no members.
+    `leaf` formats the values that have no members.
     """
     content = content_of(value)
     if content is None:
@@ -82,7 +82,7 @@ def shown(value: object, leaf: Callable[[object], str] = single) -> str:
 
 
 def content_of(value: object) -> Content | None:
-    """Answer what a value consists of; None where it is one thing."""
+    """Return the members of a compound value, or None for a scalar."""
     if is_dataclass(value) and not isinstance(value, type):
         named = {f".{each.name}": getattr(value, each.name) for each in fields(value)}
         return Content(named, f"{type(value).__name__}(", ")", has_names=True)

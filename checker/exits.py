@@ -1,4 +1,4 @@
-"""How a command ends: exit codes, and errors as one line that says what to do."""
+"""Exit codes, and one-line error messages that tell the user what to do."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -18,22 +18,22 @@ from malachi_model.checker.wording import MistakeError, unknown
 
 
 class Exit(IntEnum):
-    """What a command's exit code says."""
+    """The exit codes of the commands."""
 
     OK = 0
     """All is as expected, and at least one thing ran."""
     BROKEN = 1
-    """A law is broken, an implementation departs, a size moved, a defect survives."""
+    """A check failed: a broken invariant, a mismatch, a changed size or an uncaught defect."""
     USAGE = 2
     """The arguments, a file or the environment cannot be used."""
     UNDETERMINED = 3
-    """It could not be decided."""
+    """The check could not reach a verdict."""
     UNFINISHED = 4
     """A budget was used up, or the run was interrupted."""
     NOTHING = 5
-    """Nothing was selected."""
+    """The selection was empty, so nothing ran."""
     INTERNAL = 70
-    """The checker contradicts itself."""
+    """An internal error: the checker contradicts itself."""
 
 
 SEVEREST_FIRST = (
@@ -47,35 +47,35 @@ SEVEREST_FIRST = (
 
 
 def worst(exits: Iterable[Exit]) -> Exit:
-    """The one that counts when several apply."""
+    """Return the most severe of several exit codes, or OK if there are none."""
     found = set(exits)
     return next((each for each in SEVEREST_FIRST if each in found), Exit.OK)
 
 
 class CommandError(Exception):
-    """Something that the user can put right: one line says what, where and what to do."""
+    """An error that the user can fix. Its one-line message says what, where and what to do."""
 
     def __init__(self, message: str, code: Exit = Exit.USAGE, details: Iterable[str] = ()) -> None:
         super().__init__(message)
         self.code = code
         self.details = tuple(details)
-        """Lines that somebody else wrote, such as the end of a program's error output."""
+        """Extra lines from another source, such as the end of a program's error output."""
 
 
 def unknown_name(kind: str, name: str, known: Iterable[str], listing: str) -> CommandError:
-    """An error for a name that nobody knows, with the nearest ones that are known."""
+    """Return the error for an unknown name, with the closest known names as suggestions."""
     return CommandError(unknown(kind, name, known, listing))
 
 
 PROGRAM = "malachi-model"
 OWN = ("bench", "malachi_model", "tests")
-"""The packages of this project: one that lacks a module is faulty, and not incomplete."""
+"""This project's packages. A module missing from them is a bug, not a missing dependency."""
 NO_NUMBER = re.compile(r"is not a valid integer(?: range)?$")
-"""How click says it."""
+"""Matches click's error message for an argument that is not an integer."""
 
 
 def explained(error: BaseException) -> tuple[str, Exit]:
-    """What went wrong in one line, and the exit code for it."""
+    """Return a one-line message for an exception, and the matching exit code."""
     match error:
         case click.ClickException():
             return usage_line(error), Exit.USAGE
@@ -93,7 +93,10 @@ def explained(error: BaseException) -> tuple[str, Exit]:
 
 
 def mistake_in_model(error: BaseException) -> str | None:
-    """The line at which a model does not import, or at which one of its rules or laws raises."""
+    """Return a message that locates an error in the model's source, or None if it is elsewhere.
+
+    This covers a model that fails to import, and a rule or an invariant that raises.
+    """
     from traceback import extract_tb  # noqa: PLC0415 - slow to import, and rare
 
     places: Sequence[tuple[str, int | None]] = ()
@@ -112,7 +115,7 @@ def mistake_in_model(error: BaseException) -> str | None:
 
 
 def internal_line(error: BaseException) -> str:
-    """What is wrong with this program, or with how it was installed."""
+    """Return a one-line message for a bug in this program or a broken installation."""
     if isinstance(error, InternalError | ModelError):
         return f"internal error: {error}"
     missing = error.name if isinstance(error, ModuleNotFoundError) else None
@@ -124,7 +127,7 @@ def internal_line(error: BaseException) -> str:
 
 
 def usage_line(error: click.ClickException) -> str:
-    """What is wrong with the arguments, and where the right ones are listed."""
+    """Return a one-line message for wrong arguments, with a pointer to `--help`."""
     said = error.format_message().replace("\n", " ").rstrip(".")
     said = NO_NUMBER.sub("is no whole number", said)
     context = error.ctx if isinstance(error, click.UsageError) else None

@@ -1,10 +1,11 @@
-"""Files that users hand in: text, TOML and JSON lines, read the same way whatever they are for.
+"""Reads the user's input files: text, TOML and JSON lines.
 
-UTF-8 and UTF-16 are read, with and without a byte order mark, and lines that end in a line feed, a
-carriage return or both. Windows PowerShell writes UTF-16 where a command's output goes to a file.
+Accepts UTF-8 and UTF-16, with or without a byte order mark, and lines that end in a line feed, a
+carriage return or both. Windows PowerShell writes UTF-16 when a command's output is redirected to a
+file.
 
-Reading JSON lines takes the memory of a few lines, and a time in proportion to what was read. An
-object with equal keys is refused, since readers differ in what it means.
+Reading JSON lines takes memory for a few lines, and time linear in the input. An object with
+duplicate keys is refused, since parsers disagree on its meaning.
 """
 
 import codecs
@@ -31,28 +32,28 @@ except ModuleNotFoundError:  # in a browser
     import tomllib  # type: ignore[no-redef]
 
 LINE_BYTES = 16 << 20
-"""The longest line that is read."""
+"""The maximum length of an input line, in bytes."""
 FILE_BYTES = 4 << 20
-"""The largest file that is read whole."""
+"""The maximum size, in bytes, of a file that is read into memory at once."""
 CHUNK = 1 << 16
 UTF_16 = re.compile(rb"\xff\xfe|\xfe\xff|[\t-~]\0|\0[\t-~]")
-"""How UTF-16 begins: with its byte order mark, or with a letter of ASCII."""
+"""Matches the start of a UTF-16 file: a byte order mark, or an ASCII character."""
 LONE_RETURN = re.compile(rb"\r[^\r\n]")
 
 
 class UnreadableError(Exception):
-    """A file cannot be read. The text says why, and what to do where that is not plain."""
+    """A file cannot be read. The message says why, and what to do if that is not obvious."""
 
     def __init__(self, reason: str, line: int | None = None, *, is_cut_off: bool = False) -> None:
         super().__init__(reason)
         self.reason = reason
         self.line = line
-        """The number of the line, from 1, where one is to blame."""
+        """The number of the offending line, counted from 1, if there is such a line."""
         self.is_cut_off = is_cut_off
         """Whether the file ends in the middle of a line."""
 
     def located(self, path: Path) -> str:
-        """The reason, behind the file and the line."""
+        """Return the error message, prefixed with the file's path and the line number."""
         if self.line is None:
             return f"{path} cannot be read: {self}"
         return f"{path}:{self.line}: {self}"
@@ -60,10 +61,10 @@ class UnreadableError(Exception):
 
 @contextmanager
 def rereadable(path: Path) -> Iterator[Path]:
-    """Yield a path that can be opened several times. Raises UnreadableError.
+    """Yield a path to the same content that can be opened several times.
 
-    A pipe gives its bytes only once, so whatever is no regular file is copied to a temporary one.
-    `-` is standard input.
+    A pipe gives its bytes only once, so anything but a regular file is copied to a temporary file.
+    `-` is standard input. Raises UnreadableError.
     """
     is_input = str(path) == "-"
     if not is_input and os.path.isfile(path):  # noqa: PTH113 - Path raises where access is denied
@@ -89,7 +90,7 @@ def rereadable(path: Path) -> Iterator[Path]:
 
 
 def read_text(path: Path, longest: int = FILE_BYTES) -> str:
-    """The text of a whole file, its lines ended by line feeds. Raises UnreadableError."""
+    """Return a file's text, with line ends normalised to line feeds. Raises UnreadableError."""
     try:
         with path.open("rb") as file:
             found = file.read(longest + 1)
@@ -101,7 +102,7 @@ def read_text(path: Path, longest: int = FILE_BYTES) -> str:
 
 
 def text_of(found: bytes) -> str:
-    """Bytes as text, its lines ended by line feeds. Raises UnreadableError."""
+    """Decode bytes and normalise the line ends to line feeds. Raises UnreadableError."""
     encoding = encoding_of(found)
     try:
         text = found.decode(encoding)
@@ -111,14 +112,14 @@ def text_of(found: bytes) -> str:
 
 
 def encoding_of(begin: bytes) -> str:
-    """The encoding of a file that begins so."""
+    """Detect the encoding of a file from its first bytes."""
     if not UTF_16.match(begin):
         return "utf-8"
     return "utf-16-be" if begin[0] in {0xFE, 0} else "utf-16-le"
 
 
 def undecodable(encoding: str, error: UnicodeDecodeError, line: int | None) -> UnreadableError:
-    """The complaint about bytes that are no text."""
+    """Return the error to raise for bytes that are not valid in the file's encoding."""
     name = encoding[:6].upper().rstrip("-")
     advice = "save the file as UTF-8"
     if error.reason == "truncated data":
@@ -127,9 +128,9 @@ def undecodable(encoding: str, error: UnicodeDecodeError, line: int | None) -> U
 
 
 def read_lines(path: Path, longest: int = LINE_BYTES) -> Iterator[tuple[int, bytes]]:
-    """The lines of a file that are not blank, in UTF-8, with their numbers from 1.
+    """Yield each non-blank line of a file as UTF-8, with its line number, counted from 1.
 
-    It takes the memory of a few lines, and reads a pipe as well. Raises UnreadableError.
+    Needs memory for only a few lines, and also reads pipes. Raises UnreadableError.
     """
     for batch in read_batches(path, longest):
         yield from batch
@@ -138,7 +139,10 @@ def read_lines(path: Path, longest: int = LINE_BYTES) -> Iterator[tuple[int, byt
 def read_batches(
     path: Path, longest: int = LINE_BYTES, size: int = io.DEFAULT_BUFFER_SIZE
 ) -> Iterator[list[tuple[int, bytes]]]:
-    """The same lines, about so many bytes of them at once. No line of a pipe waits for the next."""
+    """Yield the numbered non-blank lines of a file, in batches of about `size` bytes.
+
+    A line from a pipe is yielded without waiting for the next line.
+    """
     number = 1
     try:
         with path.open("rb", buffering=size) as file:
@@ -158,7 +162,7 @@ def read_batches(
 
 
 def opened(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, bytes]:
-    """A file whose lines are UTF-8 and end in line feeds, and its first line."""
+    """Return a reader of the file as UTF-8 with line feeds, and the file's first line."""
     # Lines that end in carriage returns may never bring the line feed that `readline` waits for.
     lone = LONE_RETURN.search(file.peek(), 0, longest)
     line = file.readline(lone.end() if lone else longest + 1)
@@ -170,7 +174,7 @@ def opened(file: io.BufferedReader, longest: int) -> tuple[io.BufferedReader, by
 
 
 class Recoded(io.RawIOBase):
-    """A file in UTF-16, or with carriage returns as line ends, as UTF-8 with line feeds."""
+    """A stream that converts UTF-16 to UTF-8, and carriage returns to line feeds."""
 
     def __init__(self, begin: bytes, file: io.BufferedReader, encoding: str) -> None:
         # Bytes that are UTF-8 already pass as they are: one letter of Latin-1 is one byte.
@@ -180,15 +184,15 @@ class Recoded(io.RawIOBase):
         self._taken = 0
         self._is_behind_return = False
         self._error: UnicodeDecodeError | None = None
-        """It is raised once all that stands before it has been read."""
+        """A decoding error, to be raised once all the data before it has been read."""
         self._ready = begin and self._recoded(begin)
 
     def readable(self) -> bool:
-        """It is there to be read."""
+        """Return True: the stream supports reading."""
         return True
 
     def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
-        """Fill a buffer with what comes next. Of a pipe, that is what has come."""
+        """Fill a buffer with the next converted bytes; from a pipe, with those available now."""
         while not self._ready:
             if self._error:
                 raise self._error
@@ -201,7 +205,7 @@ class Recoded(io.RawIOBase):
         return size
 
     def _recoded(self, chunk: bytes) -> bytes:
-        """What a part of the file says; the empty part is its end."""
+        """Convert the next chunk of the file. An empty chunk marks the end of the file."""
         self._taken += len(chunk)
         try:
             text = self._decoder.decode(chunk, final=not chunk)
@@ -218,12 +222,12 @@ PLACE = re.compile(r" \(at line (\d+), column (\d+)\)$")
 
 
 def read_toml(path: Path) -> dict[str, Any]:
-    """What a file holds. Raises UnreadableError."""
+    """Read and parse a TOML file. Raises UnreadableError."""
     return toml_of(read_text(path))
 
 
 def toml_of(text: str) -> dict[str, Any]:
-    """What a text holds. Raises UnreadableError, which names the line."""
+    """Parse a TOML string. Raises UnreadableError, which names the line."""
     try:
         content = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
@@ -246,15 +250,15 @@ def toml_of(text: str) -> dict[str, Any]:
 
 
 def shipped_toml(package: str, name: str) -> dict[str, Any]:
-    """What a file of the checker holds."""
+    """Read and parse a TOML file that is shipped in one of the checker's packages."""
     return toml_of(files(package).joinpath(name).read_text("utf-8"))
 
 
 DEPTH = 64
-"""Brackets that may be open at once."""
+"""The maximum nesting depth of an input value."""
 SHOWN = 60
 EXACT = 1 << 53
-"""Up to here a number with a point stands for one whole number."""
+"""The limit up to which a float represents every integer exactly."""
 
 STRING = re.compile(rb'"[^"]*(?:"|\Z)')
 TO_SQUARE = bytes.maketrans(b"{}", b"[]")
@@ -265,16 +269,19 @@ TO_ZERO = bytes.maketrans(b"123456789E", b"000000000e")
 
 
 def has_point(line: bytes, decoder: json.JSONDecoder) -> bool:
-    """Whether a line may hold a number that a decoder reads in its own way, be it in a string."""
+    """Return whether a JSON line may contain a float that `decoder` treats specially.
+
+    The test is approximate: text inside a string can match too.
+    """
     digits = line.translate(TO_ZERO)
     return b"0e" in digits or (b"0." in digits if decoder is STRICT else b".0" in line)
 
 
 def is_complete(value: object, line: bytes) -> bool:
-    """Whether a value holds all that its line says.
+    """Return whether a parsed value serialises back to its JSON line, so that nothing was lost.
 
-    Looking at every object for equal keys, and at every number for its size, takes longer than all
-    the rest. A line that is written again just as it came, but for its spaces, lost nothing.
+    Spaces are ignored. This is a shortcut: checking every object for duplicate keys, and every
+    number for its size, takes longer than all the rest.
     """
     written = orjson.dumps(value)
     return written == line.removesuffix(b"\n") or written.translate(None, SPACES) == line.translate(
@@ -283,7 +290,7 @@ def is_complete(value: object, line: bytes) -> bool:
 
 
 def patient_value_of(line: bytes, decoder: json.JSONDecoder) -> Any:  # noqa: ANN401 # see above
-    """The value that a line holds, with every object looked at."""
+    """Parse a JSON line with the slow decoder, which checks every object for duplicate keys."""
     text = line.decode()
     try:
         return decoder.decode(text)
@@ -297,9 +304,10 @@ def patient_value_of(line: bytes, decoder: json.JSONDecoder) -> Any:  # noqa: AN
 
 
 def is_deep(line: bytes) -> bool:
-    """Whether more than `DEPTH` brackets are open at once.
+    """Return whether a JSON line is nested more than `DEPTH` levels deep.
 
-    A bracket inside a string can mislead the quick look, so strings go before a yes.
+    A bracket inside a string can mislead the quick test, so a positive result is checked again with
+    the strings removed.
     """
     if line.count(b"[") + line.count(b"{") <= DEPTH:
         return False
@@ -312,9 +320,9 @@ def is_deep(line: bytes) -> bool:
 
 
 def left_over(brackets: bytes) -> bytes:
-    """What is left when the innermost pairs were taken away `DEPTH` times.
+    """Return the brackets that remain after removing the innermost pairs `DEPTH` times.
 
-    Each round is one `replace`, which is as quick as copying.
+    Each round is one `replace`, which is as fast as copying.
     """
     for _ in range(DEPTH):
         fewer = brackets.replace(b"[]", b"")
@@ -325,7 +333,7 @@ def left_over(brackets: bytes) -> bytes:
 
 
 def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """An object whose keys differ."""
+    """Build a dict from a JSON object's pairs. Raises UnreadableError for a duplicate key."""
     found = dict(pairs)
     if len(found) != len(pairs):
         [(twice, _)] = Counter(key for key, _ in pairs).most_common(1)
@@ -334,17 +342,17 @@ def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def refuse_fraction(literal: str) -> NoReturn:
-    """Refuse a number that is not whole."""
+    """Raise UnreadableError for a JSON number that has a decimal point or an exponent."""
     raise UnreadableError(f"{literal[:SHOWN]} is not a whole number")
 
 
 def refuse_constant(literal: str) -> NoReturn:
-    """Refuse what Python reads and JSON does not have."""
+    """Raise UnreadableError for NaN or Infinity, which Python accepts but JSON does not have."""
     raise UnreadableError(f"{literal} is no number in JSON")
 
 
 def without_point(literal: str) -> float:
-    """A number that some writers end in a point and a zero."""
+    """Parse a float, and return an integer if it is exactly one: some writers emit 1 as `1.0`."""
     number = float(literal)
     if isinf(number):
         raise UnreadableError(f"{literal[:SHOWN]} is too large a number")
@@ -354,17 +362,17 @@ def without_point(literal: str) -> float:
 WHOLE = json.JSONDecoder(
     object_pairs_hook=unique, parse_float=without_point, parse_constant=refuse_constant
 )
-"""Reads 1.0 as 1."""
+"""A JSON decoder that reads 1.0 as the integer 1."""
 STRICT = json.JSONDecoder(
     object_pairs_hook=unique, parse_float=refuse_fraction, parse_constant=refuse_fraction
 )
-"""Refuses every number with a point or an exponent."""
+"""A JSON decoder that refuses every number with a decimal point or an exponent."""
 
 
 def read_values(
     path: Path, decoder: json.JSONDecoder = WHOLE, *, longest: int = LINE_BYTES
 ) -> Iterator[tuple[int, Any, bytes]]:
-    """The number of each line that is not blank, its value, and the line itself.
+    """Yield (line number, parsed value, raw line) for each non-blank line of a JSON lines file.
 
     Raises UnreadableError, which names the line.
     """
@@ -374,7 +382,7 @@ def read_values(
 def values_in(
     lines: Iterator[tuple[int, bytes]], decoder: json.JSONDecoder = WHOLE
 ) -> Iterator[tuple[int, Any, bytes]]:
-    """Yield the same for numbered lines that were read already. Raises UnreadableError."""
+    """Yield (line number, parsed value, raw line) for each JSON line. Raises UnreadableError."""
     for number, line in lines:
         try:
             value = value_of(line, decoder)
@@ -388,9 +396,10 @@ def values_in(
 
 
 def value_of(line: bytes, decoder: json.JSONDecoder = WHOLE) -> Any:  # noqa: ANN401 # any value of JSON
-    """The value that a line holds. Raises UnreadableError, and UnicodeDecodeError.
+    """Parse one JSON line.
 
-    `decoder` says how numbers with a point are read.
+    `decoder` decides how numbers with a decimal point are read. Raises UnreadableError or
+    UnicodeDecodeError.
     """
     if is_deep(line):
         raise UnreadableError(f"nested more than {DEPTH} deep")

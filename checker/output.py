@@ -1,4 +1,4 @@
-"""How commands write: text, JSON and files, with progress and errors on standard error."""
+"""Output of the commands: text, JSON and files, with progress and errors on standard error."""
 
 import errno
 import json
@@ -24,13 +24,13 @@ Show = Callable[[str], None]
 
 
 class Trouble:
-    """What went wrong with standard output, if anything did: the first of it counts."""
+    """Holds the first error that occurred while writing to standard output, if any."""
 
     error: OSError | None = None
 
 
 def say(text: str, *, nl: bool = True) -> None:
-    """Write on standard output. Where that fails the command goes on, and its end tells."""
+    """Write to standard output. A write error is saved, and reported when the command ends."""
     if sys.stdout is None:
         Trouble.error = OSError(errno.EBADF, "it is closed")
     if Trouble.error is not None:
@@ -42,7 +42,7 @@ def say(text: str, *, nl: bool = True) -> None:
 
 
 def deliver() -> None:
-    """Bring what was written to its reader now, before something that takes long."""
+    """Flush standard output. Call this before work that takes long."""
     if sys.stdout is None or Trouble.error is not None:
         return
     try:
@@ -52,16 +52,16 @@ def deliver() -> None:
 
 
 LONG = re.compile(r"\S{400,}")
-"""No name and hardly a path is as long as that."""
+"""Matches a word that is longer than any name and almost any path."""
 
 
 def shortened(word: re.Match[str]) -> str:
-    """The ends of a long word."""
+    """Return a long word with its middle replaced by `...`."""
     return f"{word[0][:100]}...{word[0][-20:]}"
 
 
 def complain(line: str, details: Iterable[str] = ()) -> None:
-    """Write one line on standard error, if there is anybody to read it, and its details below."""
+    """Write a message and its detail lines to standard error, ignoring write errors."""
     if sys.stderr is None:
         return
     with suppress(OSError):
@@ -71,19 +71,19 @@ def complain(line: str, details: Iterable[str] = ()) -> None:
 
 
 def write_json(schema: str, content: Mapping[str, object]) -> None:
-    """Write one object, with the name of the schema that it keeps to."""
+    """Print one JSON object, with a `schema` field that names its schema."""
     say(json.dumps({"schema": f"malachi-model/{schema}/1", **content}, indent=2))
 
 
 def is_watched() -> bool:
-    """Whether standard output is a terminal."""
+    """Return whether standard output is a terminal."""
     return sys.stdout is not None and sys.stdout.isatty()
 
 
 def settle() -> OSError | None:
-    """Bring what was written to its reader; answer what went wrong with that.
+    """Flush both output streams, and return the error of standard output, if any.
 
-    Nothing is left for the interpreter to write at its end, where it would fail once more.
+    Nothing is left for the interpreter to flush at exit, where it would fail again.
     """
     for stream, number in ((sys.stdout, 1), (sys.stderr, 2)):
         try:
@@ -98,12 +98,15 @@ def settle() -> OSError | None:
 
 
 QUIET_SECONDS = 60
-"""How long work goes on in a pipe or a log before a line says how far it is, and between two."""
+"""The seconds before and between progress lines, when the output is a pipe or a log."""
 
 
 @contextmanager
 def progress_line() -> Iterator[Callable[[str], None] | None]:
-    """A line that is written over as work goes on; in a log, a new line from time to time."""
+    """Yield a function that shows progress on standard error, or None if that is closed.
+
+    On a terminal it overwrites one line. In a log it writes a new line from time to time.
+    """
     if sys.stderr is None:
         yield None
         return
@@ -120,7 +123,7 @@ def progress_line() -> Iterator[Callable[[str], None] | None]:
 
 
 def _now_and_then() -> Callable[[str], None]:
-    """Complain at most once in so many seconds."""
+    """Return a function that prints to standard error at most once every `QUIET_SECONDS`."""
     last = monotonic()
 
     def show(text: str) -> None:
@@ -133,13 +136,13 @@ def _now_and_then() -> Callable[[str], None]:
 
 
 MARK = ".malachi-model"
-"""The file by which a folder is known again; it holds the word of the command."""
+"""The file that marks an output folder; it holds the name of the command that wrote there."""
 
 
 def write_file(path: Path, text: str, *, parents: bool = False) -> None:
-    """Write one file whole, and with `parents` its folder too where it is missing.
+    """Write a text file; with `parents`, create its folder if that is missing.
 
-    Text that has no UTF-8 form is escaped: others may say anything.
+    Characters that UTF-8 cannot encode are escaped, since the text may come from other programs.
     """
     try:
         if parents:
@@ -150,7 +153,10 @@ def write_file(path: Path, text: str, *, parents: bool = False) -> None:
 
 
 def writable(path: Path) -> Path:
-    """The folder, made where it is not there; an error where nothing can be written into it."""
+    """Create a folder if it is missing, and return it.
+
+    Raises CommandError if it is not writable.
+    """
     try:
         path.mkdir(parents=True, exist_ok=True)
     except OSError as error:
@@ -163,7 +169,10 @@ def writable(path: Path) -> Path:
 
 
 def own(path: Path, word: str) -> Path:
-    """The folder, empty or of an earlier run of the command; one with other files is refused."""
+    """Claim an output folder for the command `word`, and return the folder.
+
+    Raises CommandError unless the folder is empty or was written by an earlier run of that command.
+    """
     mark = writable(path) / MARK
     try:
         if any(path.iterdir()) and not (mark.is_file() and mark.read_text("utf-8") == word):
@@ -175,7 +184,7 @@ def own(path: Path, word: str) -> Path:
 
 
 def watched(answers: Iterable[Answer], total: int) -> Iterator[Answer]:
-    """The same answers, and on a terminal a line that counts them."""
+    """Yield each result unchanged, while a progress line shows how many are done."""
     with progress_line() as show:
         for done, answer in enumerate(answers, 1):
             if show is not None:
@@ -186,7 +195,10 @@ def watched(answers: Iterable[Answer], total: int) -> Iterator[Answer]:
 def on_two_cores(
     work: Callable[[Task], Answer | None], tasks: Sequence[Task], name_of: Callable[[Task], str]
 ) -> tuple[dict[int, Answer], tuple[str, ...]]:
-    """What work answers of each task, by index; and the names of those that an interrupt left."""
+    """Run `work` on the tasks in parallel, and return the results by task index.
+
+    Also returns the names of the tasks that an interrupt left undone.
+    """
     with REQUEST:
         answers = watched(side_by_side(work, tasks, cores()), len(tasks))
         found = {index: answer for index, answer in answers if answer is not None}

@@ -1,4 +1,4 @@
-"""Processes: the signals that end ours, and searches side by side on several cores."""
+"""Handles termination signals, and runs tasks in parallel in forked processes."""
 
 import math
 import os
@@ -18,7 +18,7 @@ from malachi_model.checker.cgroups import cpu_quotas
 from malachi_model.checker.search.report import REQUEST
 
 STARTED = time.time() - time.process_time()
-"""About when this process started: this module is among the first that a command imports."""
+"""The approximate start time of this process; a command imports this module very early."""
 INTERRUPTED = "interrupted before there was anything to report"
 SIGNALS = tuple(
     getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)
@@ -26,9 +26,9 @@ SIGNALS = tuple(
 
 
 def interrupt(_number: int, _frame: FrameType | None) -> None:
-    """Ask the search to stop, or where none listens end what runs. A second time changes nothing.
+    """Handle a signal: ask the running search to stop, or else raise KeyboardInterrupt.
 
-    A command that was told once is busy writing what it found.
+    A second signal is ignored, because the command is then busy writing what it found.
     """
     if REQUEST.is_made:
         return
@@ -38,7 +38,7 @@ def interrupt(_number: int, _frame: FrameType | None) -> None:
 
 
 def listen() -> None:
-    """Take the signals over from the interpreter."""
+    """Install `interrupt` as the handler of each termination signal that is not ignored."""
     for number in SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:
             signal.signal(number, interrupt)
@@ -51,11 +51,11 @@ ENDED = "a process that searched was ended from outside (was memory short?): sea
 
 
 class EndedError(Exception):
-    """A process of ours ended before its work was done."""
+    """A worker process exited before it finished its tasks."""
 
 
 BREATH = 0.1
-"""Seconds after which it is looked at whether somebody interrupted."""
+"""The interval, in seconds, between checks for an interrupt."""
 
 
 def cores() -> int:
@@ -70,11 +70,11 @@ def side_by_side(
     workers: int,
     batches: Sequence[Sequence[int]] | None = None,
 ) -> Iterator[tuple[int, Answer]]:
-    """Answer what work makes of each task, with the task's index, as they come.
+    """Run `work` on the tasks in forked workers, and yield (index, result) as each finishes.
 
-    The answers have to be picklable; the tasks need not be, since the workers are forks. An
-    exception of a worker is raised here. Where this process has other threads, or there is
-    nothing to share, the tasks are done here one after the other.
+    The results must be picklable; the tasks need not be, since the workers are forks. A worker's
+    exception is re-raised here. If this process has other threads, or there is no work to share,
+    the tasks run here in sequence.
 
     With `batches` of indices, each batch gets a fresh fork as soon as a core is free.
     """
@@ -86,7 +86,7 @@ def side_by_side(
 
 
 class _Worker(Generic[Task, Answer]):
-    """A fork that does some tasks, and writes each answer as it has it."""
+    """A forked process that runs some tasks and writes each result to a pipe when it is ready."""
 
     def __init__(
         self, work: Callable[[Task], Answer], tasks: Sequence[Task], batch: Sequence[int]
@@ -104,10 +104,13 @@ class _Worker(Generic[Task, Answer]):
         os.close(ours)
         self.stream = os.fdopen(self.pipe, "rb")
         self.owed = len(batch)
-        """How many answers it has still to give."""
+        """The number of results that the worker has not sent yet."""
 
     def answers(self) -> Iterator[tuple[int, Answer]]:
-        """The next answer; none where the worker has come to its end, which is to be after all."""
+        """Yield the worker's next (index, result), or nothing if it has exited.
+
+        Raises EndedError if it exited before it sent all its results.
+        """
         try:
             index, answer = pickle.load(self.stream)  # noqa: S301 - written by this program's fork
         except (EOFError, pickle.UnpicklingError):
@@ -120,7 +123,7 @@ class _Worker(Generic[Task, Answer]):
         yield index, answer
 
     def end(self) -> None:
-        """Let it go, whatever it is doing."""
+        """Kill the worker process and wait for it to exit."""
         self.stream.close()
         with suppress(ProcessLookupError):
             os.kill(self.pid, signal.SIGKILL)
@@ -135,7 +138,7 @@ def _serve(
     pipe: int,
     mask: Iterable[int],
 ) -> None:
-    """Do the tasks of one worker, and leave the process without any of its parent's endings."""
+    """Run one worker's tasks, then exit without running the parent's cleanup handlers."""
     with suppress(BaseException), os.fdopen(pipe, "wb") as stream:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         for index, task in zip(places, tasks, strict=True):

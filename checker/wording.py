@@ -1,26 +1,26 @@
-"""Words for people: numbers with their nouns, and the names nearest to an unknown one."""
+"""Helpers for messages: counts with plural nouns, and suggestions for misspelt names."""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 
 FEW = 12
-"""So many names are listed where none is near."""
+"""If no known name is similar, all known names are listed when there are at most this many."""
 LONG = 4
-"""Of so many characters, the beginning of a name is as good as a name that is near."""
+"""The minimum length of a prefix for the names that begin with it to be suggested."""
 MOST = 3
 COMMAND = re.compile(r"[a-z]+(_[a-z]+)+")
-"""How the name of a command to the control plane looks in a recorded term."""
+"""Matches the name of a control plane command in a recorded term."""
 LONGEST = 80
-"""So many characters of a name that nobody knows are said."""
+"""The maximum number of characters of an unknown name that a message quotes."""
 
 
 class MistakeError(Exception):
-    """A mistake in a data file of the checkout. The text says where, and what to do."""
+    """A mistake in a data file of the checkout. The message says where, and what to do."""
 
 
 def nearest(name: str, words: Sequence[str]) -> list[str]:
-    """Those that begin so, then those that are spelt much alike, in capitals or not."""
+    """Return the words that begin with `name`, then those with similar spelling, ignoring case."""
     plain, known = name[: 4 * LONGEST].lower(), {word.lower(): word for word in words}
     begun = [word for word in known if len(plain) >= LONG and word.startswith(plain)]
     near = dict.fromkeys([*begun, *get_close_matches(plain, known, n=MOST)])
@@ -28,7 +28,7 @@ def nearest(name: str, words: Sequence[str]) -> list[str]:
 
 
 def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = None) -> str:
-    """Say that there is no such name, with the nearest ones, or all where they are few."""
+    """Return the message for an unknown name: it suggests similar names, or lists all if few."""
     words = list(known)
     near = nearest(name, words)
     said = f"{name[:LONGEST]}..." if len(name) > LONGEST else name
@@ -40,7 +40,7 @@ def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = No
 
 
 def counted(number: int, noun: str) -> str:
-    """`1 state`, `2 states`."""
+    """Format a count with its noun in singular or plural: `1 state`, `2 states`."""
     return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
@@ -53,7 +53,7 @@ def shortened(line: str, longest: int = 2_000) -> str:
 
 
 def in_brief(term: object, longest: int = 400) -> str:
-    """A recorded term as a phrase, without what is empty; cut where it is long.
+    """Format a recorded term as a short phrase, omitting empty parts and truncating if long.
 
     An id is one word: `t.0` for a range, `t.0.1` for a segment.
     """
@@ -88,7 +88,7 @@ def _phrase(term: object) -> str:
 
 
 def _reason(term: object) -> str:
-    """An error with a number has the shape of a range's id, and is none."""
+    """Format an error reason, so that a pair of word and number is not mistaken for a range id."""
     match term:
         case [str(word), int(number)]:
             return f"{word}({number})"
@@ -97,6 +97,6 @@ def _reason(term: object) -> str:
 
 
 def _inner(term: object) -> str:
-    """A term inside another one: what has several parts stands in brackets."""
+    """Format a nested term, in parentheses if it has several parts."""
     said = _phrase(term)
     return f"({said})" if ", " in said else said

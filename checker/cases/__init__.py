@@ -1,1 +1,1 @@
-"""Written and recorded runs: read, played on the reference, and judged by the invariants."""
+"""Reads case files and recordings, runs them on the reference, and checks the invariants."""

@@ -56,7 +56,7 @@ from malachi_model.spec.vocabulary import Broker, Dispatch, Offset, Record, Roll
 
 
 def expected_differences(expected: Mapping[str, Term], made: Called) -> Iterator[Difference]:
-    """Every place in which a call is not as expected, with what was expected and what came."""
+    """Yield each difference between a step's expectations and the call that was made."""
     if "reply" in expected:
         yield from differences("reply", expected["reply"], made.shown)
     for path, value in fields(expected.get("reply_at", {}), "reply_at").items():
@@ -75,7 +75,10 @@ def expected_differences(expected: Mapping[str, Term], made: Called) -> Iterator
 def place_differing(
     key: str, path: str, value: Term, there: Term, known: list[str]
 ) -> Iterator[Difference]:
-    """How one place differs. Its path begins with a name that there is."""
+    """Yield the differences at one path of the frontend, the control plane or the store.
+
+    Raises MalformedError if the path does not begin with a name in `known`.
+    """
     at = f"store{path}" if key == "store" else path
     root = at.partition(".")[0].partition("[")[0]
     if root not in known:
@@ -85,7 +88,10 @@ def place_differing(
 
 
 def place_differing_in(there: Term, at: str, value: Term, under: str) -> Iterator[Difference]:
-    """How one place differs; where nothing is expected of a row, it may be missing."""
+    """Yield the differences between `value` and the term at the path `at` in `there`.
+
+    A row that is expected to be None may be missing.
+    """
     is_there, found = term_at(there, at)
     if is_there:
         yield from differences(under, value, found)
@@ -94,7 +100,7 @@ def place_differing_in(there: Term, at: str, value: Term, under: str) -> Iterato
 
 
 def effects_differing(expected: list[Term], there: list[Term]) -> Iterator[Difference]:
-    """How the effects differ; what an expected one does not say may be anything."""
+    """Yield the differences between expected and actual effects. Omitted fields match anything."""
     if len(expected) != len(there):
         kinds: list[Term] = [fields(one, "an effect").get("kind") for one in there]
         yield Difference("effects", [fields(one, "effect").get("kind") for one in expected], kinds)
@@ -127,7 +133,7 @@ def store_differences(
 
 
 def as_recorded(made: Called) -> Call:
-    """The same call as the line of a recording."""
+    """Convert a call that was made into the `Call` that a line of a recording would give."""
     effects = [fields(one, "effect") for one in made.effects]
     return Call(0, 0, made.frontend, made.call, made.terms, made.shown, effects)
 
@@ -139,12 +145,12 @@ STAGES: Mapping[Stage, tuple[Verb, ...]] = {
     "heard": (),
     "lost": (),
 }
-"""What can become of a message next."""
+"""The verbs that a step may apply to a message in each stage."""
 
 
 @dataclass(slots=True)
 class Message:
-    """One batch or fence."""
+    """A batch or a fence that a frontend sends to a store, and how far it has come."""
 
     frontend: str
     body: Dispatch | Roll
@@ -153,14 +159,14 @@ class Message:
 
 
 class Messages:
-    """All messages that were kept, by name."""
+    """The batches and fences that the steps of a case have saved with `keep`, by name."""
 
     def __init__(self, caller: Caller) -> None:
         self.caller = caller
         self.kept: dict[str, list[Message]] = {}
 
     def keep(self, name: str, made: Called) -> None:
-        """Keep what a call answered to be sent: the batches of a plan, or the fences."""
+        """Save under `name` the messages that a call returned: a plan's batches, or fences."""
         match made.reply:
             case Planned(_, dispatches):
                 bodies: Sequence[Dispatch | Roll] = dispatches
@@ -173,7 +179,7 @@ class Messages:
         self.kept[name] = [Message(made.frontend, each) for each in bodies]
 
     def take(self, step: MessageStep) -> Called | None:
-        """Deliver a message, bring back its answer, or lose either."""
+        """Deliver a message, deliver its answer to the frontend, or lose either."""
         message = self.found(step)
         due: Stage = "answered" if step.verb == "hear" else "sent"
         if step.verb == "lose" and message.stage in {"sent", "answered"}:
@@ -190,7 +196,7 @@ class Messages:
         return self.hear(message, step)
 
     def refusal(self, step: MessageStep, message: Message) -> str:
-        """Why a step cannot be taken, and which can."""
+        """Return the error message for an impossible step, which lists the possible steps."""
         can = [
             f"{verb} = {inline(name)}" + (f", item = {item}" if item else "")
             for name, several in self.kept.items()
@@ -201,7 +207,7 @@ class Messages:
         return f"{said}; of messages, {possible(can)}"
 
     def found(self, step: MessageStep) -> Message:
-        """The message that a step is about."""
+        """Return the saved message that a step refers to, or raise MalformedError."""
         if step.message not in self.kept:
             raise MalformedError(unknown("message called", step.message, self.kept))
         several = self.kept[step.message]
@@ -210,7 +216,7 @@ class Messages:
         return several[step.item]
 
     def deliver(self, message: Message, step: MessageStep) -> Called:
-        """Bring a message to its store."""
+        """Deliver a batch or a fence to its store."""
         body, running, faults = message.body, self.caller.machine, faults_of(step.answers)
         segment_id, is_apart = body.segment_id, body.segment_id in running.world.copies
         if isinstance(body, Roll):
@@ -240,7 +246,7 @@ class Messages:
         return self.caller.note(message.frontend, "store_append", args, settled.answer)
 
     def hear(self, message: Message, step: MessageStep) -> Called | None:
-        """Bring the answer of the store to the frontend that waits for it."""
+        """Deliver the store's answer to the frontend that sent the message."""
         body, faults = message.body, faults_of(step.answers)
         names: dict[str, Any] = {"range": body.range_id, "segment": body.segment_id}
         match message.answer:
@@ -262,11 +268,11 @@ ERRORS = (
     *sorted(each.name for each in Refusal.__subclasses__() if each is not Failed),
     *("no_quorum", "timeout", "unreachable"),
 )
-"""What a call may answer as an error, beside what a case has its effects answer."""
+"""The error names that a call may return, apart from those that a case injects."""
 
 
 def run_calls(case: CallCase) -> CaseResult:
-    """Make the calls of a case, one after the other, and judge the control plane on the way.
+    """Make the calls of a case in order, and check the control plane after each.
 
     Raises MalformedError for a call that cannot be made.
     """
@@ -274,7 +280,7 @@ def run_calls(case: CallCase) -> CaseResult:
 
 
 def begun(case: CallCase, *, keeps_states: bool = True) -> "Run":
-    """A run of a case that has made no call yet. Raises MalformedError for an unknown law."""
+    """Return a new run of a case. Raises MalformedError if it names an unknown invariant."""
     names = judging_invariants()
     if case.breaks is not None and case.breaks.law not in names:
         raise MalformedError(unknown("law of calls named", case.breaks.law, names))
@@ -282,7 +288,7 @@ def begun(case: CallCase, *, keeps_states: bool = True) -> "Run":
 
 
 class Run:
-    """One run of a case."""
+    """The state of one execution of a case of calls."""
 
     def __init__(self, case: CallCase, *, keeps_states: bool = True) -> None:
         self.case = case
@@ -293,21 +299,21 @@ class Run:
         self.judge = CaseJudge(self.caller.machine, case.plane)
         self.names = sorted({step.frontend for step in case.steps if isinstance(step, CallStep)})
         self.states = [self.state()]
-        """Whatever there is, before the first step and after each, if states are kept."""
+        """The full state before the first step and, if states are kept, after each step."""
         self.writes: list[Write] = []
         self.taken: list[Taken] = []
         self.departures: list[Departure] = []
         self.broken: tuple[Broken, ...] = ()
 
     def result(self) -> CaseResult:
-        """Take every step, and answer what came of it."""
+        """Run all steps, and return the result of the case."""
         for number, step in enumerate(self.case.steps, 1):
             self.play(number, step)
         found = tuple(self.taken), tuple(self.departures), self.broken
         return CaseResult(self.case, *found, outcome_of(self.caller.machine, self.writes))
 
     def play(self, number: int, step: AnyStep) -> Called | None:
-        """Take one step, compare it with what is expected, judge it, and answer its call."""
+        """Run one step, check its expectations and the invariants, and return its call."""
         shown, logs = self.shown(has_store=False), self.caller.machine.world.logs
         try:
             self.judge.begin(self.caller_of(step))
@@ -331,7 +337,7 @@ class Run:
         return made
 
     def caller_of(self, step: AnyStep) -> str:
-        """The frontend that a step is about; the last one where it is about none."""
+        """Return the frontend that a step concerns; for a replica step, the last call's."""
         match step:
             case CallStep():
                 return step.frontend
@@ -341,7 +347,7 @@ class Run:
                 return self.caller.called[-1].frontend if self.caller.called else ""
 
     def calls(self) -> list[Called]:
-        """Take every step and compare nothing; what was called, for a broker to be put to."""
+        """Run all steps without checks, and return the calls made, to test a broker with."""
         for number, step in enumerate(self.case.steps, 1):
             if isinstance(step, ReplicaStep):
                 said = "a broker is tested over one log for each segment: leave out the replica"
@@ -353,7 +359,7 @@ class Run:
         return self.caller.called
 
     def take(self, step: AnyStep) -> Called | None:
-        """Take one step; none where nothing was called."""
+        """Run one step, and return its call, or None if it made no call."""
         match step:
             case MessageStep():
                 made = self.messages.take(step)
@@ -372,7 +378,7 @@ class Run:
         return made
 
     def change(self, step: ReplicaStep) -> Called:
-        """Close one replica of a segment, or leave it with less or with something else."""
+        """Fence one replica of a segment, truncate it, or replace its records."""
         running, broker = self.caller.machine, Broker(step.replica)
         terms: dict[str, Term] = {"segment": self.resolved(step.segment)}
         segment_id = SEGMENT.decode(terms["segment"], "segment")
@@ -390,7 +396,7 @@ class Run:
         return self.caller.note(step.replica, "replica", {"segment": segment_id}, reply, terms)
 
     def resolved(self, term: Term) -> Term:
-        """An argument in which references to kept replies are those replies."""
+        """Return an argument with each reference to a saved reply replaced by its value."""
         match term:
             case {"from": str(name), **rest} if rest.keys() <= {"at"}:
                 if name not in self.kept:
@@ -408,13 +414,13 @@ class Run:
                 return term
 
     def state(self) -> dict[str, object]:
-        """Everything there is; a frontend is none before it is opened."""
+        """Return all frontends, the control plane and the store. An unopened frontend is None."""
         machine = self.caller.machine
         fronts: dict[str, object] = {name: machine.frontends.get(name) for name in self.names}
         return fronts | {"plane": machine.world.authority, "store": machine.world.logs}
 
     def shown(self, *, has_store: bool = True) -> dict[str, Term]:
-        """Everything there is, as a recording shows it."""
+        """Return all frontends, the control plane and the store, encoded as in a recording."""
         machine = self.caller.machine
         fronts: dict[str, Term] = {
             name: STATE.encode(front) for name, front in sorted(machine.frontends.items())
@@ -423,7 +429,7 @@ class Run:
         return fronts
 
     def phrase(self, step: AnyStep, made: Called | None) -> str:
-        """A step in a few words."""
+        """Describe a step and its reply in a few words."""
         if isinstance(step, MessageStep) and made is None:
             return f"{step.verb} {step.message}"
         assert made is not None, "a call was made"
@@ -434,7 +440,7 @@ class Run:
         return f"{step.verb} {step.message}: {said}" if isinstance(step, MessageStep) else said
 
     def compare(self, number: int, step: AnyStep, made: Called | None) -> None:
-        """Hold what was answered, and what is there, against what is expected."""
+        """Compare a step's reply and state with its expectations, and record each mismatch."""
         if made is None:
             if step.expected:
                 raise MalformedError("nothing is called here, so nothing can be expected")
@@ -457,7 +463,7 @@ class Run:
             )
 
     def refuse_unknown_error(self, expected: Term, made: Called) -> None:
-        """Refuse to expect an error that nothing answers, neither the machine nor the case."""
+        """Raise MalformedError if a step expects an error unknown to the reference and case."""
         match expected:
             case {"error": str(name)} | {"error": [str(name), *_]} if expected != made.shown:
                 known = {*ERRORS, *(each for step in self.case.steps for each in errors_in(step))}
@@ -468,7 +474,7 @@ class Run:
 
 
 def is_again(step: AnyStep) -> bool:
-    """Whether a step brings a batch to a store that a client has sent before."""
+    """Return whether a step delivers to a store a batch that a client has already sent."""
     match step:
         case MessageStep():
             return True
@@ -479,7 +485,7 @@ def is_again(step: AnyStep) -> bool:
 
 
 def errors_in(step: AnyStep) -> Iterator[str]:
-    """The errors that a step has its effects answer."""
+    """Yield the name of each error that a step injects as the answer to an effect."""
     for one in () if isinstance(step, ReplicaStep) else faults_of(step.answers):
         match answer(one.answer):
             case {"error": str(name)} | {"error": [str(name), *_]}:
@@ -489,9 +495,9 @@ def errors_in(step: AnyStep) -> Iterator[str]:
 
 
 def run_case(case: Case) -> CaseResult:
-    """Take the steps of a case, and answer what came of it.
+    """Run a case of either kind, and return its result.
 
-    Raises MalformedError for what cannot be run: an unknown name, a step that cannot be taken.
+    Raises MalformedError if it cannot be run: for an unknown name, or a step that cannot be taken.
     """
     match case:
         case WorldCase():

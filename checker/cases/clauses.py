@@ -1,4 +1,4 @@
-"""Which clause a difference is about: by the call, and by the place where it shows."""
+"""Finds the clause that a mismatch violates, from the call and the path that differs."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -22,11 +22,11 @@ OTHER: Mapping[str, str] = {
     "read": "RDG-3",
     "retention_expired": "HEA-22",
 }
-"""Calls that are about another clause than the first that their functions cite."""
+"""The main clause of each call for which it is not the first that its docstring cites."""
 
 
 def cited_by(function: Callable[..., object]) -> str:
-    """The clause that a function cites first."""
+    """Return the id of the first clause that a function's docstring cites."""
     found = CITED.search(function.__doc__ or "")
     assert found is not None, f"{function.__name__} cites no clause"
     return found[1]
@@ -35,7 +35,7 @@ def cited_by(function: Callable[..., object]) -> str:
 CALLS: Mapping[str, str] = {
     name: OTHER.get(name) or cited_by(entry.function) for name, entry in ENTRIES.items()
 }
-"""What a call promises as a whole."""
+"""The main clause of each call, used when no more specific clause applies."""
 
 COMMANDS: Mapping[str, str] = {
     "create_topic": "RNG-5",
@@ -52,7 +52,7 @@ COMMANDS: Mapping[str, str] = {
     "begin_migration": "RNG-35",
     "end_migration": "RNG-35",
 }
-"""What the control plane answers a command, and what becomes of it then."""
+"""The clause that specifies the control plane's reply and new state, for each command."""
 
 SENT: Mapping[str, str] = {
     "register_segment": "PRD-10",
@@ -60,7 +60,7 @@ SENT: Mapping[str, str] = {
     "split_range": "RNG-14",
     "merge_ranges": "RNG-14",
 }
-"""What a frontend puts into a command."""
+"""The clause that specifies the arguments that a frontend sends, for each command."""
 
 STATE: Mapping[str, str] = {
     "offsets": "ROL-44",
@@ -71,7 +71,7 @@ STATE: Mapping[str, str] = {
     "unrecovered": "RFR-25",
     "journal": "RFR-6",
 }
-"""What a frontend holds, whatever is called."""
+"""The default clause for each part of a frontend's state, whatever the call."""
 
 OF_CALL: Mapping[tuple[str, str], str] = {
     ("produce", "offsets"): "PRD-19",
@@ -119,10 +119,10 @@ OF_CALL: Mapping[tuple[str, str], str] = {
     ("produce", "replicate"): "PRD-15",
     ("read", "read"): "RDG-3",
 }
-"""What a call does to a part of what a frontend holds."""
+"""The clause that specifies how a call changes a part of a frontend, by (call, part)."""
 
 VIEWS: Mapping[Mode, str] = {"memory": "RNG-41", "authoritative": "RNG-42", "raft": "RNG-43"}
-"""Which view a frontend holds, by the way in which its commands travel."""
+"""The clause that specifies a frontend's view, for each mode."""
 
 READS: Mapping[str, str] = {
     "primary": "RDG-7",
@@ -130,11 +130,11 @@ READS: Mapping[str, str] = {
     "offset": "RDG-2",
     "max": "RDG-9",
 }
-"""What a read asks, by field."""
+"""The clause that specifies each field of a read request."""
 
 
 def clause_of(call: Call, difference: Difference, mode: Mode) -> str:
-    """The clause that a difference breaks, as near as call and place tell."""
+    """Return the clause that a difference most likely violates, from its call and its path."""
     path = difference.path
     match path.split(".", 1)[0].partition("[")[0]:
         case "effects":
@@ -152,7 +152,7 @@ def clause_of(call: Call, difference: Difference, mode: Mode) -> str:
 
 
 def of_reply(call: Call, difference: Difference) -> str:
-    """What the reply breaks; a page has parts of its own."""
+    """Return the clause that a differing reply violates. Each part of a page has its own."""
     if difference.expected == "metadata_unavailable":
         waiting = call.state.get("unrecovered") if isinstance(call.state, dict) else None
         return "RDG-16" if isinstance(waiting, list) and call.args["range"] in waiting else "RDG-41"
@@ -167,7 +167,7 @@ def of_reply(call: Call, difference: Difference) -> str:
 
 
 def of_effect(call: Call, path: str) -> str:
-    """What an effect breaks: what was asked, what was answered, or that there was one."""
+    """Return the clause violated by a difference in an effect's request, answer or presence."""
     found = EFFECT.match(path)
     at, part, below = found.groups() if found else ("0", None, None)
     recorded = call.effects[int(at)] if int(at) < len(call.effects) else {}
@@ -185,14 +185,14 @@ def of_effect(call: Call, path: str) -> str:
 
 
 def of_control_plane(call: Call) -> str:
-    """What the control plane breaks: what the command of the call promises."""
+    """Return the clause for a differing control plane: the clause of the call's command."""
     commands = [each["request"] for each in call.effects if each["kind"] == "command"]
     words = [word_of(one) for one in [*commands, call.args.get("command")]]
     return next((COMMANDS[word] for word in words if word in COMMANDS), "RNG-3")
 
 
 def word_of(command: Term) -> str:
-    """The word that a command begins with."""
+    """Return the tag of an encoded command, or an empty string if it has none."""
     match command:
         case [str(word), *_]:
             return word

@@ -1,9 +1,9 @@
 """The table of known deviations of a recorded broker.
 
-An entry argues one kind of deviation: its clause, the call, the path that differs first, and the
-rule by which the broker goes its own way. It explains every call, in any recording of the broker,
-that the reference agrees with once it follows this rule. What is wrong in another way stays
-unexplained. The table also knows how many calls the recordings have that it was made over.
+An entry describes one kind of deviation: its clause, the call, the first path that differs, and the
+rule that the broker follows instead. It explains every call, in any recording of that broker, that
+the reference agrees with once it follows this rule. Any other mismatch stays unexplained. The table
+also lists the recordings that it was derived from, with their numbers of calls.
 """
 
 from collections.abc import Iterator, Mapping
@@ -35,19 +35,19 @@ from malachi_model.spec.clauses import clause_of
 
 
 class Undiminished(int):
-    """A budget of which nothing is ever used up."""
+    """An integer that subtraction leaves unchanged, used as a page budget that never shrinks."""
 
     def __sub__(self, _used: int) -> "Undiminished":
         return self
 
 
 def whole_budget(turn: Turn, args: Mapping[str, Any]) -> object:
-    """Ask each store for as many records as the whole page may hold."""
+    """Run `read_consume`, asking each store for as many records as the whole page may hold."""
     return CALLS["read_consume"].run(turn, {**args, "max": Undiminished(args["max"])})
 
 
 def inert_zero(turn: Turn, args: Mapping[str, Any]) -> object:
-    """Take the counter of an ancestor for its end, though that was never recovered."""
+    """Run `read_consume`, taking an unrecovered ancestor range's offset counter as its end."""
     front = turn.front
     turn.front = replace(front, unrecovered=front.unrecovered & {args["range"]})
     try:
@@ -57,7 +57,7 @@ def inert_zero(turn: Turn, args: Mapping[str, Any]) -> object:
 
 
 def no_replicas(turn: Turn, args: Mapping[str, Any]) -> object:
-    """Raise where the control plane lists a head that has no replica."""
+    """Run `active_roll`, but return `InvalidArgument` if the listed head has no replicas."""
     head = active_segment(metadata_of(turn.front.view, args["range"].topic), args["range"])
     if head is not None and not head[1].replica_set:
         return INVALID_ARGUMENT
@@ -72,55 +72,55 @@ RULES: Mapping[tuple[str, str], Run] = {
     ),
     ("active_roll", "a head without replicas raises"): no_replicas,
 }
-"""By call and rule, as the table of known deviations names them."""
+"""The implementation of each deviation, by the call and rule that the table names."""
 
 
 class DeviationsError(MalformedError):
-    """The table that ships cannot be read. The text is one line that names its file."""
+    """The bundled table of deviations cannot be read. The one-line message names the file."""
 
 
 @dataclass(frozen=True, slots=True)
 class Deviation:
-    """One kind of deviation."""
+    """One known way in which a broker deviates from the reference."""
 
     name: str
     clause: str
     call: str
     path: str
-    """The place that differs first, without what stands in brackets."""
+    """The first path that differs, without the indices in brackets."""
     rule: str
-    """How the broker goes its own way: one of the rules that the reference can follow as well."""
+    """The rule that the broker follows instead: one in `RULES`, which the reference can run."""
     reason: str
-    """Why the broker, and not the reference, departs from its source."""
+    """Why it is the broker, and not the reference, that deviates from the source."""
     seen_in: str = ""
-    """Where the broker showed it, if none of the table's recordings does."""
+    """Where the deviation was observed, if none of the table's recordings shows it."""
     shared_by: str = ""
-    """Another implementation whose recordings may show it."""
+    """Another implementation whose recordings may show the same deviation."""
 
     @property
     def run(self) -> Run:
-        """The call by this rule."""
+        """The function that makes the call the way the deviating broker does."""
         return RULES[self.call, self.rule]
 
 
 @dataclass(frozen=True, slots=True)
 class Deviations:
-    """The table for one implementation."""
+    """The table of known deviations of one implementation."""
 
     implementation: str
-    """What the headers say of the recordings that it was made over."""
+    """The implementation named in the headers of the recordings behind this table."""
     recordings: Mapping[str, int]
-    """Those recordings, with the number of calls in each."""
+    """The recordings that the table was derived from, with the number of calls in each."""
     kinds: tuple[Deviation, ...]
 
     def of(self, implementation: str) -> tuple[Deviation, ...]:
-        """The kinds that hold for a broker: for this one, in any version."""
+        """Return the deviations that apply to an implementation, whatever its version."""
         broker = self.implementation.partition(",")[0]
         name = implementation.partition(",")[0]
         return tuple(each for each in self.kinds if name in {broker, each.shared_by or broker})
 
     def unseen(self, recordings: set[str], seen: set[str]) -> Iterator[tuple[str, str]]:
-        """Kinds that none of the recordings shows, once all have been judged."""
+        """Yield each deviation that was never seen, if all the table's recordings were judged."""
         if self.recordings and self.recordings.keys() <= recordings:
             for kind in self.kinds:
                 if kind.name not in seen and not kind.seen_in:
@@ -129,7 +129,7 @@ class Deviations:
 
 @cache
 def known_deviations() -> Deviations:
-    """The table that ships with the checker."""
+    """Load the table of known deviations that ships with the checker."""
     file = files("malachi_model.checker.cases").joinpath("deviations.json")
     try:
         return load(file.read_bytes())
@@ -140,7 +140,7 @@ def known_deviations() -> Deviations:
 
 
 def load(document: bytes) -> Deviations:
-    """A table from its text. Raises MalformedError for any other text."""
+    """Parse a table of known deviations from JSON. Raises MalformedError if it is invalid."""
     if not document.strip():
         raise MalformedError("the table of known deviations is empty")
     try:
@@ -159,7 +159,7 @@ def load(document: bytes) -> Deviations:
 
 
 def kinds(term: Term) -> tuple[Deviation, ...]:
-    """All kinds, each of its own name."""
+    """Decode the list of deviations, and reject duplicate names."""
     found: dict[str, Deviation] = {}
     for at, one in enumerate(items(term, "deviations")):
         kind = deviation(one, f"deviations[{at}]")
@@ -170,7 +170,7 @@ def kinds(term: Term) -> tuple[Deviation, ...]:
 
 
 def deviation(term: Term, name: str) -> Deviation:
-    """One kind."""
+    """Decode one entry of the table of deviations."""
     found = fields(term, name)
     only(found, frozenset(Deviation.__dataclass_fields__), name)
     words = {
@@ -184,7 +184,7 @@ def deviation(term: Term, name: str) -> Deviation:
 
 
 def said(found: dict[str, Term], key: str, name: str) -> str:
-    """A field in words, not left blank."""
+    """Return a string field of an entry. Raises MalformedError if it is blank."""
     words = text(field(found, key, name), f"{name}.{key}")
     if not words.strip():
         raise MalformedError(f"{name}.{key} is blank")
@@ -192,7 +192,7 @@ def said(found: dict[str, Term], key: str, name: str) -> str:
 
 
 def clause(found: dict[str, Term], name: str) -> str:
-    """The id of a clause that is written."""
+    """Return an entry's clause id. Raises MalformedError if the specification lacks it."""
     named = said(found, "clause", name)
     try:
         return clause_of(named).id

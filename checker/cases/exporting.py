@@ -1,4 +1,4 @@
-"""Runs as other tools read them: states in the Informal Trace Format, calls as a recording."""
+"""Exports runs for other tools: states in the Informal Trace Format, calls as a recording."""
 
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
@@ -32,9 +32,10 @@ def trace_in_itf(
     description: str,
     loop: int | None = None,
 ) -> dict[str, Term]:
-    """The object of a trace: its states, and of each but the first how it came about.
+    """Return a trace in the Informal Trace Format, labelling each state with its step.
 
-    A class is a variant: its name is the tag, and its fields are a record.
+    An instance of a class becomes a variant: the class name is the tag, and the fields are a
+    record.
     """
     names = list(states[0])
     said = ["the initial state", *phrases]
@@ -61,7 +62,7 @@ def _written(state: State, names: Sequence[str]) -> dict[str, Term]:
 
 
 def lines(trace: Mapping[str, Term]) -> str:
-    """A trace as text, with a line for each state."""
+    """Serialize a trace as JSON, with one line for each state."""
     states = trace["states"]
     assert isinstance(states, list), "a trace has states"
     head = dumps({**trace, "states": []}).removesuffix("]}")
@@ -69,7 +70,7 @@ def lines(trace: Mapping[str, Term]) -> str:
 
 
 def expression(value: object) -> Term:  # noqa: C901, PLR0911 - one case for each kind of value
-    """A value as an expression of the format. Equal values are written alike."""
+    """Encode a value in the Informal Trace Format. Equal values get the same encoding."""
     match value:
         case bool() | str():
             return value.value if isinstance(value, Enum) else value
@@ -98,13 +99,13 @@ def expression(value: object) -> Term:  # noqa: C901, PLR0911 - one case for eac
 
 
 def variant(value: object, names: Sequence[str]) -> Term:
-    """A value of a class."""
+    """Encode an instance as a variant, with its class name as tag and its fields as a record."""
     record: dict[str, Term] = {name: expression(getattr(value, name)) for name in names}
     return {"tag": type(value).__name__, "value": record}
 
 
 def _bytes(value: bytes) -> Term:
-    """Bytes as the text that they are, or as digits."""
+    """Encode bytes as a string if they are valid UTF-8, and otherwise in hexadecimal."""
     try:
         return {"tag": "Text", "value": value.decode()}
     except UnicodeDecodeError:
@@ -116,22 +117,22 @@ SOURCE = "malachi-model"
 
 @dataclass(frozen=True, slots=True)
 class Exported:
-    """One run in other formats."""
+    """One run, exported as a trace of states, a recording and possibly a case file."""
 
     states: str
-    """In the Informal Trace Format."""
+    """The run's states in the Informal Trace Format."""
     calls: str | None
-    """A recording, line by line; none where there is none."""
+    """The run's calls as a recording in JSON Lines; None if they cannot be recorded."""
     why_not: str = ""
     """Why there is no recording."""
     departs_at: int | None = None
-    """The first step after which the calls lead elsewhere than the run, if any does."""
+    """The first step after which the recorded calls diverge from the run, if any."""
     case: str | None = None
-    """For a script, the calls up to that step, as a case in which each broker has its copies."""
+    """For a script: the calls up to `departs_at`, as a case file with separate replicas."""
 
 
 def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
-    """A counterexample, or what there is of it."""
+    """Export a counterexample, or a partial one, in every format that can express it."""
     breaks = f"breaks {trace.law.name} [{trace.law.clause}]"
     said = f"{about}; {breaks}" if trace.law.verdict == "broken" else about
     content = trace_in_itf(
@@ -159,7 +160,7 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
 
 
 def expecting(case: CallCase) -> CallCase:
-    """Return a case up to the first step that breaks an invariant, and expecting that."""
+    """Return the case cut at the first step that breaks an invariant, expecting that violation."""
     broken = run_calls(case).broken
     if not broken:
         return case
@@ -169,7 +170,7 @@ def expecting(case: CallCase) -> CallCase:
 
 
 def export_case(case: Case) -> Exported:
-    """A case as it runs. Raises MalformedError where it cannot be run."""
+    """Run a case and export the run. Raises MalformedError if the case cannot be run."""
     heading = case.heading
     if not isinstance(case, CallCase):
         run = run_of(case)
@@ -189,5 +190,5 @@ def export_case(case: Case) -> Exported:
 
 
 def recording(header: Header, called: Sequence[Called]) -> str:
-    """The text of a recording."""
+    """Serialize a header and calls as a recording in JSON Lines."""
     return "".join(dumps(line) + "\n" for line in written(header, called))

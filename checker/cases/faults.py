@@ -1,6 +1,7 @@
-"""What the effects of a call answer where that is not the truth, as recordings and cases say it.
+"""Reads and writes the faults that recordings and cases inject into the effects of a call.
 
-In a case stands one answer for each effect of a kind, or a list with one for each in turn.
+A case gives either one answer for all effects of a kind, or a list with one answer for each in
+turn.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -29,7 +30,7 @@ from malachi_model.spec.vocabulary import Broker
 Faults = tuple[Fault, ...]
 KINDS: tuple[Kind, ...] = tuple(ANSWERS)
 RECORDED = ("error", "reply", "eof", "empty")
-"""How a recording says what an effect answers."""
+"""The keys with which a recording gives the injected answer to an effect."""
 WHEN = ("at", "tag", "applied")
 LOST: Term = {"error": "timeout"}
 WORDS: Mapping[str, tuple[Term, bool] | None] = {
@@ -39,15 +40,21 @@ WORDS: Mapping[str, tuple[Term, bool] | None] = {
     "eof": ("eof", False),
     "empty": ({"ok": []}, False),
 }
-"""`ok`: it happens and says so. `lost`: it does not happen, and no answer comes. `unanswered`: it
-happens, and no answer comes."""
+"""The shorthand answers in a case, each with its reply and whether the effect happens.
+
+`ok`: the effect happens and is answered. `lost`: it does not happen, and no answer comes.
+`unanswered`: it happens, but no answer comes.
+"""
 SHAPES = ("error", "sealed", "offset", "reply", "reaches")
 BESIDES = ("done", "tag")
-"""`done`: it happens all the same. `tag`: only a command of this word is answered so."""
+"""The optional keys of an injected answer.
+
+`done`: the effect still happens. `tag`: only commands with this tag get the answer.
+"""
 
 
 def recorded_faults(args: Mapping[str, Term]) -> Faults:
-    """What the script of a recorded call says."""
+    """Decode the faults in the `fault` argument of a recorded call."""
     script = fields(args.get("fault", {}), "args.fault")
     for key in script:
         if key not in KINDS:
@@ -56,7 +63,7 @@ def recorded_faults(args: Mapping[str, Term]) -> Faults:
 
 
 def _recorded(kind: Kind, term: Term) -> Fault:
-    """A bare reason, or an object that says when and what."""
+    """Decode one recorded fault: an error string, or an object with a trigger and an answer."""
     name = f"args.fault.{kind}"
     found: dict[str, Term] = {"error": term} if isinstance(term, str) else fields(term, name)
     unknown_ones = found.keys() - {*RECORDED, *WHEN}
@@ -81,7 +88,7 @@ def _recorded(kind: Kind, term: Term) -> Fault:
 
 
 def script_of(faults: Faults) -> dict[str, Term]:
-    """Faults as a recording scripts them. It has room for one of each kind."""
+    """Encode faults for a recording. Raises MalformedError for two faults of the same kind."""
     script: dict[str, Term] = {}
     for one in faults:
         if one.kind in script:
@@ -106,9 +113,10 @@ def script_of(faults: Faults) -> dict[str, Term]:
 
 
 def as_recorded(faults: Faults, exchanges: Iterable[Exchange]) -> Faults:
-    """The faults of a call as a recording can say them.
+    """Convert the faults of a call into faults that a recording can express.
 
-    It has one log of each segment, which would have said ok where no majority took a batch.
+    A recording has only one log for each segment, which would accept a batch that missed its
+    quorum. So each such failure becomes an explicit fault.
     """
     batches = [each for each in exchanges if isinstance(each.effect, ReplicateEffect)]
     return (
@@ -122,7 +130,7 @@ def as_recorded(faults: Faults, exchanges: Iterable[Exchange]) -> Faults:
 
 
 def faults_of(answers: Mapping[str, Term]) -> Faults:
-    """The faults that the answers of a case's step stand for."""
+    """Decode the `answers` of a case's step into faults."""
     for key in answers:
         if key not in KINDS:
             raise MalformedError(unknown("kind of effect called", key, KINDS))
@@ -130,7 +138,7 @@ def faults_of(answers: Mapping[str, Term]) -> Faults:
 
 
 def _each(kind: Kind, term: Term) -> Iterator[Fault]:
-    """The faults of one kind of effect."""
+    """Yield the faults for one kind of effect, from a single answer or a list of answers."""
     for at, one in enumerate(term if isinstance(term, list) else [term]):
         found = _answered(kind, one)
         if found is not None:
@@ -138,7 +146,7 @@ def _each(kind: Kind, term: Term) -> Iterator[Fault]:
 
 
 def _answered(kind: Kind, term: Term) -> Fault | None:
-    """One answer; none for the truth."""
+    """Decode one injected answer into a fault. Return None for `ok`, the real answer."""
     name = f"answers.{kind}"
     if isinstance(term, str):
         if term not in WORDS:
@@ -168,7 +176,7 @@ def _answered(kind: Kind, term: Term) -> Fault | None:
 
 
 def _said(shape: str, value: Term, name: str) -> Term:
-    """What an effect answers, as a recording writes it."""
+    """Convert an injected answer from the notation of cases to that of recordings."""
     match shape:
         case "error":
             return {"error": value}

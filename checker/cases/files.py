@@ -1,7 +1,7 @@
-"""Cases as text: the one parser, and the writer whose text reads back as the same case.
+"""Parses and writes case files.
 
-The text is TOML. A value that is none is written `{none = true}`, since TOML has no word for it.
-What is refused is one line, with the step where there is one.
+A case that is written parses back as the same case. The format is TOML, which has no null, so None
+is written `{none = true}`. Each error message is one line, and names the step if there is one.
 """
 
 import json
@@ -42,7 +42,7 @@ from malachi_model.checker.wording import unknown
 from malachi_model.spec.clauses import clauses
 
 NONE: Term = {"none": True}
-"""How a value that is none is written."""
+"""The TOML table that represents None."""
 STEPS = re.compile(r"^[ \t]*\[\[[ \t]*steps[ \t]*\]\]", re.MULTILINE)
 
 CASE = ("format", "name", "about", "clauses", "world", "plane", "breaks", "steps")
@@ -59,11 +59,11 @@ REPLICA_STEP = ("replica", "segment", "fenced", "holds", "keep", "reply", "reply
 
 
 class CaseError(Exception):
-    """A case that cannot be run: one line that says why, and where in the file."""
+    """A case cannot be run. The one-line message says why, and where in the file."""
 
 
 class LineError(MalformedError):
-    """What is wrong with one line."""
+    """An error at one line of a case file."""
 
     def __init__(self, error: UnreadableError) -> None:
         super().__init__(str(error))
@@ -71,7 +71,7 @@ class LineError(MalformedError):
 
 
 class StepError(MalformedError):
-    """What is wrong with one step."""
+    """An error in one step of a case, with the step's number."""
 
     def __init__(self, number: int, message: str) -> None:
         super().__init__(f"step {number}: {message}")
@@ -79,7 +79,7 @@ class StepError(MalformedError):
 
 
 def load(path: Path) -> Case:
-    """The case in a file. Raises CaseError, with the path in it, for what is none."""
+    """Load a case from a file. Raises CaseError, naming the path, if it is not a valid case."""
     try:
         written = read(path)
     except MalformedError as error:
@@ -91,7 +91,7 @@ def load(path: Path) -> Case:
 
 
 def located(path: Path, written: str, error: MalformedError) -> str:
-    """What is wrong, with the file, and the line of the step where it is known."""
+    """Format an error with the file's path and, if it is known, the line number."""
     if isinstance(error, LineError) and error.line is not None:
         return f"{path}:{error.line}: {error}"
     if isinstance(error, StepError):
@@ -103,7 +103,7 @@ def located(path: Path, written: str, error: MalformedError) -> str:
 
 
 def read(path: Path) -> str:
-    """The text of a file. Raises MalformedError."""
+    """Return the text of a file. Raises MalformedError if it cannot be read."""
     try:
         if path.exists() and not path.is_file():
             raise MalformedError("not a regular file")
@@ -115,12 +115,12 @@ def read(path: Path) -> str:
 
 
 def parse(written: str) -> Case:
-    """The case that a text describes. Raises MalformedError for any other text."""
+    """Parse a case from TOML text. Raises MalformedError if it is not a valid case."""
     return case_of(parsed(written))
 
 
 def parsed(written: str) -> dict[str, Term]:
-    """The TOML of a case as terms."""
+    """Parse the TOML text of a case into JSON terms."""
     try:
         table = toml_of(written)
     except UnreadableError as error:
@@ -129,7 +129,7 @@ def parsed(written: str) -> dict[str, Term]:
 
 
 def as_term(value: object, name: str) -> Term:
-    """A value of TOML; there are no fractions and no dates in a case."""
+    """Convert a TOML value to a term. Raises MalformedError for floats and dates."""
     match value:
         case bool() | int() | str():
             return value
@@ -142,7 +142,7 @@ def as_term(value: object, name: str) -> Term:
 
 
 def plain(term: Term) -> Term:
-    """A term in which what is written as none is none."""
+    """Return the term with each `{none = true}` replaced by None."""
     match term:
         case list():
             return [plain(each) for each in term]
@@ -153,7 +153,7 @@ def plain(term: Term) -> Term:
 
 
 def case_of(term: dict[str, Term]) -> Case:
-    """The case that a parsed text describes."""
+    """Validate the parsed TOML of a case file, and return the case."""
     only(term, CASE, "the case")
     if field(term, "format", "") != kinds.FORMAT:
         raise wrong("format", f'"{kinds.FORMAT}"', term["format"])
@@ -181,7 +181,7 @@ def case_of(term: dict[str, Term]) -> Case:
 
 
 def heading_of(term: dict[str, Term]) -> Heading:
-    """Name, sentence and clauses."""
+    """Parse the name, the description and the cited clauses of a case."""
     cited = tuple(text(each, "clauses") for each in items(term.get("clauses", []), "clauses"))
     known = {clause.id for clause in clauses()}
     for each in cited:
@@ -195,7 +195,7 @@ def heading_of(term: dict[str, Term]) -> Heading:
 
 
 def world_of(term: dict[str, Term]) -> kinds.World:
-    """The world by the names of what it is."""
+    """Parse a case's `[world]` table: a scope, and at most one defect, finding or remedy."""
     only(term, WORLD, "world")
     named = {key: text(value, f"world.{key}") for key, value in term.items()}
     if "scope" not in named:
@@ -206,7 +206,7 @@ def world_of(term: dict[str, Term]) -> kinds.World:
 
 
 def breaks_of(term: dict[str, Term], steps: int) -> Breaks:
-    """Which law has to break at which of the steps."""
+    """Parse a case's `[breaks]` table: which invariant must break, and at which step."""
     only(term, BREAKS, "breaks")
     at = count(field(term, "step", "breaks"), "breaks.step")
     if at == 0:
@@ -220,7 +220,7 @@ def breaks_of(term: dict[str, Term], steps: int) -> Breaks:
 
 
 def world_step(number: int, term: dict[str, Term]) -> kinds.WorldStep:
-    """One step of a world."""
+    """Parse one step of a case that runs in a scope. Raises StepError."""
     try:
         only(term, WORLD_STEP, "the step")
         expected = fields(term.get("state", {}), "state")
@@ -234,7 +234,7 @@ def world_step(number: int, term: dict[str, Term]) -> kinds.WorldStep:
 
 
 def call_step(number: int, term: dict[str, Term]) -> AnyStep:
-    """One call, or what becomes of a message or of one replica."""
+    """Parse one step of a case of calls: a call, a message step or a replica step."""
     try:
         if "replica" in term:
             return replica(term)
@@ -245,7 +245,7 @@ def call_step(number: int, term: dict[str, Term]) -> AnyStep:
 
 
 def message(term: dict[str, Term], verb: kinds.Verb) -> MessageStep:
-    """What becomes of a message."""
+    """Parse a step that delivers or loses a message, or delivers its answer."""
     only(term, MESSAGE_STEP, "the step")
     twice = [key for key in (*kinds.VERBS, "call") if key in term and key != verb]
     if twice:
@@ -266,7 +266,7 @@ def message(term: dict[str, Term], verb: kinds.Verb) -> MessageStep:
 
 
 def replica(term: dict[str, Term]) -> ReplicaStep:
-    """What becomes of one replica."""
+    """Parse a step that fences one replica or changes its records."""
     only(term, REPLICA_STEP, "the step")
     fenced, holds = flag(term.get("fenced", False), "fenced"), plain(term.get("holds"))
     if fenced == ("holds" in term):
@@ -284,7 +284,7 @@ def replica(term: dict[str, Term]) -> ReplicaStep:
 
 
 def called(term: dict[str, Term]) -> CallStep:
-    """One call."""
+    """Parse a step that calls a frontend, and validate the names of its arguments."""
     only(term, CALL_STEP, "the step")
     name = text(field(term, "call", ""), "call")
     if name not in CALLS:
@@ -316,19 +316,19 @@ def called(term: dict[str, Term]) -> CallStep:
 
 
 def with_keys(name: str, term: Term) -> Term:
-    """An argument; a record that is written without a key has none."""
+    """Return an argument, adding `key: None` to each record in `records` that has no key."""
     if name != "records" or not isinstance(term, list):
         return term
     return [{"key": None, **each} if isinstance(each, dict) else each for each in term]
 
 
 def answers_of(term: dict[str, Term]) -> dict[str, Term]:
-    """What the effects of a step answer."""
+    """Return a step's `answers` table, which injects answers to its effects."""
     return fields(plain(term.get("answers", {})), "answers")
 
 
 def expected_of(term: dict[str, Term]) -> dict[str, Term]:
-    """What is expected of a step."""
+    """Return a step's expectations: of its reply, its effects and the state after it."""
     found = {key: plain(term[key]) for key in EXPECTED if key in term}
     for key in BY_PATH:
         if key in found:
@@ -339,7 +339,7 @@ def expected_of(term: dict[str, Term]) -> dict[str, Term]:
 
 
 def only(term: dict[str, Term], known: Iterable[str], name: str) -> None:
-    """Refuse keys that the format does not have, and name the nearest that it has."""
+    """Raise MalformedError for an unknown key, and suggest the closest known one."""
     allowed = list(known)
     for key in term:
         if key not in allowed:
@@ -350,7 +350,7 @@ BARE = re.compile(r"[A-Za-z0-9_-]+")
 
 
 def written(case: Case) -> str:
-    """A case as the text of a file."""
+    """Serialize a case as the TOML text of a case file."""
     return "\n".join(_lines(case)) + "\n"
 
 
@@ -447,7 +447,7 @@ def _expected(expected: Mapping[str, Term]) -> Iterator[str]:
 
 
 def inline(term: Term) -> str:
-    """A value on one line."""
+    """Format a term as a TOML value on one line."""
     match term:
         case None:
             return "{none = true}"
@@ -465,10 +465,10 @@ def inline(term: Term) -> str:
 
 
 def quoted(text: str) -> str:
-    """A string; what JSON does not escape and TOML wants escaped is escaped too."""
+    """Quote a string for TOML: as JSON does, but also escaping the DEL character."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007F")
 
 
 def as_key(name: str) -> str:
-    """A key, in quotes where it needs them."""
+    """Format a TOML key, quoting it only if needed."""
     return name if BARE.fullmatch(name) else quoted(name)

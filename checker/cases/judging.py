@@ -1,4 +1,4 @@
-"""Hands the steps of a case of calls to the invariants, as events and moments."""
+"""Checks the invariants on a case of calls, turning each step into an event and its states."""
 
 from collections.abc import Iterator
 from functools import cache
@@ -29,7 +29,7 @@ TEMPTING = (
     "a_sealed_segment_is_led_by_a_copy_that_holds_it",
     "a_page_lists_every_loss_that_it_passed",
 )
-"""Invariants that known findings break, and that judge a case all the same: clients notice them."""
+"""Invariants that known findings break, but that cases still check, as clients see the harm."""
 OPERATIONS = frozenset({"authority_command", "store_fence", "store_drop", *APPENDS})
 KINDS = frozenset(
     {*CALLS, *OPERATIONS, "refresh", "restart", "store_copy", "failover_plan"}
@@ -39,7 +39,7 @@ KINDS = frozenset(
 
 
 def why_not_in_cases(name: str) -> str | None:
-    """Return why a case of calls is not judged by an invariant; None if it is."""
+    """Return why an invariant is not checked on cases of calls, or None if it is checked."""
     invariant = all_invariants()[name]
     if is_tempting(invariant) and name not in TEMPTING:
         return "it is known to be false, and what harms clients breaks another invariant"
@@ -56,25 +56,31 @@ def judging_invariants() -> tuple[str, ...]:
 
 
 def moment(machine: Machine, caller: str) -> Moment:
-    """Return the stores and the control plane. In the mode memory that is the caller's view."""
+    """Return a snapshot of the stores and the control plane.
+
+    In the mode `memory`, the control plane is the caller's view.
+    """
     world, front = machine.world, machine.frontends.get(caller)
     plane = front.view if world.mode == "memory" and front is not None else world.authority
     return Moment(plane, world.copies, world.logs)
 
 
 class CaseJudge:
-    """Judges the steps that a machine takes. In the mode memory each frontend has its own run."""
+    """Checks the invariants on each step of a case of calls.
+
+    In the mode `memory`, each frontend is judged as a separate run.
+    """
 
     def __init__(self, machine: Machine, plane: Plane) -> None:
         self.machine, self.plane = machine, plane
         self._judges: dict[str, RunJudge] = {}
         self._reported: set[str] = set()
         self._ends: dict[SegmentId, dict[Broker, Offset]] = {}
-        """Where the replicas of a segment ended that were closed one by one."""
+        """The end offset of each replica that was fenced individually, by segment."""
         self._took: dict[str, list[Command]] = {}
-        """By frontend, its commands that the control plane has taken."""
+        """The commands of each frontend that the control plane has accepted."""
         self._read_at: dict[str, dict[str, int]] = {}
-        """By the name of a snapshot, how many of those each frontend had by then."""
+        """For each snapshot, how many accepted commands each frontend had at that time."""
         self.begin("")
 
     def of(self, caller: str) -> RunJudge:
@@ -85,14 +91,15 @@ class CaseJudge:
         return self._judges[name]
 
     def begin(self, caller: str) -> None:
-        """Note the moment before a step of a frontend."""
+        """Remember the state before a frontend's step, for `end` to judge the step against."""
         self._caller, self._before = caller, moment(self.machine, caller)
         self._front = self.machine.frontends.get(caller)
 
     def end(self, number: int, made: Called, *, is_planned: bool) -> tuple[Broken, ...]:
-        """Judge the step that has begun. Returns the invariants that it is the first to break.
+        """Judge the step since `begin`, and return the invariants broken for the first time.
 
-        `is_planned` says that a batch which it brings to a store was counted as sent before.
+        `is_planned` means that a batch which the step delivers to a store was already counted as
+        sent.
         """
         event = self._event(made, self._front, is_planned=is_planned)
         if made.call == "snapshot":
@@ -121,7 +128,7 @@ class CaseJudge:
         return tuple(found)
 
     def _event(self, made: Called, before: Frontend | None, *, is_planned: bool) -> AnyEvent:
-        """Return the event of a call. What no invariant takes becomes an `OuterEvent` `other`."""
+        """Return a call's event, or an `OuterEvent` named `other` if no invariant covers it."""
         call, args, after = made.call, {**made.args}, self.machine.frontends.get(made.frontend)
         if call == "replica":
             return self._of_replica(made)
@@ -158,7 +165,10 @@ class CaseJudge:
         return OuterEvent("store_fence", args | {"start_offset": start}, made.reply)
 
     def _failovers(self, event: AnyEvent) -> Iterator[OuterEvent]:
-        """Yield a failover for each segment whose replicas were closed, if somebody may seal it."""
+        """Yield a `failover_plan` event for each segment with individually fenced replicas.
+
+        Yields nothing unless the event is a call that can seal a segment.
+        """
         if event.call in {"apply_heal", "apply_heal_reply", "authority_command"}:
             lost = (reply for _, reply in heard_in(event) if is_unanswered(reply))
             reply = next(lost, Ok())

@@ -1,4 +1,4 @@
-"""A case: one run, step by step, with what has to come of it."""
+"""The data types of a case, a scripted run with expectations, and of its result."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -14,53 +14,53 @@ FORMAT = "malachi-case/1"
 
 @dataclass(frozen=True, slots=True)
 class Heading:
-    """What every case says of itself."""
+    """The name, description and cited clauses of a case."""
 
     name: str
     about: str = ""
-    """In a sentence, what it shows."""
+    """One sentence that says what the case shows."""
     clauses: tuple[str, ...] = ()
     """The clauses it is about."""
 
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """Which world the steps are taken in."""
+    """The scope in which a case's steps are taken, with an optional defect, finding or remedy."""
 
     scope: str
     defect: str | None = None
-    """The defect that is in it."""
+    """The name of the defect that is seeded into the scope."""
     finding: str | None = None
-    """The finding by whose law it is judged."""
+    """The name of the finding whose invariant judges the case."""
     remedy: str | None = None
-    """The finding whose remedy is in it."""
+    """The name of the finding whose remedy is applied to the scope."""
 
 
 @dataclass(frozen=True, slots=True)
 class Breaks:
-    """Which law has to break, and where."""
+    """The invariant that a case expects to break, and the step at which it must break."""
 
     law: str
     step: int
     """The number of the step that breaks it, from 1."""
     loop: int | None = None
-    """Of what never comes about: how many steps lead to where the others go round for ever."""
+    """For a liveness violation: the number of steps before the cycle that repeats forever."""
 
 
 @dataclass(frozen=True, slots=True)
 class WorldStep:
-    """One step of a world."""
+    """One step of a case that runs in a scope."""
 
     step: str
     outcome: str | None = None
-    """Its label; needed where the step can end in more than one way."""
+    """The label of the outcome to take; needed if the step has more than one outcome."""
     state: Mapping[str, Term] = field(default_factory=dict)
-    """What is expected afterwards, by path."""
+    """The values expected in the state after the step, by path."""
 
 
 @dataclass(frozen=True, slots=True)
 class WorldCase:
-    """A run of a world that has a name."""
+    """A case whose steps are those of a named scope."""
 
     heading: Heading
     world: World
@@ -70,27 +70,30 @@ class WorldCase:
 
 @dataclass(frozen=True, slots=True)
 class Plane:
-    """What all frontends share at first."""
+    """The initial setup of the control plane: its mode, vnodes and storage policies."""
 
     mode: Mode
     vnodes: tuple[tuple[VnodeId, int], ...] | None = None
-    """Each vnode with its token; none for the one vnode that owns everything."""
+    """Each vnode with its token; None if a single vnode owns everything."""
     policies: Mapping[PolicyName, TopicPolicy] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class CallStep:
-    """One call of a function by its source name."""
+    """A step that calls a function, named as in Malachi's source."""
 
     frontend: str
     call: str
     args: Mapping[str, Term] = field(default_factory=dict)
     answers: Mapping[str, Term] = field(default_factory=dict)
-    """What its effects answer, by kind of effect, where that is not the truth."""
+    """Injected answers that replace the real answers to the call's effects, by kind."""
     keep: str | None = None
-    """The name under which the reply is kept: for later arguments, or as messages to deliver."""
+    """A name under which to save the reply, for later arguments or as messages to deliver."""
     expected: Mapping[str, Term] = field(default_factory=dict)
-    """`reply`, `effects`, and by path `reply_at`, `state`, `plane` and `store`."""
+    """The step's expectations.
+
+    `reply` and `effects` are given whole; `reply_at`, `state`, `plane` and `store` by path.
+    """
 
 
 Verb = Literal["deliver", "lose", "hear"]
@@ -99,17 +102,17 @@ VERBS: tuple[Verb, ...] = ("deliver", "lose", "hear")
 
 @dataclass(frozen=True, slots=True)
 class MessageStep:
-    """What becomes of a batch or a fence that was kept."""
+    """A step that delivers or loses a saved batch or fence, or its answer."""
 
     verb: Verb
-    """`deliver` brings it to its store, `hear` brings the answer back, `lose` loses either."""
+    """`deliver` takes the message to its store, `hear` returns the answer, `lose` drops either."""
     message: str
     item: int = 0
-    """Which of the messages that were kept under this name."""
+    """The index of the message among those saved under the name `message`."""
     now: int = 0
     """The time at which an answer to a fence is recorded."""
     again: bool = False
-    """Whether it is delivered once more, whatever became of it."""
+    """Whether to deliver the message again, even if it was already delivered or lost."""
     keep: str | None = None
     """The name under which the answer is kept."""
     answers: Mapping[str, Term] = field(default_factory=dict)
@@ -118,14 +121,14 @@ class MessageStep:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaStep:
-    """What becomes of the copy that one broker holds of a segment, and of no other."""
+    """A step that changes one broker's copy of a segment, and no other copy."""
 
     replica: str
     segment: Term
     fenced: bool = False
-    """Whether it is closed."""
+    """Whether the step fences the copy."""
     holds: Term = None
-    """How many of its first records it has left, or which records it holds; none for no change."""
+    """The number of records to truncate the copy to, or its new records; None for no change."""
     keep: str | None = None
     expected: Mapping[str, Term] = field(default_factory=dict)
 
@@ -135,7 +138,7 @@ AnyStep = CallStep | MessageStep | ReplicaStep
 
 @dataclass(frozen=True, slots=True)
 class CallCase:
-    """A run of frontends over one control plane and one set of stores."""
+    """A case whose steps are calls of frontends that share a control plane and stores."""
 
     heading: Heading
     plane: Plane
@@ -147,42 +150,46 @@ Case = WorldCase | CallCase
 
 
 Verdict = Literal["as expected", "departs", "broken", "unbroken", "undecided"]
-"""All is as the case says; something is not as it says; a law breaks where it does not say so;
-a law holds that it says is broken; it expects nothing, and nothing succeeded."""
+"""The verdict of a case.
+
+`as expected`: all expectations hold. `departs`: an expected value differs. `broken`: an invariant
+breaks unexpectedly. `unbroken`: an invariant that should break holds. `undecided`: the case expects
+nothing, and nothing succeeded.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Departure:
-    """One place where a run is not as its case says."""
+    """A mismatch between a run and an expectation of its case."""
 
     step: int
     taken: str
-    """What was done."""
+    """A short description of the step."""
     path: str
     expected: str
     got: str
     clause: str | None = None
-    """The clause that says so, where it is known."""
+    """The clause that specifies the value, if it is known."""
 
     def text(self) -> str:
-        """In words."""
+        """Return the message to print for this failure, quoting its clause if there is one."""
         said = f"step {self.step}, {self.taken}: {self.path} is {self.got}, not {self.expected}"
         return said if self.clause is None else f"{said}\n  {quoted(self.clause)}"
 
 
 @dataclass(frozen=True, slots=True)
 class Broken:
-    """A law that a step breaks."""
+    """An invariant that a step breaks."""
 
     step: int
     law: str
     clause: str
     sentence: str
     finding: str | None = None
-    """The finding of the documented protocol that it shows, where it is a known one."""
+    """The known finding of the documented protocol that this violation shows, if any."""
 
     def text(self) -> str:
-        """In words."""
+        """Return the message to print for this failure, quoting its clause if there is one."""
         where = f"step {self.step} breaks" if self.step else "the initial state breaks"
         said = f"{where} {self.law} [{self.clause}]: {self.sentence}\n  {quoted(self.clause)}"
         if self.finding is None:
@@ -193,10 +200,10 @@ class Broken:
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """One step as it was taken."""
+    """The description of a step that was run, with the state changes that it made."""
 
     said: str
-    """A phrase."""
+    """A short description of the step."""
     changes: tuple[str, ...]
 
 
@@ -211,25 +218,27 @@ class Outcome:
     is_empty: bool
     """Whether the run ends without a topic and without a log, and never wrote."""
     notes: tuple[str, ...]
-    """What takes no writes at the end. That breaks no invariant."""
+    """Notes on the topics and ranges that refuse writes at the end. No invariant forbids that."""
 
 
 @dataclass(frozen=True, slots=True)
 class CaseResult:
-    """What came of one case."""
+    """The result of running one case."""
 
     case: Case
     taken: tuple[Taken, ...]
     departures: tuple[Departure, ...]
     broken: tuple[Broken, ...]
-    """The laws that break, each where it does so first; of a world, those of the first step that
-    breaks any."""
+    """The broken invariants, each at its first violation.
+
+    A case that runs in a scope lists only those of the first step that breaks any.
+    """
     outcome: Outcome | None = None
-    """None for the steps of a world."""
+    """The summary of the run's writes; None for a case that runs in a scope."""
 
     @property
     def expectations(self) -> int:
-        """How many replies, outcomes, values and breaks the case expects."""
+        """The number of replies, outcomes, values and violations that the case expects."""
         found = int(self.breaks is not None)
         for step in self.case.steps:
             if isinstance(step, WorldStep):
@@ -241,7 +250,7 @@ class CaseResult:
 
     @property
     def doubt(self) -> str:
-        """Why the run shows nothing; empty if it shows something."""
+        """Why the run is inconclusive; empty if it is conclusive."""
         outcome = self.outcome
         if outcome is None or outcome.succeeded or self.expectations:
             return ""
@@ -251,12 +260,12 @@ class CaseResult:
 
     @property
     def breaks(self) -> Breaks | None:
-        """What the case says of laws."""
+        """The invariant violation that the case expects, if any."""
         return self.case.breaks
 
     @property
     def is_broken_as_said(self) -> bool:
-        """Whether all laws hold, or the one that the case names breaks there for the first time."""
+        """Whether the expected violation first occurs at its step, or none is expected or found."""
         if self.breaks is None:
             return not self.broken
         said = (self.breaks.step, self.breaks.law)
@@ -264,7 +273,7 @@ class CaseResult:
 
     @property
     def verdict(self) -> Verdict:
-        """What it comes to."""
+        """The overall verdict of the case."""
         if not self.is_broken_as_said:
             return "broken" if self.broken else "unbroken"
         if self.departures:
@@ -273,5 +282,5 @@ class CaseResult:
 
 
 def quoted(clause: str) -> str:
-    """A clause in its own words."""
+    """Return a clause's id followed by its sentence from the specification."""
     return f"{clause}: {sentence_of(clause)}"

@@ -1,4 +1,4 @@
-"""Other wordings of outcomes and values that saved cases quote, and that are still read."""
+"""Accepts the older wordings of outcomes and values that saved cases may still contain."""
 
 import re
 
@@ -10,11 +10,14 @@ REWORDED = (
     (r"\S+ hears that r\S+ is sealed at \d+", r"\g<0>, and fails {subject}"),
     (r"(.+ and ends at \d+; b\d) is ahead", r"\1 refuses it"),
 )
-"""Today's label, and the other wording. The subject is the first word of the step's name."""
+"""Pairs of a pattern for a current label and a template for its older wording.
+
+`{subject}` is the first word of the step's name.
+"""
 
 
 def wordings(step: str, label: str) -> set[str]:
-    """Every wording in which a case may name this outcome of a step."""
+    """Return every wording that a case may use for this outcome of a step."""
     return {label} | {
         found.expand(other.format(subject=step.partition(" ")[0]))
         for pattern, other in REWORDED
@@ -23,6 +26,9 @@ def wordings(step: str, label: str) -> set[str]:
 
 
 def is_same_value(path: str, expected: str, got: str) -> bool:
-    """Return whether a place has the value that a case expects. No copy is an empty, open copy."""
+    """Return whether a path has the value that a case expects.
+
+    A missing copy counts as an empty, unfenced copy.
+    """
     is_missing = path.startswith("disks[") and got == "nothing"
     return expected == got or (is_missing and bool(re.fullmatch(r"no record from \d+", expected)))

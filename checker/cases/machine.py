@@ -59,50 +59,50 @@ from malachi_model.spec.vocabulary import (
 )
 
 FAULT = frozenset({"fault"})
-"""What a call that has effects may be given besides."""
+"""The extra argument that a call with effects accepts."""
 FIRST = Offset(0)
 POLICIES = {None, "hard", "soft"}
 REFUSED: Term = {"raise": "ArgumentError"}
-"""How a recording writes options outside their domain."""
+"""The reply that a recording shows when a frontend is opened with invalid options."""
 
 
 @dataclass(slots=True)
 class Machine:
-    """All that runs in one trace."""
+    """The mutable state of one recording or case: its frontends and the world that they share."""
 
     world: World
     frontends: dict[str, Frontend] = field(default_factory=dict)
     opened: dict[str, tuple[Options, bool]] = field(default_factory=dict)
-    """What each frontend was last opened with, and whether it keeps a journal."""
+    """The options that each frontend was last opened with, and whether it keeps a journal."""
     snapshots: dict[str, View] = field(default_factory=dict)
-    """Control planes remembered under a name."""
+    """Saved snapshots of the control plane, by name."""
     empty: View = field(init=False)
     """The control plane before anything happened."""
 
     def __post_init__(self) -> None:
-        """Keep the control plane that every frontend in memory begins with."""
+        """Keep the initial control plane, which each frontend starts from in the mode `memory`."""
         self.empty = self.world.authority
 
     def front(self, name: str) -> Frontend:
-        """A frontend that was opened."""
+        """Return the named frontend. Raises MalformedError if it is not open."""
         if name not in self.frontends:
             raise MalformedError(f'frontend "{name}" is not open')
         return self.frontends[name]
 
     def options(self, name: str) -> Options:
-        """What a frontend was opened with, or would have been if it had not been refused."""
+        """Return the options that a frontend was opened with, even if opening was refused."""
         if name not in self.opened:
             raise MalformedError(f'frontend "{name}" is not open')
         return self.opened[name][0]
 
     def snapshot(self, name: str) -> View:
-        """A control plane that was remembered."""
+        """Return the named snapshot of the control plane, or raise MalformedError."""
         if name not in self.snapshots:
             raise MalformedError(f'no snapshot is named "{name}"')
         return self.snapshots[name]
 
     def shown(self, name: str, *, has_store: bool = True) -> tuple[Term, Term, Term]:
-        """What a recording shows of a frontend, the control plane and the store."""
+        """Return a frontend, the control plane and the store, encoded as in a recording."""
         front = self.frontends.get(name)
         return (
             None if front is None else STATE.encode(front),
@@ -112,13 +112,13 @@ class Machine:
 
 
 def machine(header: Header) -> Machine:
-    """The machine as it is before the first call."""
+    """Return the initial machine for a recording's header."""
     return Machine(world_of(header.plane.mode, header.plane.vnodes, Map(header.plane.policies)))
 
 
 @dataclass(slots=True)
 class Turn:
-    """One call: who is called, and in which environment."""
+    """The context of one call: the machine, the frontend that is called, and the environment."""
 
     machine: Machine
     name: str
@@ -126,9 +126,9 @@ class Turn:
     args: Mapping[str, Any] = field(default_factory=dict)
     reply: object = None
     other: Callable[..., Any] | None = None
-    """What takes the place of the call's function; in a refresh, of the one that drops heads."""
+    """A replacement for the call's function; in a refresh, for `drop_stale_active_segments`."""
     effects: Effects | None = None
-    """What passes the effects on to the environment, if they are to be written down."""
+    """A wrapper that records the effects and forwards them to the environment, if needed."""
 
     @property
     def front(self) -> Frontend:
@@ -146,20 +146,20 @@ class Turn:
 
     @property
     def authority(self) -> View:
-        """The control plane."""
+        """The current state of the control plane."""
         return self.environment.world.authority
 
 
 Run = Callable[[Turn, Mapping[str, Any]], object]
-"""Makes a call with these arguments, and answers its reply."""
+"""A function that makes a call with the given arguments, and returns its reply."""
 
 
 @dataclass(frozen=True)
 class Entry:
-    """A call of the format: how it runs, what arguments it has, and how its reply is written."""
+    """A call that recordings and cases may contain: its runner, arguments and reply encoder."""
 
     function: Callable[..., object]
-    """The function that makes it, and whose description cites its clause."""
+    """The function that implements the call. Its docstring cites the call's clause."""
     run: Run
     arguments: Arguments
     write: Callable[[Any], Term]
@@ -167,26 +167,27 @@ class Entry:
 
     @cached_property
     def required(self) -> frozenset[str]:
-        """The arguments that it must have."""
+        """The names of the call's required arguments."""
         return frozenset(each.said_as for each in self.arguments.values() if each.is_needed)
 
     @cached_property
     def known(self) -> frozenset[str]:
-        """The arguments that it may have."""
+        """The names of all arguments that the call accepts."""
         own = frozenset(each.said_as for each in self.arguments.values())
         return own | FAULT if self.has_effects else own
 
     def check(self, args: dict[str, Term]) -> None:
-        """Refuse arguments that the call does not have, and miss those it must have."""
+        """Raise MalformedError if an argument is unknown, or a required one is missing."""
         if not self.required <= args.keys() <= self.known:
             only(args, self.known, "args")
             raise MalformedError(f"args.{min(self.required - args.keys())} is missing")
 
 
 def make(turn: Turn, entry: Entry, terms: dict[str, Term], way: Run | None = None) -> Term:
-    """Make a call, in its own way or in another, and answer what a recording shows of its reply.
+    """Make a call, with `way` if given, and return its reply encoded as in a recording.
 
-    The reference raises for no recorded call, so an exception is a reply that differs.
+    The reference should not raise for any recorded call, so an exception is returned as a reply
+    that will differ.
     """
     try:
         turn.args = read_args(entry.arguments, terms)
@@ -210,9 +211,9 @@ def options_of(
     placement_policy: str | None = None,
     journal: bool | None = None,
 ) -> tuple[Options, bool]:
-    """What a frontend is to be opened with, and whether it is to keep a journal.
+    """Return the options to open a frontend with, and whether it should keep a journal.
 
-    [PLC-13] Every policy but soft is hard.
+    [PLC-13] Any placement policy other than `soft` counts as `hard`.
     """
     is_list = isinstance(brokers, list)
     given: dict[str, Any] = {
@@ -246,7 +247,7 @@ def opened(turn: Turn, args: Mapping[str, Any]) -> Term:
 
 
 def restart(turn: Turn) -> Ok:
-    """[RFR-28] Lose all but the arguments that the frontend was opened with."""
+    """[RFR-28] Restart a frontend, which loses everything but the options it was opened with."""
     held = turn.front
     options, keeps_journal = turn.machine.opened[turn.name]
     front = Frontend(options, held.view if turn.is_alone else turn.authority)
@@ -257,7 +258,7 @@ def restart(turn: Turn) -> Ok:
 def refresh(
     turn: Turn, snapshot: str | None = None, unreachable: tuple[VnodeId, ...] = ()
 ) -> Map[str, tuple[Command, ...]]:
-    """[RFR-3] Install the control plane, now or as a snapshot has it; what was replayed."""
+    """[RFR-3] Install the current control plane or a snapshot; return the replayed commands."""
     view = turn.authority if snapshot is None else turn.machine.snapshot(snapshot)
     taken, front = refreshing.take_journal(turn.front)
     front = refreshing.put_cache(front, without_vnodes(view, unreachable), unreachable)
@@ -270,7 +271,7 @@ def refresh(
 def put_cache(
     turn: Turn, blank: tuple[VnodeId, ...] = (), unreachable: tuple[VnodeId, ...] = ()
 ) -> Ok:
-    """[RFR-1] Install the control plane, in which some vnodes could not be read."""
+    """[RFR-1] Install the control plane's state, with unreadable vnodes left empty."""
     turn.front = refreshing.put_cache(
         turn.front, without_vnodes(turn.authority, blank), unreachable
     )
@@ -278,19 +279,19 @@ def put_cache(
 
 
 def snapshot(turn: Turn, name: str) -> Ok:
-    """[RFR-3] Remember the control plane under a name."""
+    """[RFR-3] Save a snapshot of the control plane under a name."""
     turn.machine.snapshots[name] = turn.authority
     return Ok()
 
 
 def authority_command(turn: Turn, command: Command) -> CommandReply:
-    """[RNG-4] Command the control plane as somebody else does."""
+    """[RNG-4] Send a command straight to the control plane, as a third party would."""
     turn.environment.world, reply = tell(turn.environment.world, command)
     return reply
 
 
 def store_fence(turn: Turn, segment: SegmentId, start_offset: Offset = FIRST) -> Latch | Refusal:
-    """[ROL-1] Close a log for ever: its end and its bytes."""
+    """[ROL-1] Fence a log permanently, and return its end offset and size in bytes."""
     turn.environment.world, end, size = fence_at(turn.environment.world, segment, start_offset)
     return Latch(end, size)
 
@@ -307,7 +308,7 @@ def store_append(
 def store_force(
     turn: Turn, segment: SegmentId, records: tuple[Record, ...], base_offset: Offset = FIRST
 ) -> ReplicateReply:
-    """[ROL-31] Append a batch though the log is closed. It stays closed where it was."""
+    """[ROL-31] Append a batch even if the log is fenced. The fence keeps its old end offset."""
     world = turn.environment.world
     turn.environment.world, reply = append_at(world, segment, base_offset, records, is_forced=True)
     return reply
@@ -322,12 +323,15 @@ def store_drop(turn: Turn, segment: SegmentId) -> Ok:
 def domain_violations(
     turn: Turn, over: Literal["authority"] | None = None
 ) -> Map[TopicName, Count]:
-    """[PLC-18] Count by topic, over the frontend's own view or over the control plane."""
+    """[PLC-18] Count each topic's segments that span too few failure domains.
+
+    Uses the frontend's own view, or the control plane if `over` is given.
+    """
     return placing.domain_violations(turn.front, None if over is None else merged(turn.authority))
 
 
 def of_frontend(call: Call) -> Entry:
-    """A function of a frontend as a recording has it."""
+    """Return the `Entry` that runs a call of a frontend in a recording or a case."""
 
     def run(turn: Turn, args: Mapping[str, Any]) -> object:
         made = call.run if turn.other is None else partial(call.run_with, turn.other)
@@ -342,7 +346,7 @@ def of_frontend(call: Call) -> Entry:
 
 
 def around(function: Callable[..., object]) -> Entry:
-    """Something that happens around a broker."""
+    """Return the `Entry` for an action around a frontend, such as a restart or a store fence."""
     return Entry(
         function,
         lambda turn, args: function(turn, **args),
@@ -352,7 +356,7 @@ def around(function: Callable[..., object]) -> Entry:
 
 
 def of_coordinator(function: Callable[..., object], **said_as: str) -> Entry:
-    """A decision over all that the control plane knows."""
+    """Return the `Entry` for a coordinator's decision, made on the control plane's metadata."""
     taken = {
         name: each._replace(said_as=said_as.get(name, name))
         for name, each in arguments_of(function).items()
@@ -389,25 +393,25 @@ CALLS: Mapping[str, Entry] = {
     "orphaned_fence_plan": of_coordinator(coordinating.orphaned_fence_plan),
     "retention_expired": of_coordinator(coordinating.retention_expired),
 }
-"""Every call of the format, by its name."""
+"""Every call that a recording or a case may contain, by name."""
 
 
 def run_with(name: str, other: Callable[..., Any]) -> Run:
-    """A call with another function in the place of its own, as a seeded fault is."""
+    """Return a runner for the named call with its function replaced, as by a seeded defect."""
     if name in ALIKE:
         return run_with(ALIKE[name], lambda *given: (other(*given)[0], Ok()))
     return lambda turn, args: CALLS[name].run(replace(turn, other=other), args)
 
 
 def entry_of(name: str) -> Entry:
-    """The call of a name."""
+    """Return the `Entry` of the named call. Raises MalformedError for an unknown name."""
     if name not in CALLS:
         raise MalformedError(f"call is {shown(name)}, which the format does not have")
     return CALLS[name]
 
 
 def written_args(name: str, args: Mapping[str, Any]) -> dict[str, Term]:
-    """Some arguments of a call as a recording writes them, in their order."""
+    """Encode the given arguments of a call for a recording, keeping their order."""
     known = CALLS[name].arguments
     return {known[each].said_as: known[each].form.encode(value) for each, value in args.items()}
 
@@ -417,25 +421,25 @@ IMPLEMENTATION = "malachi-model reference"
 
 @dataclass(frozen=True, slots=True)
 class Called:
-    """One call, and what was there after it."""
+    """A call that was made, with its reply, its effects and the state after it."""
 
     frontend: str
     call: str
     terms: dict[str, Term]
-    """Its arguments as a recording has them."""
+    """The call's arguments, encoded as in a recording."""
     faults: Faults
     shown: Term
-    """Its reply as a recording shows it."""
+    """The call's reply, encoded as in a recording."""
     effects: list[Term] = field(default_factory=list)
     state: Term = None
-    """None where the frontend was never opened."""
+    """The encoded frontend after the call; None if it was never opened."""
     plane: Term = None
     store: Term = None
     args: Mapping[str, Any] = field(default_factory=dict)
     reply: object = None
     exchanges: tuple[Exchange, ...] = ()
     made: tuple[Effected, ...] = ()
-    """The same effects as its event has them, with its looks at policies."""
+    """The effects in the form that an `Event` has, including policy lookups."""
 
 
 class Caller:
@@ -446,14 +450,14 @@ class Caller:
         self.machine = machine(header)
         self.called: list[Called] = []
         self.unrecorded = ""
-        """What happened that no recording can say; empty where there is nothing."""
+        """Why the run cannot be written as a recording; empty if it can."""
         self.is_shown = True
-        """Whether calls keep what was there after them. A broker's scenario needs none of it."""
+        """Whether each call keeps the encoded state after it. Scenarios for brokers need none."""
 
     def call(
         self, frontend: str, name: str, terms: Mapping[str, Term], faults: Faults = ()
     ) -> Called:
-        """Make one call. Raises MalformedError for arguments that it cannot have."""
+        """Make one call with encoded arguments. Raises MalformedError if they are invalid."""
         given, entry = dict(terms), CALLS[name]
         entry.check({**given, "fault": {}} if faults else given)
         environment = Environment(self.machine.world, faults)
@@ -482,7 +486,7 @@ class Caller:
     def call_with(
         self, frontend: str, name: str, args: Mapping[str, Any], faults: Faults = ()
     ) -> Called:
-        """Make one call whose arguments are values."""
+        """Encode the arguments, and make one call with them."""
         return self.call(frontend, name, written_args(name, args), faults)
 
     def note(
@@ -493,14 +497,17 @@ class Caller:
         reply: object,
         terms: dict[str, Term] | None = None,
     ) -> Called:
-        """What somebody was answered who called no function of a frontend."""
+        """Return a `Called` for an action that was done outside `call`, such as one on a store."""
         said = written_args(call, args) if terms is None else terms
         shown = self.machine.shown(frontend) if self.is_shown else (None, None, None)
         return Called(frontend, call, said, (), answer(reply), [], *shown, args, reply)
 
 
 def written(header: Header, called: Sequence[Called]) -> list[dict[str, Term]]:
-    """The lines of a recording of these calls. Plane and store stand where they changed."""
+    """Return the lines of a recording of these calls.
+
+    A line includes the control plane and the store only if they changed.
+    """
     lines: list[dict[str, Term]] = [
         {
             "format": FORMAT,

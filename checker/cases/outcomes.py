@@ -1,4 +1,4 @@
-"""What a case of calls achieved: its writes, and what takes no writes when it ends."""
+"""Summarizes a case of calls: its writes, and the topics and ranges that end up refusing them."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -23,7 +23,10 @@ class Write(NamedTuple):
 
 
 def writes_in(step: int, made: Called) -> Iterator[Write]:
-    """Yield the write that a call is, if it is one. A plan counts once it fails or is delivered."""
+    """Yield a `Write` if the call tries to store a batch.
+
+    A plan counts only once it fails or its batch is delivered.
+    """
     if made.call not in {"produce", "produce_plan", *APPENDS} or isinstance(made.reply, Planned):
         return
     topic = made.args["segment"].range_id.topic if made.call in APPENDS else made.args["topic"]

@@ -1,4 +1,4 @@
-"""Places inside values and terms, by the paths that stories print, and where two terms differ."""
+"""Looks up paths inside values and terms, and finds the paths at which two terms differ."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -10,7 +10,7 @@ from malachi_model.checker.wording import unknown
 
 BRACKETS = re.compile(r"\[[^\]]*\]")
 MISSING = "(absent)"
-"""Stands for what one side does not have."""
+"""The placeholder for a value that one side of a comparison lacks."""
 KEYED = frozenset(
     {
         "offsets",
@@ -23,27 +23,27 @@ KEYED = frozenset(
         "store",
     }
 )
-"""Fields whose rows begin with what identifies them."""
+"""The fields that are lists of rows, where each row begins with its key."""
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One place where the recording is not what the reference says."""
+    """One path at which a recording differs from the reference."""
 
     path: str
     expected: Term
-    """What the reference says."""
+    """The value according to the reference."""
     observed: Term
-    """What was recorded."""
+    """The recorded value."""
 
 
 def unnumbered(path: str) -> str:
-    """A path without what stands in brackets: `effects.request.max`."""
+    """Return a path without its bracketed indices, such as `effects.request.max`."""
     return BRACKETS.sub("", path)
 
 
 def differences(path: str, expected: Term, observed: Term) -> Iterator[Difference]:
-    """Every place below a path where two terms differ, in the order of the expected one."""
+    """Yield each difference between two terms under `path`, in the order of `expected`."""
     if isinstance(expected, dict) and isinstance(observed, dict):
         yield from in_objects(path, expected, observed)
     elif isinstance(expected, list) and isinstance(observed, list):
@@ -55,14 +55,14 @@ def differences(path: str, expected: Term, observed: Term) -> Iterator[Differenc
 def in_objects(
     path: str, expected: dict[str, Term], observed: dict[str, Term]
 ) -> Iterator[Difference]:
-    """Field by field; those that only the recording has come last."""
+    """Yield the differences between two objects. Fields that only `observed` has come last."""
     for key in [*expected, *sorted(observed.keys() - expected.keys())]:
         below = f"{path}.{key}" if path else key
         yield from differences(below, expected.get(key, MISSING), observed.get(key, MISSING))
 
 
 def in_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Difference]:
-    """Row by row: by what identifies the rows where they have that, else by their places."""
+    """Yield the differences between two lists, matching rows by key if any, else by index."""
     if path.rpartition(".")[2] in KEYED:
         ours, theirs = by_key(expected), by_key(observed)
         if ours is not None and theirs is not None:
@@ -80,19 +80,22 @@ def in_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[
 
 
 def in_order(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Difference]:
-    """The lists whole, where the same rows stand in another order."""
+    """Yield one difference for the whole list, if the same rows are in a different order."""
     if expected != observed:
         yield Difference(path, expected, observed)
 
 
 def in_rows(path: str, ours: dict[str, Term], theirs: dict[str, Term]) -> Iterator[Difference]:
-    """Row by row."""
+    """Yield the differences between two sets of rows, matched by key."""
     for key in [*ours, *(key for key in theirs if key not in ours)]:
         yield from differences(f"{path}[{key}]", ours.get(key, MISSING), theirs.get(key, MISSING))
 
 
 def by_key(rows: Iterable[Term]) -> dict[str, Term] | None:
-    """The last element of each row by the ones before it; none where that tells rows not apart."""
+    """Map each row's key, made of its leading elements, to its last element.
+
+    Returns None if the rows have no unique keys.
+    """
     found: dict[str, Term] = {}
     for row in rows:
         if not isinstance(row, list) or len(row) not in {2, 3}:
@@ -106,7 +109,7 @@ def by_key(rows: Iterable[Term]) -> dict[str, Term] | None:
 
 
 def named(term: Term) -> str | None:
-    """An id as it stands in a path: `t.0`, `t.0.1`; none where it is no id."""
+    """Format an id for a path, such as `t.0` or `t.0.1`. Return None if the term is no id."""
     match term:
         case str():
             return term
@@ -118,9 +121,10 @@ def named(term: Term) -> str | None:
 
 
 def said_at(parts: Mapping[str, object], path: str) -> str:
-    """What stands at a path of a shown state, as text. The first name of the path has to be known.
+    """Return the value at a path of a displayed state, formatted as a string.
 
-    A place deeper inside that is not there is `nothing`.
+    Raises MalformedError if the path's first name is unknown. A missing value deeper inside gives
+    `nothing`.
     """
     roots = [name for name in parts if path == name or path.startswith((f"{name}.", f"{name}["))]
     if not roots:
@@ -130,7 +134,7 @@ def said_at(parts: Mapping[str, object], path: str) -> str:
 
 
 def value_at(value: object, path: str) -> object:
-    """The value at a path such as `.heads[t.0].end`."""
+    """Return the value at a path such as `.heads[t.0].end`, or `ABSENT`."""
     while path:
         content = content_of(value)
         names = [] if content is None else [name for name in content.members if leads(name, path)]
@@ -142,18 +146,18 @@ def value_at(value: object, path: str) -> object:
 
 
 def leads(name: str, path: str) -> bool:
-    """Whether a path goes through a member."""
+    """Return whether a path begins with the whole member name `name`."""
     rest = path.removeprefix(name)
     return path.startswith(name) and (not rest or rest[0] in ".[")
 
 
 def expected_text(term: Term) -> str:
-    """An expected value as a shown state writes it."""
+    """Format an expected value in the same way as the values of a displayed state."""
     return shown(term)
 
 
 def places(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
-    """Every place of a term with its path: `offsets[t.0]`, `journal[1]`."""
+    """Yield a term and each value nested in it, with its path, such as `offsets[t.0]`."""
     yield path, term
     if isinstance(term, dict):
         for key, each in term.items():
@@ -166,7 +170,7 @@ def places(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
 
 
 def term_at(term: Term, path: str) -> tuple[bool, Term]:
-    """Whether a term has such a place, and what stands there."""
+    """Return whether a path exists in a term, and the value at that path."""
     for name, each in places(term):
         if name == path:
             return True, each

@@ -28,9 +28,10 @@ MODES: tuple[Mode, ...] = ("authoritative", "raft")
 def transcript_of(
     model: Model, trace: Trace, name: str, *, has_replicas: bool = False
 ) -> Transcript:
-    """Return the calls that a trace makes. Raises RecordingError if no calls can begin it.
+    """Return the calls of a trace as a `Transcript`.
 
-    Of the two modes, it has the one in which the reference follows the trace furthest.
+    It uses the mode, of the two, in which the reference follows the trace furthest. Raises
+    RecordingError if no calls can reach the trace's initial state.
     """
     if not _fronts(trace.initial) or not isinstance(trace.initial.get("control"), View):
         raise RecordingError("this scope has no frontends that could be called")
@@ -57,7 +58,7 @@ def transcript_of(
 
 
 def has_new_vnode(trace: Trace, steps: int) -> bool:
-    """Whether the ring has changed after some steps. No call of a case does that."""
+    """Return whether the vnode ring changed in the first `steps` steps, which no case can do."""
     planes = (each["control"] for each in (trace.initial, trace.moves[steps - 1].parts))
     return len({each.ring for each in planes if isinstance(each, View)}) > 1
 
@@ -83,7 +84,7 @@ def _played(model: Model, trace: Trace) -> Iterator[Played]:
 
 
 def _with_real_names(played: list[Played]) -> list[Played]:
-    """Return a run with keys and brokers that a broker places as the model does."""
+    """Rename a run's keys and brokers, so that real hashing places them as the model does."""
     options = next(iter(played[0].fronts.values())).options
     topics = vnodes.merged(played[0].plane).topics.values()
     placed = {

@@ -1,7 +1,8 @@
-"""Renames the keys and brokers of a model, so that real hashes do what the model's own do.
+"""Renames a model's keys and brokers, so that real hashing places them as the model does.
 
-A model places a key at the number that it spells, and a script ranks brokers by their numbers. A
-broker hashes both. So a recording has other keys, and `b1` may be called `b1-17` in it.
+In a model, a key's position is the number that it spells, and a script ranks brokers by their
+numbers. A real broker hashes both. So a recording has other keys, and `b1` may be called `b1-17` in
+it.
 """
 
 import string
@@ -24,10 +25,10 @@ RANKS = 1 << 27
 
 
 def record_like(record: Record, place: PositionFun, keyspace_size: int) -> Record:
-    """Return a record of the same size whose key is hashed to where `place` puts this one's.
+    """Return a record of the same size whose key hashes to the position that `place` gives.
 
-    A missing or empty key has no alternative of its length, so it takes a byte of a header. The
-    timestamp is dropped: no file has room for it.
+    A missing or empty key has no alternative of its length, so it takes a byte from a header. The
+    timestamp is dropped, because no file format stores it.
     """
     key, headers, wanted = record.key, record.headers, place(record.key, keyspace_size)
     if hashing.position_of(key, keyspace_size) != wanted:
@@ -48,10 +49,10 @@ def _key_at(position: int, length: int, keyspace_size: int) -> bytes | None:
 def brokers_like(
     options: Options, brokers: Collection[Broker], segments: Collection[SegmentId]
 ) -> dict[str, str]:
-    """Return a name for each broker, so that real ranks order them as the options do.
+    """Return a new name for each broker, so that real ranks order them as `options` does.
 
-    The ranks are cut into one band for each broker, and a name is looked for that falls into its
-    band for every segment. A broker for which none is found keeps its name.
+    The range of ranks is divided into one band for each broker, and a name is searched whose rank
+    is in the right band for every segment. If none is found, the broker keeps its name.
     """
     if options.rank_fun is hashing.rank_of or len(brokers) < 2 or not segments:  # noqa: PLR2004
         return {}

@@ -1,4 +1,4 @@
-"""The replay of files and folders: every call judged, every difference explained or not."""
+"""Replays recordings on the reference, and matches each mismatch against the known deviations."""
 
 import json
 from collections.abc import Callable, Iterable, Iterator
@@ -47,15 +47,15 @@ from malachi_model.spec.clauses import sentence_of
 
 @dataclass(slots=True)
 class Seen:
-    """The control plane and the store as they were shown last."""
+    """The control plane and the store as the recording last showed them."""
 
     authority: Term = None
     store: Term = None
     agreed: tuple[Term, Term] = (None, None)
-    """The terms of both that were found to be as shown, until something new is shown."""
+    """The reference's encoded control plane and store that last matched the recording."""
 
     def update(self, call: Call) -> None:
-        """Take over what a line shows. The first line shows both."""
+        """Take over the control plane and store of a line. The first line must have both."""
         if call.authority is not None:
             self.authority, self.agreed = call.authority, (None, None)
         if call.store is not None:
@@ -66,7 +66,10 @@ class Seen:
             raise MalformedError("store is missing in the first call")
 
     def is_as_shown(self, authority: Term, store: Term) -> bool:
-        """Whether both are as they were shown. The same terms are not compared again."""
+        """Return whether the control plane and the store equal the recorded ones.
+
+        Term objects that already matched are not compared again.
+        """
         if authority is self.agreed[0] and store is self.agreed[1]:
             return True
         if authority != self.authority or store != self.store:
@@ -77,19 +80,19 @@ class Seen:
 
 @dataclass(frozen=True, slots=True)
 class Judged:
-    """What came of one call."""
+    """The result of replaying one call."""
 
     places: tuple[Difference, ...] = ()
-    """Every place that differs."""
+    """Every difference between the recorded call and the reference."""
     known: Deviation | None = None
-    """The deviation that explains all of them."""
+    """The known deviation that explains all the differences, if any."""
 
 
 AGREES = Judged()
 
 
 def judge(machine: Machine, call: Call, seen: Seen, known: Iterable[Deviation] = ()) -> Judged:
-    """Every difference of a call. Where there is one, the machine goes on as it was recorded."""
+    """Replay one call and return its differences. If any, continue from the recorded state."""
     entry = entry_of(call.call)
     entry.check(call.args)
     seen.update(call)
@@ -104,9 +107,10 @@ def judge(machine: Machine, call: Call, seen: Seen, known: Iterable[Deviation] =
 
 
 def is_free(machine: Machine, call: Call, seen: Seen, world: World, front: Frontend) -> bool:
-    """Whether a call agrees with another reading of the source; then the machine goes on by it.
+    """Return whether a call agrees with another allowed interpretation of the source.
 
-    `world` and `front` are what was there before the call.
+    If so, the machine continues with that result. `world` and `front` are the state before the
+    call.
     """
     after = machine.world, machine.frontends[call.frontend]
     for chosen in choices(
@@ -120,7 +124,7 @@ def is_free(machine: Machine, call: Call, seen: Seen, world: World, front: Front
 
 
 def explains(kind: Deviation, machine: Machine, call: Call, seen: Seen, first: Difference) -> bool:
-    """Whether a call differs as a known deviation does, and in no other way."""
+    """Return whether a known deviation accounts for all the differences of a call."""
     return (
         kind.call == call.call
         and kind.path == unnumbered(first.path)
@@ -132,7 +136,7 @@ def explains(kind: Deviation, machine: Machine, call: Call, seen: Seen, first: D
 def compared(
     machine: Machine, call: Call, seen: Seen, way: Run | None = None
 ) -> tuple[Difference, ...]:
-    """Make a call, in its own way or in another, and compare all that is there afterwards."""
+    """Make a recorded call, with `way` if given, and return its differences from the record."""
     environment = Recorded(machine.world, call)
     turn = Turn(machine, call.frontend, environment)
     reply = make(turn, entry_of(call.call), call.args, way)
@@ -155,10 +159,11 @@ def compared(
 
 
 class Recorded(Environment):
-    """The environment of a call that was recorded: it answers as the recording does.
+    """The environment of a recorded call, which answers effects as the recording does.
 
-    An effect that was recorded with another request, or not at all, is answered by the world; one
-    that was recorded with another answer is a difference, and goes on with the recorded answer.
+    The world answers an effect that was recorded with another request, or not at all. If only the
+    recorded answer differs, that is noted as a difference, and the call continues with the recorded
+    answer.
     """
 
     def __init__(self, world: World, call: Call) -> None:
@@ -167,7 +172,7 @@ class Recorded(Environment):
         self._call = call
 
     def heard(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
-        """Compare an effect with the recorded one; the answer to go on with."""
+        """Compare an effect with the recorded one, and return the answer to continue with."""
         at, recorded = len(self.exchanges), self._call.effects
         path, theirs = f"effects[{at}]", recorded[at] if at < len(recorded) else None
         reply = answer.reply if isinstance(answer, CommandAnswer) else answer
@@ -185,13 +190,13 @@ class Recorded(Environment):
         return replace(answer, reply=found) if isinstance(answer, CommandAnswer) else found
 
     def left_over(self) -> Iterator[Difference]:
-        """Recorded effects that the reference did not have."""
+        """Yield a difference for each recorded effect that the reference did not have."""
         for at in range(len(self.exchanges), len(self._call.effects)):
             yield Difference(f"effects[{at}]", MISSING, dict(self._call.effects[at]))
 
 
 def go_on_as_recorded(machine: Machine, call: Call, seen: Seen) -> None:
-    """Give the machine what was recorded, wherever it holds something else."""
+    """Overwrite the machine's state with the recorded state, wherever the two differ."""
     world = machine.world
     state, authority, store = machine.shown(call.frontend)
     # A frontend whose state is not shown goes on with its own.
@@ -209,9 +214,12 @@ def go_on_as_recorded(machine: Machine, call: Call, seen: Seen) -> None:
 SCHEMA = "malachi-model/replay/1"
 
 Verdict = Literal["agrees", "differs", "malformed", "unfinished", "empty"]
-"""Nothing is wrong; a call differs, or a deviation is stale; something could not be read; it was
-interrupted; there was no call at all, or a folder or a file held none. The one that counts is the
-first of differs, malformed, unfinished, empty that applies."""
+"""The verdict of a replay.
+
+`agrees`: nothing is wrong. `differs`: a call differs, or a deviation is stale. `malformed`: some
+input could not be read. `unfinished`: the replay was interrupted. `empty`: there was no call at
+all, or a folder or a file held none. If several apply, the first in this order counts.
+"""
 
 EXIT_CODES: dict[Verdict, int] = {
     "agrees": 0,
@@ -224,7 +232,7 @@ EXIT_CODES: dict[Verdict, int] = {
 
 @dataclass(frozen=True, slots=True)
 class CallDifference:
-    """A call that differs."""
+    """A recorded call that differs from the reference."""
 
     file: str
     line: int
@@ -234,15 +242,15 @@ class CallDifference:
     clause: str
     """The clause that the first difference is about."""
     places: tuple[Difference, ...]
-    """Every place that differs, the first one first."""
+    """Every difference of the call, in order."""
 
     @property
     def first(self) -> Difference:
-        """The one to look at."""
+        """The first difference, which the report shows."""
         return self.places[0]
 
     def text(self) -> str:
-        """In words: where, what was expected and observed, and which clause says so."""
+        """Format the mismatch: its location, the expected and observed values, and the clause."""
         first = self.first
         more = len(self.places) - 1
         who = f"{self.call} of {self.frontend} (call {self.n})"
@@ -260,23 +268,23 @@ class CallDifference:
 
 @dataclass(frozen=True, slots=True)
 class KnownDeviation:
-    """A call that differs as the table of known deviations says."""
+    """A recorded call whose mismatch is explained by the table of known deviations."""
 
     file: str
     n: int
     deviation: str
-    """The name of its kind."""
+    """The name of the deviation in the table."""
     clause: str
-    """What the recorded broker departs from."""
+    """The clause that the recorded broker violates."""
 
 
 ROWS = ("known", "stale", "malformed", "unselected", "without_footer")
-"""What a report lists beside the calls that differ."""
+"""The names of the lists in a report, apart from the calls that differ."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReplayResult:
-    """What came of a replay."""
+    """The result of replaying recordings."""
 
     files: int
     """Files that were read, malformed ones included."""
@@ -285,23 +293,23 @@ class ReplayResult:
     known_deviations: int
     """Calls that differ exactly as the table of known deviations says."""
     unexplained: int
-    """Calls that differ in another way."""
+    """The number of calls whose differences no known deviation explains."""
     differences: tuple[CallDifference, ...] = ()
-    """The unexplained ones."""
+    """The calls whose differences no known deviation explains."""
     known: tuple[KnownDeviation, ...] = ()
     stale: tuple[Complaint, ...] = ()
-    """Known deviations that none of the recordings shows which the table was made over."""
+    """Known deviations that no longer occur in the recordings that the table was derived from."""
     malformed: tuple[Complaint, ...] = ()
     unselected: tuple[Complaint, ...] = ()
     """Folders that hold no recording, and recordings that hold no call."""
     without_footer: tuple[Complaint, ...] = ()
-    """Recordings that nothing shows to be whole: they have no footer."""
+    """Recordings that may be truncated, because they have no footer."""
     interrupted: bool = False
-    """Whether it was stopped from the keyboard: this is what was judged until then."""
+    """Whether the user interrupted the replay, so that the result is partial."""
 
     @property
     def verdict(self) -> Verdict:
-        """What it comes to."""
+        """The overall verdict of the replay."""
         if self.unexplained or self.stale:
             return "differs"
         if self.malformed:
@@ -312,11 +320,11 @@ class ReplayResult:
 
     @property
     def exit_code(self) -> int:
-        """What the command ends with."""
+        """The command's exit code for this verdict."""
         return EXIT_CODES[self.verdict]
 
     def as_json(self) -> dict[str, Term]:
-        """The report, as one object."""
+        """Return the report as one JSON object."""
         return {
             "schema": SCHEMA,
             "files": self.files,
@@ -335,18 +343,18 @@ class ReplayResult:
 
 
 def row(one: CallDifference | KnownDeviation | Complaint | Difference) -> dict[str, Term]:
-    """One thing that was found, by its fields."""
+    """Return an entry of the report as a JSON object of its fields, without `places`."""
     return {each.name: getattr(one, each.name) for each in fields(one) if each.name != "places"}
 
 
 def abridged(term: Term, longest: int = 400) -> str:
-    """A term as JSON, cut where it is long."""
+    """Format a term as JSON, truncated to `longest` characters."""
     text = json.dumps(term)
     return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"
 
 
 Progress = Callable[[int, int], None]
-"""Called after each file with the files done and the files in all."""
+"""A callback that is given, after each file, the number of files done and the total."""
 
 
 WITHOUT_FOOTER = (
@@ -356,7 +364,7 @@ WITHOUT_FOOTER = (
 
 @dataclass(slots=True)
 class Tally:
-    """What was found so far."""
+    """The counts and results that a replay has collected so far."""
 
     deviations: Deviations
     files: int = 0
@@ -369,11 +377,11 @@ class Tally:
     unselected: list[Complaint] = field(default_factory=list)
     without_footer: list[Complaint] = field(default_factory=list)
     pinned: set[str] = field(default_factory=set)
-    """The recordings that the table was made over, as far as they were judged."""
+    """The replayed recordings that the table of known deviations was derived from."""
     interrupted: bool = False
 
     def result(self) -> ReplayResult:
-        """All of it."""
+        """Return everything that was collected as a `ReplayResult`."""
         counts = self.files, self.calls, self.agree, len(self.known), len(self.differences)
         found: dict[str, Any] = {name: tuple(getattr(self, name)) for name in ROWS}
         return ReplayResult(*counts, tuple(self.differences), interrupted=self.interrupted, **found)
@@ -384,12 +392,14 @@ def replay_paths(
     progress: Progress | None = None,
     deviations: Deviations | None = None,
 ) -> ReplayResult:
-    """Replay recordings: files, and folders with all the `.jsonl` files below them.
+    """Replay recordings: the given files, and all `.jsonl` files below the given folders.
 
-    What cannot be read is in `malformed`, and the other files are judged all the same. Raises
-    TypeError for what is no path, DeviationsError where the table cannot be read. An interrupt
-    from the keyboard ends it with what was judged until then, `interrupted`. `deviations` is the
-    table of known deviations, by default the one that ships.
+    Unreadable input is listed in `malformed`, and the other files are still judged. A keyboard
+    interrupt returns the partial result, with `interrupted` set. `deviations` is the table of known
+    deviations, by default the bundled one.
+
+    Raises TypeError for an argument that is not a path, and DeviationsError if the table cannot be
+    read.
     """
     tally = Tally(known_deviations() if deviations is None else deviations)
     try:
@@ -406,7 +416,7 @@ def replay_paths(
 
 
 def replay_all(found: list[Path], tally: Tally, progress: Progress | None) -> None:
-    """Replay file by file."""
+    """Replay each file in turn, and report progress after each."""
     for done, path in enumerate(found, 1):
         replay_file(path, tally)
         if progress is not None:
@@ -429,7 +439,10 @@ def replay_file(path: Path, tally: Tally) -> None:
 
 
 def replay_trace(trace: Trace, tally: Tally) -> None:
-    """Judge call by call. A recording that the table knows is as long as the table says."""
+    """Replay each call of a recording, and add the results to the tally.
+
+    If the table of known deviations lists the recording, its number of calls must match.
+    """
     header = trace.header()
     running, seen = machine(header), Seen()
     stem = trace.path.stem
@@ -455,7 +468,7 @@ def replay_trace(trace: Trace, tally: Tally) -> None:
 
 
 def count_call(trace: Trace, call: Call, tally: Tally, header: Header, judged: Judged) -> None:
-    """Count a call where it belongs."""
+    """Add a call to the tally as agreeing, as a known deviation, or as unexplained."""
     if not judged.places:
         tally.agree += 1
     elif judged.known is not None:
@@ -466,21 +479,21 @@ def count_call(trace: Trace, call: Call, tally: Tally, header: Header, judged: J
 
 
 def wrong_length(calls: int, pinned: int) -> str:
-    """What is wrong with a recording of another length than the table of deviations pins."""
+    """Return the error for a recording whose length differs from that in the deviations table."""
     if calls < pinned:
         return f"ends after {calls} of {pinned} calls"
     return f"has {calls} calls, and the table of known deviations knows {pinned} of it"
 
 
 def is_covered(header: Header, stem: str, deviations: Deviations) -> bool:
-    """Whether the table is about this recording."""
+    """Return whether the table of known deviations lists this recording."""
     return header.implementation == deviations.implementation and stem in deviations.recordings
 
 
 def differing(
     trace: Trace, header: Header, call: Call, places: tuple[Difference, ...]
 ) -> CallDifference:
-    """A call that differs, with the clause that its first difference is about."""
+    """Return the `CallDifference` for a call, with the clause of its first difference."""
     return CallDifference(
         file=str(trace.path),
         line=call.line,

@@ -92,7 +92,7 @@ OWN: Mapping[tuple[str, str], Schema] = {
     ("open", "brokers"): said("Names of brokers. What is no list is refused.", {}),
     ("domain_violations", "over"): {"enum": ["authority", None]},
 }
-"""Arguments that take more than their types say."""
+"""Custom schemas for the arguments that accept more values than their types say."""
 
 HEADER = line(
     {
@@ -143,7 +143,7 @@ CALL = {
 
 
 def recording_schema() -> Schema:
-    """The schema of a line."""
+    """Return the JSON Schema of one line of a recording."""
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "A line of a recording, as malachi-model replay reads it",
@@ -165,7 +165,7 @@ def recording_schema() -> Schema:
 
 
 def arguments(name: str) -> Schema:
-    """The arguments of one call."""
+    """Return the schema of the named call's arguments."""
     entry = CALLS[name]
     taken = {
         each.said_as: OWN.get((name, each.said_as)) or each.form.used()

@@ -1,7 +1,7 @@
-"""A trace: who recorded it and how commands travelled, a line for each call, and a footer.
+"""Reads a recording: a header with the implementation and mode, a line for each call, a footer.
 
-The header says that a footer follows. Older recordings have neither. Other fields of a line, such
-as the time of a call, are passed over.
+The header announces the footer; older recordings have neither the announcement nor the footer.
+Other fields of a line, such as the time of a call, are ignored.
 """
 
 import os
@@ -40,18 +40,18 @@ OPTIONS = frozenset({"mode", "vnodes", "policies", "seed"})
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """What the first line says."""
+    """The first line of a recording: its name, the implementation and the initial setup."""
 
     name: str
     implementation: str
     plane: Plane
     has_footer: bool = False
-    """Whether it was cut off where no footer ends it."""
+    """Whether the header announces a footer, so that a missing footer means truncation."""
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One line: what was called, what it answered, and what was there afterwards."""
+    """One recorded call, with its reply, its effects and the state after it."""
 
     line: int
     n: int
@@ -62,15 +62,15 @@ class Call:
     effects: list[dict[str, Term]]
     state: dict[str, Term] | None = None
     authority: Term = None
-    """The control plane; none where it is as it was."""
+    """The control plane after the call; None if it is unchanged."""
     store: Term = None
-    """The store; none where it is as it was."""
+    """The store after the call; None if it is unchanged."""
     has_flags: bool = False
-    """Whether true or false may stand beside the arguments: 1 and 0 are not to pass for them."""
+    """Whether booleans may occur outside the arguments, and must be told apart from 1 and 0."""
 
 
 class Trace:
-    """A file of a recording, read as it goes. `line` is the line that is being read."""
+    """A recording file that is read lazily. `line` is the number of the current line."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -81,7 +81,7 @@ class Trace:
         self._terms = self._read()
 
     def header(self) -> Header:
-        """The first line."""
+        """Read and return the header. Raises MalformedError if the file is empty."""
         for _, term, _ in self._terms:
             found = header(fields(term, "the header"))
             self._has_footer = found.has_footer
@@ -89,7 +89,7 @@ class Trace:
         raise MalformedError("the file is empty")
 
     def calls(self) -> Iterator[Call]:
-        """The lines between header and footer. Raises MalformedError where the end is missing."""
+        """Yield each recorded call. Raises MalformedError if an announced footer is missing."""
         for calls, (number, term, flags) in enumerate(self._terms):
             found = fields(term, "the line")
             if "footer" in found:
@@ -100,7 +100,7 @@ class Trace:
             raise MalformedError("the recording was cut off: it has no footer")
 
     def _end(self, found: dict[str, Term], calls: int) -> None:
-        """The footer: it counts the calls, and nothing follows."""
+        """Check that the footer has the right number of calls, and that nothing follows it."""
         told = fields(found["footer"], "footer")
         counted = count(field(told, "calls", "footer"), "footer.calls")
         if counted != calls:
@@ -110,9 +110,9 @@ class Trace:
         self.is_ended = True
 
     def _read(self) -> Iterator[tuple[int, Term, int]]:
-        """Line by line: its number, its term, and how many flags it holds at most.
+        """Yield each line's number, its term, and an upper bound on the booleans in it.
 
-        Python holds 1 for equal to true, so a line with flags is to be compared with more care.
+        In Python 1 equals True, so a line with booleans needs a stricter comparison.
         """
         try:
             for number, term, text in read_values(self.path):
@@ -124,12 +124,12 @@ class Trace:
 
 
 def footer(calls: int) -> dict[str, Term]:
-    """The last line of a recording."""
+    """Return the footer of a recording with this number of calls."""
     return {"footer": {"calls": calls}}
 
 
 def header(term: dict[str, Term]) -> Header:
-    """Who recorded the trace, and under which options."""
+    """Parse and validate the header of a recording."""
     named = field(term, "format", "")
     if named != FORMAT:
         raise wrong("format", f'"{FORMAT}"', named)
@@ -148,7 +148,7 @@ def header(term: dict[str, Term]) -> Header:
 
 
 def plane_of(term: dict[str, Term], name: str) -> Plane:
-    """What all frontends share at first, of a recording or of a case."""
+    """Parse the control plane's initial setup, from a recording or a case."""
     mode = next((each for each in MODES if each == field(term, "mode", name)), None)
     if mode is None:
         raise wrong(f"{name}.mode", "memory, authoritative or raft", term["mode"])
@@ -160,7 +160,7 @@ def plane_of(term: dict[str, Term], name: str) -> Plane:
 
 
 def written_plane(plane: Plane) -> dict[str, Term]:
-    """The same as it is written."""
+    """Encode the control plane's initial setup for a recording or a case."""
     found: dict[str, Term] = {"mode": plane.mode}
     if plane.vnodes is not None:
         found["vnodes"] = [list(pair) for pair in plane.vnodes]
@@ -172,7 +172,7 @@ def written_plane(plane: Plane) -> dict[str, Term]:
 
 
 def vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
-    """Each vnode with its token."""
+    """Parse the list of vnodes, each with its token."""
     found: dict[VnodeId, int] = {}
     for at, pair in enumerate(items(term, "options.vnodes")):
         where = f"options.vnodes[{at}]"
@@ -187,7 +187,7 @@ def vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
 
 
 def policies(term: Term) -> dict[PolicyName, TopicPolicy]:
-    """The storage policies that say something of placement, by name."""
+    """Parse the storage policies by name, keeping only those that have `spread_by`."""
     found = {}
     for name, policy in fields(term, "options.policies").items():
         where = f"options.policies.{name}"
@@ -200,7 +200,10 @@ def policies(term: Term) -> dict[PolicyName, TopicPolicy]:
 
 
 def call(term: dict[str, Term], due: int, line: int, flags: int) -> Call:
-    """One call, which is due to have a number, from a line that holds at most so many flags."""
+    """Parse the line of one call, whose sequence number must be `due`.
+
+    `flags` is an upper bound on the number of booleans in the line.
+    """
     if not term.keys() >= CALL_FIELDS:
         raise MalformedError(f"{min(CALL_FIELDS - term.keys())} is missing")
     n = count(term["n"], "n")
@@ -226,7 +229,7 @@ def call(term: dict[str, Term], due: int, line: int, flags: int) -> Call:
 
 
 def flags_in(term: Term) -> int:
-    """How many flags a term holds."""
+    """Count the booleans in a term."""
     match term:
         case bool():
             return 1
@@ -239,7 +242,7 @@ def flags_in(term: Term) -> int:
 
 
 def effect(term: Term, at: int) -> dict[str, Term]:
-    """One effect."""
+    """Validate and return the recorded effect at index `at`."""
     found = whole_object(term, EFFECT_FIELDS, f"effects[{at}]")
     if found["kind"] not in KINDS:
         raise wrong(f"effects[{at}].kind", "command, replicate or read", found["kind"])
@@ -247,7 +250,7 @@ def effect(term: Term, at: int) -> dict[str, Term]:
 
 
 def whole_object(term: Term, names: frozenset[str], name: str) -> dict[str, Term]:
-    """An object with exactly these fields."""
+    """Return the term as an object with exactly these fields, or raise MalformedError."""
     found = fields(term, name)
     if found.keys() != names:
         only(found, names, name)
@@ -256,9 +259,9 @@ def whole_object(term: Term, names: frozenset[str], name: str) -> dict[str, Term
 
 
 def case_of_recording(path: Path) -> CallCase:
-    """The case that makes the calls of a recording.
+    """Return a case that makes the calls of a recording.
 
-    Raises MalformedError for what is no recording, OSError where it cannot be read.
+    Raises MalformedError if the file is not a recording, and OSError if it cannot be read.
     """
     trace = Trace(path)
     header = trace.header()
@@ -276,7 +279,7 @@ def case_of_recording(path: Path) -> CallCase:
 
 
 def answers_of(call: Call) -> dict[str, Term]:
-    """What the effects of a call were made to answer."""
+    """Convert the faults of a recorded call into the `answers` of a case's step."""
     script = fields(call.args.get("fault", {}), "fault")
     return {kind: _answers(fault) for kind, fault in script.items()}
 
@@ -297,7 +300,7 @@ def _answers(fault: Term) -> Term:
 
 SUFFIX = ".jsonl"
 NO_PATH = '""'
-"""How a path without a character is written."""
+"""How an empty path is shown in messages."""
 
 Paths = str | Path | Iterable[str | Path]
 """One path or several."""
@@ -305,34 +308,34 @@ Paths = str | Path | Iterable[str | Path]
 
 @dataclass(frozen=True, slots=True)
 class Complaint:
-    """Something that cannot be judged: what, where and why. `line` is none for a whole file."""
+    """A problem with an input: its file, line and reason. `line` is None for a whole file."""
 
     file: str
     line: int | None
     reason: str
 
     def text(self) -> str:
-        """One line."""
+        """Format the problem as one line: `file:line: reason`."""
         where = self.file if self.line is None else f"{self.file}:{self.line}"
         return printable(f"{where}: {self.reason}")
 
 
 @dataclass(slots=True)
 class Found:
-    """The recordings, and what is in the way of others."""
+    """The recording files found under the given paths, and the problems met on the way."""
 
     files: list[Path]
-    """Each once, however it was reached; those of a folder in ascending order."""
+    """The files, without duplicates. Those of one folder are sorted."""
     malformed: list[Complaint]
-    """What cannot be looked at."""
+    """The paths that cannot be accessed."""
     unselected: list[Complaint]
     """Folders that hold no recording."""
 
 
 def recordings(paths: Paths) -> Found:
-    """The files that are given, and all `.jsonl` files below the folders that are given.
+    """Find the given files, and all `.jsonl` files below the given folders.
 
-    Links are followed. Raises TypeError for what is no path.
+    Symbolic links are followed. Raises TypeError for an argument that is not a path.
     """
     found = Found([], [], [])
     reached: dict[str, Path] = {}
@@ -353,7 +356,7 @@ def recordings(paths: Paths) -> Found:
 
 
 def given(paths: Paths) -> list[str]:
-    """Each path as text. A single path is no list of letters."""
+    """Return one path or several as a list of strings. Raises TypeError for anything else."""
     several = [paths] if isinstance(paths, str | bytes | Path) else paths
     if not isinstance(several, Iterable):
         raise no_path(paths)
@@ -361,19 +364,19 @@ def given(paths: Paths) -> list[str]:
 
 
 def as_text(path: object) -> str:
-    """A path as text."""
+    """Return a path as a string. Raises TypeError if it is not a path."""
     if not isinstance(path, str | Path):
         raise no_path(path)
     return str(path)
 
 
 def no_path(what: object) -> TypeError:
-    """The error for what is no path."""
+    """Return the TypeError for an argument that is not a path."""
     return TypeError(f"a recording is given as str or Path, not as {type(what).__name__}")
 
 
 def unusable(path: str) -> str | None:
-    """Why no file can have this path."""
+    """Return why no file can have this path, or None if the path is valid."""
     if not path:
         return "an empty path names no file"
     if "\0" in path:
@@ -386,7 +389,7 @@ def unusable(path: str) -> str | None:
 
 
 def below(path: Path, malformed: list[Complaint]) -> Iterator[Path]:
-    """The path itself, or the recordings below it where it is a folder."""
+    """Yield the path itself if it is not a folder, else the recordings below it, sorted."""
     try:
         is_folder = path.is_dir()
     except OSError as error:
@@ -399,7 +402,7 @@ def below(path: Path, malformed: list[Complaint]) -> Iterator[Path]:
 
 
 def walked(top: Path, malformed: list[Complaint]) -> Iterator[Path]:
-    """The recordings below a folder. A folder that links lead back to is entered once."""
+    """Yield the recordings below a folder. Each folder is entered once, even through links."""
     entered: set[str] = set()
     folders = [top]
     while folders:
@@ -426,5 +429,5 @@ def walked(top: Path, malformed: list[Complaint]) -> Iterator[Path]:
 
 
 def why(error: OSError) -> str:
-    """Why a file cannot be read, in words."""
+    """Return the message of an OSError, without its number or path."""
     return error.strerror or str(error)

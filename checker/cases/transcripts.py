@@ -38,15 +38,15 @@ from malachi_model.spec.vocabulary import Sequence as Number
 
 MOMENTS = frozenset({"fence_sent_at", "sent_at", "sealed_at"})
 APPLIED = Failed("unanswered")
-"""What a frontend hears of a command that was applied, and whose answer was lost."""
+"""The reply that a frontend gets for a command that was applied, but whose answer was lost."""
 
 
 class RecordingError(MalformedError):
-    """A run that no calls of a broker can bring about."""
+    """A run cannot be reproduced by any calls of a broker."""
 
 
 class Played(NamedTuple):
-    """One step of a run."""
+    """One step of a run: its events, and the control plane and frontends after it."""
 
     events: Sequence[AnyEvent]
     plane: View
@@ -56,23 +56,23 @@ class Played(NamedTuple):
 
 
 class Transcript:
-    """The steps of a case, as far as they are written.
+    """Builds the steps of a case of calls from the events of a run.
 
-    With `has_replicas` each broker has a copy of its own, which only `malachi-model run` can play.
-    Otherwise a segment has one log, as in a recording. `is_exact` also scripts what a store
-    answered if that is no error, where the machine's log would answer something else.
+    With `has_replicas`, each broker has its own copy, which only `malachi-model run` can play.
+    Otherwise a segment has one log, as in a recording. With `is_exact`, a store's successful answer
+    is also scripted if the machine's log would answer differently.
     """
 
     def __init__(self, name: str, plane: Plane, *, has_replicas: bool, is_exact: bool) -> None:
         self.has_replicas, self.is_exact = has_replicas, is_exact
         self.steps: list[AnyStep] = []
         self.departs_at: int | None = None
-        """The first step of the run after which the machine is elsewhere, if there is one."""
+        """The first step after which the reference's state differs from the run's, if any."""
         self._run = Run(CallCase(Heading(name), plane, ()))
         self.caller = self._run.caller
         self._clocks: dict[str, int] = {}
         self._messages: dict[object, tuple[str, int]] = {}
-        """By a batch or a fence, the name under which it is kept, and its place there."""
+        """Maps each batch or fence to the name that it is saved under, and its index there."""
         self._snapshots: dict[int, str] = {}
         self._anybody = "f1"
 
@@ -82,11 +82,14 @@ class Transcript:
         return self.caller.machine.world
 
     def case(self, heading: Heading) -> CallCase:
-        """Return the case."""
+        """Return the steps written so far as a case with this heading."""
         return CallCase(heading, self._run.case.plane, tuple(self.steps))
 
     def write(self, first: Played, played: Sequence[Played]) -> "Transcript":
-        """Write a run that begins at `first`. Raises RecordingError if no calls lead there."""
+        """Convert a run into steps.
+
+        Raises RecordingError if no calls can reach its `first` state.
+        """
         self._anybody = min(first.fronts, default=self._anybody)
         for command in _founding(merged(first.plane)):
             self._call("", "authority_command", {"command": command})
@@ -148,7 +151,7 @@ class Transcript:
             self._make(event)
 
     def _make(self, event: Event) -> None:
-        """Write a call of a frontend. Where messages are delivered, keep those that it returns."""
+        """Add a step for a frontend's call. With replicas, save the messages that it returns."""
         args = dict(event.args)
         for moment in {"now", "sealed_at"} & args.keys():
             args[moment] += self._clocks.get(event.frontend, 0)
@@ -167,7 +170,10 @@ class Transcript:
             self._messages[message] = keep or "", item
 
     def _answer(self, world: World, made: Effected, reached: frozenset[str] | None) -> Term:
-        """Return how a case says what became of an effect. `reached` is None for a lost batch."""
+        """Return the `answers` entry that reproduces an effect.
+
+        `reached` is None for a lost batch.
+        """
         got = made.answer[1] if made.kind == "command" else made.answer
         if made.kind == "command":
             return {"reply": answer(got), "done": got == APPLIED} if is_unanswered(got) else "ok"
@@ -244,9 +250,9 @@ def _messages(reply: object) -> list[object]:
 
 
 def _reads_in(played: Sequence[Played]) -> dict[int, int]:
-    """Return by the id of each refresh the first step after which the control plane was its read.
+    """Map the `id` of each refresh event to the first step that produced the state it read.
 
-    A refresh that installs what its own step has commanded is left out.
+    A refresh that installs the result of its own step's commands is left out.
     """
     found, first = {}, dict[View, int]()
     for number, step in enumerate(played):
@@ -263,7 +269,7 @@ def _reads_in(played: Sequence[Played]) -> dict[int, int]:
 
 
 def _timeless(term: Term) -> Term:
-    """Return what a recording shows, without the times in it."""
+    """Return a recorded state without its timestamps, so that states can be compared."""
     match term:
         case dict():
             return {
@@ -279,7 +285,7 @@ def _timeless(term: Term) -> Term:
 
 
 def _founding(metadata: Metadata) -> Iterator[Command]:
-    """Yield the commands that bring about the topics and ranges of a control plane."""
+    """Yield the commands that create the topics and ranges of a control plane."""
     for name, topic in sorted(metadata.topics.items()):
         yield CreateTopic(name, topic.keyspace_size.bit_length() - 1)
     made: set[RangeId] = set()

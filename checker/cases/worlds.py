@@ -1,4 +1,4 @@
-"""Runs a case whose steps are those of a world."""
+"""Runs a case whose steps are those of a scope's model."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -44,11 +44,11 @@ from malachi_model.checker.world.seeding import judged_by, judging
 from malachi_model.spec.clauses import clauses
 
 MOST = 12
-"""So many steps are listed."""
+"""The most steps that an error message lists."""
 
 
 def possible(steps: Sequence[str]) -> str:
-    """Say which steps can be taken: all of them, or the first ones and how many there are."""
+    """Return a message that lists the possible steps, shortened if there are many."""
     if not steps:
         return "no step can be taken"
     listed = ", ".join(steps[:MOST])
@@ -58,18 +58,19 @@ def possible(steps: Sequence[str]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """A world in which a case can be run."""
+    """The model in which a case runs, and the function that displays its states."""
 
     model: Model
     show: Callable[[Parts], Parts]
-    """How a state is shown to people: expected values stand under these names."""
+    """Converts a state for display. The paths of expected values refer to its result."""
 
 
 def stage_of(world: World, law: str = "") -> Stage:
-    """The world that a case names. Raises MalformedError for a name that nobody knows.
+    """Build the model that a case names.
 
-    A world with a defect or a finding is judged by its law, and by that which the case names.
-    A case that expects a law to break sees the breach also where it is a known finding.
+    Raises MalformedError for an unknown name. With a defect or a finding, the model checks only
+    that one's invariant and `law`, the invariant that the case expects to break. A violation of
+    `law` is reported even if it is a known finding.
     """
     scope = scope_named(world.scope)
     if scope is None:
@@ -86,7 +87,10 @@ def stage_of(world: World, law: str = "") -> Stage:
 
 
 def whole_model(world: World, scope: Scope) -> tuple[Model, str]:
-    """The world with all its laws, and the law of its defect or finding where it has one."""
+    """Return the model with all its invariants, and the invariant of its defect or finding.
+
+    The invariant's name is empty if the case names neither.
+    """
     if world.finding in CORRECTED:
         world = replace(world, defect=world.finding, finding=None)
     if world.remedy in CORRECTED:
@@ -112,7 +116,7 @@ def whole_model(world: World, scope: Scope) -> tuple[Model, str]:
 
 
 def found(name: str) -> Finding:
-    """The finding of a name."""
+    """Return the finding with this name, or raise MalformedError."""
     finding = finding_named(name)
     if finding is None:
         names = [each.name for each in FINDINGS]
@@ -122,7 +126,10 @@ def found(name: str) -> Finding:
 
 @lru_cache(4096)  # the explorer asks it of every defect and finding, for each screen
 def is_akin(one: str, other: str) -> bool:
-    """Whether the rules of one scope fit another: it has the same kinds of parts, or clients."""
+    """Return whether a defect or finding of the scope `one` can be used in the scope `other`.
+
+    It can if both have the same kinds of parts, or if `other` is a scope of scripted clients.
+    """
     if is_scripted(other):
         return True
     first, second = scope_named(one), scope_named(other)
@@ -130,26 +137,26 @@ def is_akin(one: str, other: str) -> bool:
 
 
 def refuse_unfit(name: str, own: str, scope: str) -> None:
-    """Refuse a defect or a finding in a scope of another kind than its own."""
+    """Raise MalformedError if a defect or finding of the scope `own` does not fit `scope`."""
     if not is_akin(own, scope):
         raise MalformedError(f"{name} is searched in the scope {own!r}, and does not fit {scope!r}")
 
 
 NO_LAW = LawReport("no_law_is_broken", "", "No law is broken.", "holds")
-"""What a run comes to that breaks none."""
+"""The placeholder report for a run that breaks no invariant."""
 
 
 def run_world(case: WorldCase, stage: Stage | None = None) -> CaseResult:
-    """Take the steps of a case, one after the other, and judge all laws on the way.
+    """Run the steps of a case in order, and check all invariants after each.
 
-    Raises MalformedError for an unknown name and for a step that cannot be taken. The stage is
-    the world that the case names, unless another is given.
+    `stage` overrides the model that the case names. Raises MalformedError for an unknown name and
+    for a step that cannot be taken.
     """
     return run_of(case, stage).result()
 
 
 def run_of(case: WorldCase, stage: Stage | None = None) -> "Run":
-    """A run of a case that has not begun. Raises MalformedError for an unknown name."""
+    """Return a new run of a case. Raises MalformedError for an unknown name."""
     law = "" if case.breaks is None else case.breaks.law
     found = stage_of(case.world, law) if stage is None else stage
     known(case, found.model)
@@ -157,7 +164,7 @@ def run_of(case: WorldCase, stage: Stage | None = None) -> "Run":
 
 
 def known(case: WorldCase, model: Model) -> None:
-    """Refuse names that the world does not have."""
+    """Raise MalformedError if a case names a step or an invariant that the model lacks."""
     steps = [step.name for step in model.steps]
     for number, taken in enumerate(case.steps, 1):
         if taken.step not in steps:
@@ -175,12 +182,12 @@ def known(case: WorldCase, model: Model) -> None:
 
 
 def words_of(label: str) -> set[str]:
-    """The words of a label. One that shares none with what could come is a slip of the pen."""
+    """Return a label's words in lower case. A label that shares none with any outcome is a typo."""
     return set(label.lower().split())
 
 
 def lasting(model: Model) -> list[LawReport]:
-    """All that a world is judged by."""
+    """Return a report for each invariant, progress goal and dead-end check of a model."""
     laws: list[Law | StepLaw | ProgressGoal] = [*model.laws, *model.step_laws, *model.progress]
     judged = [LawReport(law.name, law.clause, law.sentence, "broken") for law in laws]
     if model.accepting is not None:
@@ -190,7 +197,7 @@ def lasting(model: Model) -> list[LawReport]:
 
 
 class Run:
-    """One run of a case."""
+    """The state of one execution of a case in a scope."""
 
     def __init__(self, case: WorldCase, stage: Stage) -> None:
         self.case, self.model, self.show = case, stage.model, stage.show
@@ -201,7 +208,7 @@ class Run:
         self.broken: tuple[Broken, ...] = ()
 
     def result(self) -> CaseResult:
-        """Take every step that can be taken, and answer what came of it."""
+        """Run the steps until one cannot have its outcome, and return the result of the case."""
         self.broken = tuple(self.broken_in(self.model.initial))
         for number, taken in enumerate(self.case.steps, 1):
             if not self.take(number, taken):
@@ -211,7 +218,7 @@ class Run:
         return CaseResult(self.case, tuple(self.taken), tuple(self.departures), self.broken)
 
     def take(self, number: int, taken: WorldStep) -> bool:
-        """Take one step, and say whether the run goes on."""
+        """Run one step, and return whether the run can continue."""
         step, before = self.steps[taken.step], self.state()
         outcomes = run_rule(step, [before[name] for name in step.reads])
         outcome = self.chosen(number, taken, outcomes)
@@ -226,11 +233,11 @@ class Run:
         return True
 
     def state(self) -> Parts:
-        """Where the run stands."""
+        """Return the current state of the run."""
         return self.moves[-1].parts if self.moves else self.model.initial
 
     def chosen(self, number: int, taken: WorldStep, outcomes: Sequence[Outcome]) -> Outcome | None:
-        """The outcome that a step is to have; none, and a departure, where it cannot have it."""
+        """Return the outcome that the case chose for a step, or note a mismatch and return None."""
         if not outcomes:
             can = possible([repr(name) for name in self.enabled()])
             raise StepError(number, f"{taken.step!r} cannot be taken here; {can}")
@@ -251,7 +258,7 @@ class Run:
         return None
 
     def enabled(self) -> list[str]:
-        """The steps that can be taken where the run stands."""
+        """Return the names of the steps that are enabled in the current state."""
         now = self.state()
         return [
             step.name
@@ -260,7 +267,7 @@ class Run:
         ]
 
     def compare(self, number: int, taken: WorldStep, after: Parts) -> None:
-        """Hold a state against what is expected of it."""
+        """Compare a state with the step's expected values, and record each mismatch."""
         shown = self.show(after)
         for path, value in taken.state.items():
             try:
@@ -272,14 +279,14 @@ class Run:
                 self.departures.append(Departure(number, said, path, expected, got))
 
     def broken_in(self, state: Parts) -> Iterator[Broken]:
-        """The laws that do not hold in a state."""
+        """Yield each state invariant that does not hold in a state."""
         for law in self.model.laws:
             values = (state[name] for name in law.reads)
             if not call(f"the law {law.name}", law.holds, *values):
                 yield self.breach(law)
 
     def broken_by(self, step: Step, before: Parts, after: Parts) -> Iterator[Broken]:
-        """The laws that a step does not keep."""
+        """Yield each step invariant that a transition violates."""
         read = {name: before[name] for name in step.reads}
         touched = {name: after[name] for name in (*step.reads, *step.writes)}
         for law in self.model.step_laws:
@@ -287,11 +294,11 @@ class Run:
                 yield self.breach(law)
 
     def breach(self, law: Law | StepLaw | LawReport) -> Broken:
-        """A law that is broken here."""
+        """Return a violation of the invariant at the current step."""
         return Broken(len(self.moves), law.name, law.clause, law.sentence)
 
     def trace(self) -> Trace:
-        """The moves so far, with the law that the case names, or the one that broke."""
+        """Return the trace so far, with the invariant that the case names, or one that broke."""
         said = self.case.breaks
         names = [said.law] if said else [each.law for each in self.broken]
         law = next(
@@ -302,7 +309,7 @@ class Run:
         return Trace(dict(self.model.initial), tuple(self.moves), law, loop)
 
     def never(self) -> Iterator[Broken]:
-        """What the run never comes to, where that is what the case says."""
+        """Yield the liveness violation or dead end that the case expects, if the run shows it."""
         trace = self.trace()
         goal = next((one for one in self.model.progress if one.name == trace.law.name), None)
         rest = self.model.accepting if trace.law.name == NO_DEAD_END else None
@@ -317,7 +324,7 @@ class Run:
             yield self.breach(trace.law)
 
     def confirm(self, trace: Trace, goal: ProgressGoal) -> None:
-        """Hold a run that never comes to a goal to the rules."""
+        """Check that a trace really never reaches a progress goal. Raises InternalError if not."""
         if goal.kind == "inevitable":
             confirm_lasso(self.model, trace, goal)
         else:
@@ -327,9 +334,9 @@ class Run:
 def case_of(
     trace: Trace, world: World, show: Callable[[Parts], Parts], name: str, about: str = ""
 ) -> WorldCase:
-    """The case that takes the steps of a trace and expects what they came to.
+    """Return a case that repeats the steps of a trace, and expects the same results.
 
-    Where the trace breaks no law, the case expects that all of them hold.
+    If the trace breaks no invariant, the case expects all of them to hold.
     """
     steps, before = [], show(trace.initial)
     for move in trace.moves:
@@ -343,7 +350,7 @@ def case_of(
 
 
 def changed(before: Parts, after: Parts) -> dict[str, Term]:
-    """What a step changed, by path, as it is afterwards."""
+    """Return the new value at each path that a step changed."""
     return {
         place.path: plain(place.after)
         for name in before
@@ -352,5 +359,5 @@ def changed(before: Parts, after: Parts) -> dict[str, Term]:
 
 
 def plain(value: object) -> Term:
-    """A number as it is, and everything else as the text that shows it."""
+    """Return an integer unchanged, and any other value formatted as a string."""
     return value if isinstance(value, int) and not isinstance(value, bool) else shown(value)

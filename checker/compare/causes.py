@@ -1,7 +1,7 @@
-"""Which function a difference comes from, and which clauses that function keeps.
+"""Finds the function that causes a difference, and the clauses that this function implements.
 
-Both versions take the step again while their calls are recorded. The cause is the first function to
-return something else than it does in the other version for the same arguments.
+Both versions take the step again while their calls are recorded. The cause is the first function
+whose result differs from the other version's for the same arguments.
 """
 
 import re
@@ -19,7 +19,7 @@ from malachi_model.checker.compare.versions import Pair, Version
 CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
 RECORDED = ("spec/", "reference/", "checker/world/")
 STEPS = "checker/world/clients/steps.py"
-"""Its functions answer a whole step of a script, so they differ whatever the cause."""
+"""A file that is never blamed: its functions return a whole script step, so they always differ."""
 
 
 @dataclass(slots=True)
@@ -29,26 +29,26 @@ class Call:
     path: str
     code: CodeType
     clauses: tuple[str, ...]
-    """Those that its docstring begins with, or else that of its nearest caller."""
+    """The clauses that the function's docstring begins with, or else its nearest caller's."""
     arguments: dict[str, object]
     answer: object = None
 
     @property
     def function(self) -> tuple[str, str]:
-        """Its file and name."""
+        """The file and the qualified name of the called function."""
         return self.path, self.code.co_qualname
 
     def as_cause(self, fields: tuple[str, ...] = ()) -> Cause:
-        """Its function as a cause."""
+        """Return a `Cause` that names the called function."""
         place = f"{self.path}:{self.code.co_firstlineno}"
         return Cause(self.code.co_qualname, place, self.clauses, fields)
 
 
 class Passed(Values):
-    """What functions take and answer. Unlike a state, that may be an object without equality."""
+    """Compares arguments and results of functions, which may be objects without equality."""
 
     def is_opaque(self, value: object) -> bool:
-        """Whether nothing can be said of a value."""
+        """Return whether a value cannot be compared, such as a function."""
         return callable(value) or (value is not None and type(value).__eq__ is object.__eq__)
 
 
@@ -60,7 +60,7 @@ def clauses_of(code: CodeType) -> tuple[str, ...]:
 
 @contextmanager
 def recording(version: Version) -> Iterator[list[Call]]:
-    """The calls that a version makes meanwhile, in the order in which they return."""
+    """Record the calls that a version makes in the `with` block, in the order they return."""
     calls: list[Call] = []
     stack: list[Call] = []
 
@@ -85,7 +85,7 @@ def recording(version: Version) -> Iterator[list[Call]]:
 
 
 def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Cause) -> Cause:
-    """The cause of a difference, from the calls that each version made in its last step."""
+    """Return the cause of a difference, given the calls that each version made in its last step."""
     if len(pair.overlays) == 1 and not pair.sources.paths:
         return cause_of_overlay(pair.new if pair.new.overlay else pair.old)
     values = Passed()
@@ -106,7 +106,7 @@ def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Ca
 
 
 def is_twin(values: Values, old: Call, new: Call) -> bool:
-    """Whether two calls are of one function, with the same values for the parameters of both."""
+    """Return whether two calls are to the same function, with equal shared arguments."""
     return old.function == new.function and not any(
         values.places(old.arguments[name], new.arguments[name])
         for name in old.arguments.keys() & new.arguments.keys()
@@ -114,7 +114,7 @@ def is_twin(values: Values, old: Call, new: Call) -> bool:
 
 
 def cause_of_overlay(version: Version) -> Cause:
-    """A defect or a remedy as a cause."""
+    """Return a `Cause` that names the defect or remedy that is applied to a version."""
     if version.defect is None:
         return Cause(version.name, "checker/world/findings.toml", version.finding.remedy.amends)
     code = unwrap(version.defect.function).__code__

@@ -1,4 +1,4 @@
-"""A whole comparison: scopes, findings and scenarios on all cores, and each difference once."""
+"""Compares scopes, findings and scenarios on all cores, and reports each difference once."""
 
 import gc
 import os
@@ -24,7 +24,7 @@ from malachi_model.checker.world.scopes import no_such_scope, scope_named
 
 PARTS = ("scopes", "findings", "scenarios")
 FEWER_ACTS = ":acts=1"
-"""The open search is compared with this setting, unless it is named. Pairs of states are slow."""
+"""The setting added to the default `open-` scopes, because searching pairs of states is slow."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class Selection:
 
 
 class Task(NamedTuple):
-    """One scope, finding or scenario."""
+    """The comparison of one scope, finding or scenario."""
 
     subject: Subject
     name: str
@@ -47,7 +47,10 @@ class Task(NamedTuple):
 
 
 class Overdue(KeyboardInterrupt):
-    """A task took too long. Like an interrupt, it passes all who catch the errors of a rule."""
+    """A task took too long.
+
+    As an interrupt, it bypasses the handlers that catch a rule's errors.
+    """
 
 
 def compare(pair: Pair, selection: Selection) -> Result:
@@ -94,21 +97,24 @@ def compare(pair: Pair, selection: Selection) -> Result:
 
 
 def completed(selection: Selection, pair: Pair) -> Selection:
-    """Return a selection with what follows from the versions."""
+    """Return the selection with the scopes and skips that repairs, defects or remedies imply."""
     if pair.new.repairs:  # findings and scenarios describe the documented protocol
         return replace(selection, skipped={*selection.skipped, "findings", "scenarios"})
     return replace(selection, scopes=selection.scopes or [each.scope for each in pair.overlays])
 
 
 def unshown(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
-    """The defects and remedies whose own scopes were left out: their code may never have run."""
+    """Yield a gap for each defect or remedy whose own scope was not compared.
+
+    Its code may never have run.
+    """
     for each in pair.overlays:
         if each.scope not in scopes:
             yield Gap("code", each.name, f"it shows in another scope: add --scope {each.scope}")
 
 
 def refuse_unfit(pair: Pair, scopes: Sequence[str]) -> None:
-    """Refuse a defect or remedy in a scope that has no rules for it to exchange."""
+    """Raise CommandError if a defect, remedy or repair cannot be applied to a named scope."""
     for name in scopes if pair.new.repairs else ():
         if scope_named(name) is not None and not is_scripted(name):
             raise CommandError(no_such_scope(with_repairs(name, pair.new.repairs)))
@@ -122,12 +128,15 @@ def refuse_unfit(pair: Pair, scopes: Sequence[str]) -> None:
 
 
 def shortened(suites: Suites, difference: Difference) -> Result:
-    """A difference of a scenario with fewer steps."""
+    """Shrink a scenario's difference to fewer steps, and return it as a `Result`."""
     return Result([suites.shortened(difference)])
 
 
 def shared_scopes(pair: Pair, named: Sequence[str], result: Result) -> Iterator[str]:
-    """The scopes that both versions have: of those named, or else of their default checks."""
+    """Yield the named scopes, or else the default ones, that both versions have.
+
+    A scope that only one version has is added to `result` as a gap.
+    """
     listed = [each for version in (pair.new, pair.old) for each in version["SCOPES"]]
     default = dict.fromkeys(each.name for each in listed if each.level == "quick")
     if pair.new.repairs:
@@ -143,7 +152,7 @@ def shared_scopes(pair: Pair, named: Sequence[str], result: Result) -> Iterator[
 
 
 def suites_of(pair: Pair, selection: Selection, result: Result) -> Suites | None:
-    """The suites of both versions, if both have a broker."""
+    """Return the conformance suites of both versions, or None if one has no broker to run."""
     found = []
     for version in pair:
         broker = broker_of(version)
@@ -159,7 +168,7 @@ def suites_of(pair: Pair, selection: Selection, result: Result) -> Suites | None
 
 
 def done(pair: Pair, tasks: Sequence[Task], seconds: float) -> Result:
-    """Do the tasks side by side. After an interrupt, say which ones were not done."""
+    """Run the tasks in parallel, and merge their results. Interrupted tasks become gaps."""
     gc.freeze()  # three copies of the program: the collector need not walk them again and again
     with REQUEST:
         answers = side_by_side(partial(attempt, pair, seconds), tasks, cores())
@@ -175,7 +184,7 @@ def done(pair: Pair, tasks: Sequence[Task], seconds: float) -> Result:
 
 
 def attempt(pair: Pair, seconds: float, task: Task) -> Result:
-    """Do one task. A version that raises or never returns leaves a gap, and the others go on."""
+    """Run one task with a time limit. An exception or a timeout becomes a gap in the result."""
 
     def overdue(*_: object) -> None:
         raise Overdue
@@ -203,7 +212,7 @@ def attempt(pair: Pair, seconds: float, task: Task) -> Result:
 
 
 def failure(pair: Pair, error: BaseException) -> str:
-    """An exception, with the version and the line that it came from."""
+    """Describe an exception, with the version and the line that raised it."""
     while error.__cause__ is not None:
         error = error.__cause__
     for frame, _ in reversed([*walk_tb(error.__traceback__)]):
@@ -215,7 +224,10 @@ def failure(pair: Pair, error: BaseException) -> str:
 
 
 def merged(differences: Iterable[Difference]) -> list[Difference]:
-    """Each difference once, by its shortest run in a scope if it has one, in order of clauses."""
+    """Merge the differences with the same cause, and sort them by clause.
+
+    Each keeps its shortest run in a scope, if it has one.
+    """
     found: list[Difference] = []
     for each in sorted(differences, key=lambda x: (not x.scopes, x.kind == "free", len(x.run))):
         for at, kept in enumerate(found):
@@ -236,7 +248,7 @@ def merged(differences: Iterable[Difference]) -> list[Difference]:
 
 
 def sentences(version: Version) -> dict[str, str]:
-    """The sentence of each clause."""
+    """Return the sentence of each clause of a version, by clause id."""
     try:
         return {each.id: each.sentence for each in version.module("spec.clauses").clauses()}
     except (OSError, ValueError, LookupError) as error:
@@ -245,7 +257,7 @@ def sentences(version: Version) -> dict[str, str]:
 
 
 def reworded(pair: Pair) -> Iterator[Gap]:
-    """The clauses whose sentences differ."""
+    """Yield a gap for each clause that was added, removed or reworded."""
     old, new = map(sentences, pair)
     for name in old | new:
         if old.get(name) != new.get(name):

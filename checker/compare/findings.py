@@ -1,4 +1,4 @@
-"""Which findings a change opens or closes."""
+"""Determines which findings a change between two versions opens or closes."""
 
 from collections.abc import Collection, Iterator
 from contextlib import suppress
@@ -17,9 +17,10 @@ from malachi_model.checker.search.report import Trace
 
 
 def findings_in(pair: Pair, scopes: Collection[str]) -> list[str]:
-    """The findings in any size of some scopes, and those that share a remedy that is compared.
+    """Return the names of the findings to compare; all findings if no scope is given.
 
-    All findings where no scope is given.
+    Otherwise these are the findings of the given scopes, whatever their settings, and those that
+    share a remedy under comparison.
     """
     bases = {each.partition(":")[0] for each in scopes}
     remedied = [each.finding for each in pair if each.is_remedied]
@@ -36,12 +37,12 @@ def findings_in(pair: Pair, scopes: Collection[str]) -> list[str]:
 
 
 def takes(finding: Any, remedied: Any) -> bool:  # noqa: ANN401 - of either version
-    """Whether the remedy of another finding can be put into the world of this one."""
+    """Return whether the remedy of `remedied` can be applied to the model of `finding`."""
     return bool(remedied.remedy.functions and finding.mode == remedied.mode)
 
 
 def model_of(version: Version, finding: Any) -> Model:  # noqa: ANN401 - of that version
-    """The world of a finding, with the defect or remedy of a version in it."""
+    """Return the model of a finding, with the version's defect or remedy applied."""
     model: Model
     if version.overlay is None:
         model = finding.build()
@@ -55,9 +56,9 @@ def model_of(version: Version, finding: Any) -> Model:  # noqa: ANN401 - of that
 
 
 def plain_model(version: Version, finding: Any) -> Iterator[Model]:  # noqa: ANN401 - of either
-    """The scope of a finding, judged by its law, if a version has both.
+    """Yield a finding's scope, judged by its invariant, if the version has both.
 
-    Whoever closes a finding also takes it off the list.
+    This is for a version that does not list the finding, as a fix also removes it from the list.
     """
     if version.overlay is None and version["scope_named"](finding.scope) is not None:
         with suppress(CommandError):  # the first release cannot add a law to a scope
@@ -67,7 +68,7 @@ def plain_model(version: Version, finding: Any) -> Iterator[Model]:  # noqa: ANN
 
 
 def compare_finding(pair: Pair, name: str, max_states: int) -> Result:
-    """See whether a finding shows in each version."""
+    """Search each version for a finding, and report if it was opened or closed."""
     old, new = (each["finding_named"](name) for each in pair)
     title = f"{name} {(new or old).title}"
     if old is None or new is None:
@@ -96,7 +97,10 @@ def compare_finding(pair: Pair, name: str, max_states: int) -> Result:
 
 
 def redefined(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa: ANN401 - of each version
-    """What the versions say otherwise of a finding. A suite accepts brokers that have a remedy."""
+    """Yield a gap for each difference between the two versions' definitions of a finding.
+
+    A changed remedy counts too, because the conformance suite accepts brokers that have a remedy.
+    """
     for key in ("law", "scope", "mode"):
         before, after = (getattr(each, key, None) for each in (old, new))
         if before != after:
@@ -113,7 +117,7 @@ def redefined(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa: ANN401 
 
 
 def is_counterexample(trace: Trace, model: Model) -> bool:
-    """Whether the steps of a trace break its law in another model too: that spares a search."""
+    """Return whether a trace also breaks its invariant in another model, which saves a search."""
     steps = tuple(WorldStep(each.step, each.label) for each in trace.moves)
     breaks = Breaks(trace.law.name, len(steps), trace.loop)
     with suppress(MalformedError):

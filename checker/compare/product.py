@@ -1,8 +1,9 @@
 """The product of two models: both versions in lockstep, as one model for the ordinary search.
 
 Each part holds a pair of values, the old version's and the new one's. A step runs the rules of that
-name in both. Outcomes that agree lead on; any other is a *parting*, and leads nowhere. So each
-version only sees values that it made itself, and no parting means that both have the same runs.
+name in both. Outcomes that agree lead to a next state; any other outcome is a divergence, a
+`Parting`, and has no successor. So each version only sees values that it made itself, and if there
+is no divergence, both have the same runs.
 """
 
 from collections import deque
@@ -18,7 +19,10 @@ from malachi_model.checker.search.model import Guard, Law, Model, Outcome, Parts
 from malachi_model.checker.search.tables import Row, Successors, judges_step, run_rule
 
 Answers = Callable[[Step, Parts, Parts], Parts]
-"""What clients are answered in a step, given the parts before and after it. No state holds that."""
+"""A function that returns a step's answers to clients, which no state holds.
+
+It takes the step and the parts before and after it.
+"""
 
 
 class End(NamedTuple):
@@ -35,28 +39,28 @@ class Both(NamedTuple):
     step: str
     ends: tuple[End, End]
     numbers: Row
-    """The pairs of values that it writes."""
+    """The ids of the pairs of values that the step writes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Parting:
-    """A step that the versions take differently, or a law that they judge differently."""
+    """A divergence: the two versions differ in a step's outcome, or in an invariant's verdict."""
 
     kind: Kind
     step: str | None
-    """None for a law of states."""
+    """The name of the step; None for a state invariant."""
     rule: str
-    """The name of the step's rule, or of the law."""
+    """The name of the step's rule, or of the invariant."""
     ends: tuple[End | None, End | None]
     places: Places = ()
     again: tuple[Callable[[], object], ...] = ()
-    """What makes each version's call once more."""
+    """For each version, a function that repeats the call that diverged."""
     holds: tuple[str, ...] = ()
-    """What each version's law says."""
+    """The invariant's verdict in each version: `holds` or `is broken`."""
 
 
 def ends_of(step: Step | None, state: Parts) -> list[End]:
-    """The outcomes of a step. An exception is an outcome too."""
+    """Return the outcomes of a step in a state. An exception counts as an outcome."""
     if step is None or not is_open(step, state):
         return []
     try:
@@ -74,12 +78,12 @@ def is_open(step: Step, state: Parts) -> bool:
 
 
 def union(lists: Iterator[Sequence[str]]) -> tuple[str, ...]:
-    """Each name once, in order."""
+    """Return the names from all lists in order, without duplicates."""
     return tuple(dict.fromkeys(name for names in lists for name in names))
 
 
 class Product:
-    """Two models in lockstep, and the partings that were met so far."""
+    """Runs two models in lockstep, and collects the divergences between them."""
 
     def __init__(
         self,
@@ -93,7 +97,7 @@ class Product:
         self.values, self.ran, self.answers = values, ran, answers
         self.probes: set[int] = set()
         self.partings: dict[Hashable, Parting] = {}
-        """One of each signature: the same rule, changed code and fields."""
+        """One divergence for each signature: its kind, rule, executed changed code, and fields."""
         self.shared = old.initial.keys() & new.initial.keys()
         self.pairs: list[tuple[Hashable, Hashable]] = []
         self._numbers: dict[tuple[Hashable, Hashable], int] = {}
@@ -121,7 +125,7 @@ class Product:
         self.model = Model(new.name, self.initial, tuple(each.step() for each in self.joints))
 
     def number(self, old: Hashable, new: Hashable) -> int:
-        """The number that stands for a pair of values in a state."""
+        """Return the integer id that represents a pair of old and new values in a product state."""
         number = self._by_identity.get((id(old), id(new)))
         if number is None:
             number = self._numbers.setdefault((old, new), len(self.pairs))
@@ -131,12 +135,12 @@ class Product:
         return number
 
     def states(self, names: Sequence[str], numbers: Row) -> list[Parts]:
-        """The values of some parts in each version."""
+        """Return the old and the new version's values of the named parts, from their pair ids."""
         pairs = [(name, self.pairs[number]) for name, number in zip(names, numbers, strict=True)]
         return [{name: pair[side] for name, pair in pairs} for side in (0, 1)]
 
     def shortest(self, groups: dict[Hashable, int]) -> Iterator[tuple[int, list[Both], Parting]]:
-        """For each group of signatures the shortest run to one of its partings, breadth first."""
+        """Search breadth first, and yield the shortest run to a divergence of each group."""
         at = {name: index for index, name in enumerate(self.initial)}
         reads = [[at[name] for name in each.reads] for each in self.joints]
         writes = [[at[name] for name in each.writes] for each in self.joints]
@@ -162,7 +166,7 @@ class Product:
 
 
 def run_to(row: Row, parents: dict[Row, tuple[Row, Both] | None]) -> list[Both]:
-    """The steps that lead to a state."""
+    """Return the steps that lead from the initial state to the state `row`."""
     run = []
     while (parent := parents[row]) is not None:
         row, both = parent
@@ -171,14 +175,14 @@ def run_to(row: Row, parents: dict[Row, tuple[Row, Both] | None]) -> list[Both]:
 
 
 class Answer(NamedTuple):
-    """What both versions make of the values that a step reads."""
+    """The result of one step in both versions: the agreed outcomes, and the divergences."""
 
     agreed: list[Both]
     partings: dict[Hashable, Parting]
 
 
 class Joint:
-    """A step of the product."""
+    """A step of the product model, which runs a step or an invariant in both versions."""
 
     name: str
     reads: tuple[str, ...]
@@ -190,7 +194,7 @@ class Joint:
         self._answers: dict[Row, Answer | None] = {}
 
     def step(self) -> Step:
-        """As the search takes it."""
+        """Return this joint step as a `Step` that the search can run."""
         return Step(self.name, self.name, self.reads, self.writes, self._rule, self.guard)
 
     def _rule(self, *numbers: int) -> list[Outcome]:
@@ -198,7 +202,7 @@ class Joint:
         return [Outcome(each.ends[1].label, each.numbers) for each in answer[0]] if answer else []
 
     def answer(self, numbers: Row) -> Answer | None:
-        """Run both versions, once for the same values; none where neither does anything."""
+        """Run both versions on the given values, with caching. Return None if neither acts."""
         if numbers not in self._answers:
             product, answer = self.product, Answer([], {})
             product.ran.clear()
@@ -213,26 +217,26 @@ class Joint:
         return self._answers[numbers]
 
     def compared(self, states: list[Parts]) -> Iterator[Both | Parting]:
-        """What the versions agree on in a state, and where they part."""
+        """Yield the outcomes that the versions agree on in a state, and their divergences."""
         raise NotImplementedError
 
 
 def judged(parting: Parting, asks: Sequence[Callable[[], bool]]) -> Iterator[Parting]:
-    """The parting, if a law holds in only one version."""
+    """Yield the divergence if an invariant holds in only one of the two versions."""
     said = tuple("holds" if ask() else "is broken" for ask in asks)
     if said[0] != said[1]:
         yield replace(parting, again=tuple(asks), holds=said)
 
 
 class JointLaw(Joint):
-    """Asks an invariant in both versions. Some queries of a frontend are called by laws alone."""
+    """Evaluates a state invariant in both versions. Only invariants call some frontend queries."""
 
     def __init__(self, product: Product, *laws: Law) -> None:
         super().__init__(product)
         self.laws, self.name, self.reads = laws, laws[0].name, union(law.reads for law in laws)
 
     def compared(self, states: list[Parts]) -> Iterator[Both | Parting]:
-        """The parting, if there is one."""
+        """Yield a divergence if the invariant holds in only one version."""
         asks = [
             partial(law.holds, *(state[name] for name in law.reads))
             for law, state in zip(self.laws, states, strict=True)
@@ -241,7 +245,10 @@ class JointLaw(Joint):
 
 
 class JointStep(Joint):
-    """The steps of one name. One version may lack it, or let it read and write other parts."""
+    """Runs the step with the same name in both versions.
+
+    One version may lack the step, or let it read and write other parts.
+    """
 
     def __init__(self, product: Product, *steps: Step | None) -> None:
         super().__init__(product)
@@ -263,7 +270,7 @@ class JointStep(Joint):
         return found
 
     def compared(self, states: list[Parts]) -> Iterator[Both | Parting]:
-        """Pair the outcomes of the versions: those that agree first, then the nearest ones."""
+        """Match the outcomes of the two versions, equal ones first, and yield each result."""
         again = tuple(partial(ends_of, *each) for each in zip(self.steps, states, strict=True))
         old, new = (call() for call in again)
         self.product.probes |= self.product.ran
@@ -314,14 +321,17 @@ class JointStep(Joint):
 
 
 def candidates(old: list[End], new: list[End]) -> Iterator[tuple[tuple[End, End], bool]]:
-    """All pairs of outcomes, those with one label first; then again, as pairs that may differ."""
+    """Yield all pairs of outcomes twice: first to match exactly, then to match loosely.
+
+    In each round, the pairs with equal labels come first.
+    """
     pairs = [(one, other) for one in old for other in new]
     pairs.sort(key=lambda ends: ends[0].label != ends[1].label)
     return ((ends, is_loose) for is_loose in (False, True) for ends in pairs)
 
 
 def keeps(law: StepLaw, step: Step | None, state: Parts, end: End) -> bool:
-    """Whether an outcome keeps a law of steps."""
+    """Return whether an outcome of a step satisfies a step invariant."""
     assert step is not None, "it has an outcome"
     before = {name: state[name] for name in step.reads}
     return not judges_step(law, step) or law.holds(step, before, {**before, **end.written})

@@ -1,4 +1,4 @@
-"""A comparison for people, for a pull request, and as JSON."""
+"""Formats a comparison as terminal text, as Markdown for a pull request, or as JSON."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -11,11 +11,11 @@ from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import counted
 
 FEW = 5
-"""So many entries of a list are shown, unless all are asked for."""
+"""The number of entries of a list that are shown without `--verbose`."""
 FUNCTIONS = 20
 WIDTH = 200
 COMMENT = 65_000
-"""About so many characters fit in a comment of a pull request."""
+"""The approximate number of characters that fit in a comment on a pull request."""
 KINDS: Mapping[Kind, str] = {
     "replaced": "a step ends otherwise",
     "added": "a step is newly allowed",
@@ -48,18 +48,18 @@ Block = tuple[Literal["heading", "line", "list", "run"], Sequence[str]]
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A result, with what it takes to tell it."""
+    """The result of a comparison, with the names and clause texts needed to print it."""
 
     old: str
     new: str
     result: Result
     sentences: Mapping[str, str]
-    """Of each clause."""
+    """The sentence of each clause, by clause id."""
     is_identical: bool = False
     is_verbose: bool = False
 
     def as_json(self) -> dict[str, object]:
-        """All of it, for programs."""
+        """Return the whole report as a JSON object."""
         found = asdict(self.result)
         return {
             "old": self.old,
@@ -77,13 +77,13 @@ class Report:
         }
 
     def text(self) -> str:
-        """For a terminal."""
+        """Return the report as text for a terminal."""
         before = {"heading": "\n", "line": "", "list": "  ", "run": "  "}
         lines = (before[kind] + printable(x) for kind, lines in self._blocks() for x in lines)
         return "\n".join(lines)
 
     def markdown(self) -> str:
-        """For a pull request. What does not fit in a comment is left out, and that is said."""
+        """Return the report as Markdown, truncated with a note if it exceeds a comment's size."""
         before = {"heading": "### ", "line": "", "list": "- ", "run": "    "}
         page = ""
         for kind, lines in self._blocks():

@@ -5,8 +5,11 @@ from typing import Literal
 
 SIDES = ("old", "new")
 Kind = Literal["replaced", "added", "removed", "raises", "law", "reply", "free"]
-"""`law`: an invariant judges a run otherwise. `reply`: a step differs in its reply alone.
-`free`: a call goes otherwise, and both suites accept both ways."""
+"""The kind of a difference.
+
+`law`: an invariant judges a run differently. `reply`: a step differs only in its reply. `free`: a
+call behaves differently, and both suites accept both behaviours.
+"""
 Subject = Literal[
     "scope", "label", "scenario", "finding", "code", "declaration", "law", "clause", "suite"
 ]
@@ -14,17 +17,17 @@ Subject = Literal[
 
 @dataclass(frozen=True, slots=True)
 class Cause:
-    """The innermost function that answers otherwise for the same arguments."""
+    """The innermost function whose result differs between the versions for the same arguments."""
 
     function: str
     place: str = ""
-    """File and line."""
+    """The function's file and line, as `path:line`."""
     clauses: tuple[str, ...] = ()
     fields: tuple[str, ...] = ()
-    """The parts of its answer that differ; none where that is not known."""
+    """The fields of the function's result that differ; empty if they are unknown."""
 
     def is_like(self, other: "Cause") -> bool:
-        """Whether both are taken for one change."""
+        """Return whether two causes count as one change: same function, and overlapping fields."""
         overlap = not self.fields or not other.fields or {*self.fields} & {*other.fields}
         files = {each.place.partition(":")[0] for each in (self, other)}
         return self.function == other.function and len(files) == 1 and bool(overlap)
@@ -32,7 +35,7 @@ class Cause:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Something that has a name, as each version has it."""
+    """A named value, with its text in the old and in the new version."""
 
     name: str
     old: str
@@ -41,19 +44,19 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """How one version ends the run of a difference."""
+    """The last step of a differing run in one version, and the invariants that the run breaks."""
 
     outcome: str | None
-    """None where it has no such step."""
+    """The label of the last step's outcome; None if this version has no such step."""
     breaks: tuple[str, ...] = ()
     """The invariants that the run breaks first."""
     case: str | None = None
-    """The text of a case file; none where the format cannot express the run."""
+    """The run as the text of a case file; None if the format cannot express the run."""
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """A run that both versions take alike, and the step at which they part."""
+    """A run on which both versions agree, and the step at which they then diverge."""
 
     kind: Kind
     cause: Cause
@@ -62,10 +65,10 @@ class Difference:
     new: Ending
     values: tuple[Change, ...] = ()
     scopes: tuple[str, ...] = ()
-    """Where it shows. The run is from the first scope, or else from the first scenario."""
+    """The scopes that show the difference. `run` is from the first, or else from a scenario."""
     scenarios: tuple[str, ...] = ()
     also_breaks: tuple[tuple[str, str], ...] = ()
-    """Invariants that its run in another scope breaks in the new version, each with that scope."""
+    """Pairs of an invariant and another scope in which the new version's run breaks it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +86,7 @@ class Verdicts:
 
     name: str
     suite: str
-    """The version whose suite it is from."""
+    """The version whose suite contains the scenario: `old` or `new`."""
     old: str
     new: str
 
@@ -99,7 +102,7 @@ class Gap:
 
 @dataclass(slots=True)
 class Result:
-    """What some or all of a comparison found."""
+    """The result of a comparison, or of one part of it."""
 
     differences: list[Difference] = field(default_factory=list)
     verdicts: list[Verdicts] = field(default_factory=list)
@@ -111,35 +114,38 @@ class Result:
     functions: list[str] = field(default_factory=list)
     """The edited functions that ran, and that no difference is attributed to."""
     probes: list[int] = field(default_factory=list)
-    """The changed code that ran where its effect was compared."""
+    """The numbers of the probes in changed code that ran while its effect was compared."""
     stopped: list[str] = field(default_factory=list)
-    """What a limit or an interrupt ended."""
+    """The names of the scopes, findings and scenarios that a limit or an interrupt stopped."""
 
     def add(self, other: "Result") -> None:
-        """Take in what another part found."""
+        """Merge another partial result into this one."""
         for each in fields(self):
             getattr(self, each.name).extend(getattr(other, each.name))
 
     def stop(self, subject: Subject, name: str, reason: str) -> None:
-        """Note that something was not compared to its end."""
+        """Record that the comparison of a scope, finding or scenario was stopped early."""
         self.stopped.append(name)
         self.gaps.append(Gap(subject, name, reason))
 
     @property
     def verdict(self) -> Literal["different", "undetermined", "same"]:
-        """`same` only where nothing that changed was left out."""
+        """The overall verdict.
+
+        It is `same` only if nothing differs and every change was compared.
+        """
         if self.differences or self.verdicts or self.changed_findings:
             return "different"
         return "undetermined" if self.gaps else "same"
 
     def failing(self, broker: str) -> list[Verdicts]:
-        """The scenarios of the other version that the broker of one version fails."""
+        """Return the scenarios of the other version's suite that one version's broker fails."""
         others = (each for each in self.verdicts if each.suite != broker)
         return [each for each in others if getattr(each, broker) != "pass"]
 
     @property
     def direction(self) -> Literal["stricter", "looser", "neither"] | None:
-        """Whether runs were only forbidden, only allowed, or both; none where no run was."""
+        """Whether the new version only forbids runs, only allows new ones, or both; else None."""
         kinds = {each.kind for each in self.differences}
         forbids = bool(kinds & {"replaced", "reply", "removed", "raises"} or self.failing("old"))
         allows = bool(kinds & {"replaced", "reply", "added", "raises"} or self.failing("new"))
@@ -149,5 +155,5 @@ class Result:
 
 
 def raised(error: BaseException) -> str:
-    """An exception in one line."""
+    """Describe an exception in one line."""
     return " ".join(f"raises {type(error).__name__}: {error}".split()).removesuffix(":")

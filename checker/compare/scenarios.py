@@ -1,7 +1,8 @@
-"""The conformance suites of both versions, played against the brokers of both.
+"""Plays the conformance suites of both versions against the brokers of both.
 
-Each suite first plays a scenario to its own broker. Where both conversations are the same, message
-by message, each broker passes the other suite too. Otherwise it is played there.
+Each suite first plays a scenario against its own broker. If both conversations are the same,
+message by message, each broker passes the other suite too. Otherwise both brokers are played in
+each suite.
 """
 
 from base64 import b64decode
@@ -29,13 +30,13 @@ from malachi_model.checker.conform.outcomes import brief
 from malachi_model.checker.wording import in_brief
 
 WALKS = 3
-"""Random runs of each profile: as many as `conform run` plays."""
+"""The number of random walks for each profile, the same as `conform run` plays."""
 Steps = tuple[Any, ...]
 Message = dict[str, Any]
 
 
 def broker_of(version: Version) -> Callable[[], Any] | None:
-    """What makes the broker of a version; none for a defect or remedy that no broker plays."""
+    """Return a factory for a version's broker; None if no broker has its defect or remedy."""
     reference: Callable[..., Any] = version["reference_adapter"]
     if version.defect is not None:
         faulty = version["faulty_broker_named"](version.defect.name)
@@ -68,13 +69,13 @@ class Suite:
         ]
 
     def scenario(self, name: str) -> Any:  # noqa: ANN401 - of that version
-        """The scenario of a name. Making it runs the reference, which may raise."""
+        """Build the named scenario. This runs the reference, which may raise."""
         if name in self.texts:
             return self._of_text(name, self.texts[name])
         return self._walk(*self._walks[name])
 
     def play(self, scenario: Any, steps: Steps, broker: object) -> "Played":  # noqa: ANN401
-        """Judge a broker by some steps of a scenario."""
+        """Play the given steps of a scenario against a broker, and return the conversation."""
         bench = self._bench(lambda: self._channel(broker), self._limits, keep_lines=True)
         played = bench.play(scenario, steps, "L3")
         return Played(played.finding, steps, [message for _, message in played.lines])
@@ -82,7 +83,7 @@ class Suite:
 
 @dataclass(frozen=True, slots=True)
 class Played:
-    """A conversation, and what its judge found wrong with it."""
+    """The messages exchanged with a broker in a scenario, and the mismatch found, if any."""
 
     finding: Any
     steps: Steps
@@ -90,26 +91,29 @@ class Played:
 
     @property
     def verdict(self) -> str:
-        """`pass`, `fail/reply` and so on."""
+        """The verdict as a string, such as `pass` or `fail/reply`."""
         return "pass" if self.finding is None else str(self.finding.outcome)
 
 
 def parting(old: Played, new: Played) -> tuple[int, Message, Message] | None:
-    """The first message that differs in two conversations; an empty one where one has ended."""
+    """Return the index and both messages where two conversations first differ, or None.
+
+    A conversation that has already ended gives an empty message.
+    """
     pairs = enumerate(zip_longest(old.messages, new.messages, fillvalue=Message()))
     return next(((at, one, other) for at, (one, other) in pairs if one != other), None)
 
 
 class Watched:
-    """A broker whose calls are recorded."""
+    """Wraps a broker, and records the function calls that it makes for each message."""
 
     def __init__(self, suite: Suite) -> None:
         self._version, self._broker = suite.version, suite.broker()
         self.calls: dict[object, list[Call]] = {}
-        """By the id of the message."""
+        """The recorded function calls, by the id of the message that caused them."""
 
     def handle(self, message: Message, effect: object) -> object:
-        """Answer a message."""
+        """Pass a message to the broker, recording its function calls, and return its answer."""
         with recording(self._version) as self.calls[message.get("id")]:
             return self._broker.handle(message, effect)
 
@@ -172,7 +176,7 @@ class Suites:
         return [self.suites[side].play(scenario, steps, each.broker()) for each in self.suites]
 
     def _around(self, name: str, scenarios: dict[int, Any], own: dict[int, Played]) -> Result:
-        """The brokers agree, so the scenario, the control plane or the stores have changed."""
+        """Explain a difference where the brokers agree: the scenario or its environment changed."""
         found = parting(own[0], own[1])
         if found is None or Values().places(scenarios[0].steps, scenarios[1].steps):
             return Result(gaps=[Gap("suite", name, "the versions play or judge it otherwise")])
@@ -197,7 +201,7 @@ class Suites:
         return difference(kind, cause, scenario.id, (old, new), cases)
 
     def shortened(self, found: Difference) -> Difference:
-        """A difference between brokers, without the steps that it does not need."""
+        """Shrink a difference between brokers by removing the steps that it does not need."""
         name = found.scenarios[0]
         side = int(name not in self.suites[0].names)
         scenario = self.suites[side].scenario(name)
@@ -219,7 +223,7 @@ class Suites:
 
 
 def calls_before(old: Played, new: Played) -> list[Message]:
-    """The calls of two conversations, up to the one in which they part."""
+    """Return the call messages of two conversations, up to the one in which they diverge."""
     found = parting(old, new)
     assert found is not None, "they differ"
     shared = new.messages[: found[0] + 1]
@@ -227,7 +231,7 @@ def calls_before(old: Played, new: Played) -> list[Message]:
 
 
 def narrated(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
-    """Some calls in words, with what others do to the control plane and the stores between them."""
+    """Yield a line for each call, and for each control plane or store action between calls."""
     coming = iter(steps)
     for call in calls:
         for step in takewhile(lambda each: not hasattr(each, "op"), coming):
@@ -240,7 +244,7 @@ def narrated(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
 def difference(
     kind: Kind, cause: Cause, name: str, both: tuple[Played, Played], cases: Sequence[str | None]
 ) -> Difference:
-    """Where two conversations part."""
+    """Return the `Difference` for the point at which two conversations diverge."""
     found = parting(*both)
     assert found is not None, "they differ"
     *run, last = narrated(both[1].steps, calls_before(*both))
@@ -256,7 +260,7 @@ def difference(
 
 
 def plain(term: object) -> Any:  # noqa: ANN401, PLR0911 - any term, and a case for each form
-    """A term of the wire without the marks of its types."""
+    """Simplify a protocol 1 term for display by removing its type tags, such as `#map`."""
     match term:
         case {"#bytes": str(coded)}:
             return b64decode(coded).decode(errors="backslashreplace")
@@ -277,7 +281,7 @@ def plain(term: object) -> Any:  # noqa: ANN401, PLR0911 - any term, and a case 
 
 
 def changes(old: Message, new: Message) -> Iterator[Change]:
-    """The places in which two messages of one type differ."""
+    """Yield a `Change` for each path at which two messages of the same type differ."""
     for path, before, after in Values().places(old, new, old["type"]):
         yield Change(path.replace("[", ".").replace("]", ""), in_brief(before), in_brief(after))
 

@@ -1,4 +1,4 @@
-"""One scope in both versions: search the product, and tell each difference by its shortest run."""
+"""Searches a scope in both versions at once, and reports each difference by its shortest run."""
 
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
@@ -27,14 +27,17 @@ from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import ModelError, Report
 
 ONE_CORE = Options(workers=1)
-"""The other cores are busy with other scopes."""
+"""Search options with one worker, because the other cores are busy with other scopes."""
 BOOKKEEPING = ("Frontend", "History.holes")
-"""What the documented and the repaired protocol keep differently. Only its effects are compared."""
+"""State that differs by design between the documented and the repaired protocol.
+
+Only its effects are compared.
+"""
 Moves = Sequence[tuple[str, End]]
 
 
 def compare_scope(pair: Pair, name: str, max_states: int) -> Result:
-    """Compare every state of a scope that both versions reach alike."""
+    """Compare the two versions in every state of a scope that both reach in lockstep."""
     pair.sources.ran.clear()
     old, new = (each.model(name) for each in pair)
     result = Result(probes=[*pair.sources.ran], gaps=[*unshared(pair, name, old, new)])
@@ -75,13 +78,13 @@ def compare_scope(pair: Pair, name: str, max_states: int) -> Result:
 
 
 def why_stopped(report: Report) -> str:
-    """What ended a search early."""
+    """Return a sentence that names the limit or interrupt that stopped a search."""
     limit = "--max-states" if report.stopped_by == "max_states" else report.stopped_by
     return f"the search was stopped by {limit}"
 
 
 def unshared(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
-    """The bounds, parts, laws and fairness that a scope has in one version alone."""
+    """Yield a gap for each bound, part, invariant or fairness that only one version's scope has."""
     if bounds := [key for key, said in new.bounds.items() if old.bounds.get(key) != said]:
         yield Gap("scope", name, f"the versions state other bounds for {', '.join(bounds)}")
     before, after = ({*getattr(each["scope_named"](name), "findings", ())} for each in pair)
@@ -100,7 +103,7 @@ def unshared(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
 
 
 class Scope:
-    """Tells the partings of one scope."""
+    """Turns the divergences found in one scope into differences for the report."""
 
     def __init__(self, pair: Pair, name: str, models: tuple[Model, Model]) -> None:
         self.pair, self.name = pair, name
@@ -111,9 +114,10 @@ class Scope:
         ]
 
     def differences(self, product: Product) -> Iterator[Difference | Gap]:
-        """One difference for each cause and kind.
+        """Yield one difference for each cause and kind of divergence.
 
-        Another label alone is a difference where it comes from another answer of the reference.
+        A changed label alone counts as a difference only if it comes from a changed result of the
+        reference; otherwise it is a gap.
         """
         known: list[tuple[Kind, Cause]] = []
         groups: dict[Hashable, int] = {}
@@ -133,7 +137,7 @@ class Scope:
             yield self.told(run, parting, self.cause(parting))
 
     def cause(self, parting: Parting) -> Cause:
-        """The function that a parting comes from."""
+        """Find the function that causes a divergence, by repeating the step in both versions."""
         calls = []
         for version, again in zip(self.pair, parting.again, strict=True):
             if self.has_clients:  # a step that is remembered would make no call
@@ -147,7 +151,7 @@ class Scope:
         )
 
     def told(self, run: list[Both], parting: Parting, cause: Cause) -> Difference:
-        """A parting with the run to it, and with a case for each version."""
+        """Build the `Difference` for a divergence, with its run and a case for each version."""
         moves = [[(each.step, each.ends[side]) for each in run] for side in (0, 1)]
         for own, end in zip(moves, parting.ends, strict=True):
             if parting.step and end and not end.has_raised:
@@ -172,12 +176,12 @@ class Scope:
 
 
 def changes_of(places: Places) -> tuple[Change, ...]:
-    """Places in words."""
+    """Convert differing values to `Change` entries with short display strings."""
     return tuple(Change(each.path, brief(each.before), brief(each.after)) for each in places)
 
 
 def shown_along(stage: Stage, moves: Moves) -> list[Parts]:
-    """The states of a run, as people are shown them."""
+    """Return each state of a run, converted for display."""
     states = [stage.model.initial]
     for _, end in moves:
         states.append({**states[-1], **end.written})
@@ -185,7 +189,7 @@ def shown_along(stage: Stage, moves: Moves) -> list[Parts]:
 
 
 def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iterator[WorldStep]:
-    """The steps of a case. The last one expects all that the other version has otherwise."""
+    """Yield a run as the steps of a case. The last step expects each value that differs."""
     for at, (step, end) in enumerate(moves, 1):
         before = {key: shown[at - 1].get(key) for key in shown[at]}
         if at == len(moves):
@@ -194,7 +198,7 @@ def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iter
 
 
 def played(version: Version, stage: Stage, case: WorldCase) -> Ending:
-    """The invariants that a case breaks in a version, and its file, which expects as much."""
+    """Run a case in a version, and return the broken invariants and a file that expects them."""
     try:
         broken = Run(case, stage).result().broken
     except ModelError as error:  # a law may raise on values that the change made possible

@@ -1,8 +1,8 @@
-"""Which code differs between two versions, and whether it ran.
+"""Finds the code that differs between two versions, and tracks whether it ran.
 
-Running both versions says nothing of code that never ran. So each changed statement and each
-changed branch of an expression gets a probe, and each changed condition has to come out both
-true and false. Comments, docstrings and annotations are no changes.
+Running both versions says nothing about code that never ran. So each changed statement and each
+changed branch of an expression gets a probe, and each changed condition has to come out both true
+and false. Comments, docstrings and annotations do not count as changes.
 """
 
 import ast
@@ -22,9 +22,9 @@ from malachi_model.checker.exits import CommandError
 
 PACKAGE = "malachi_model"
 PROBE = "__probe__"
-"""The function that a probe calls with its number."""
+"""The name of the function that a probe calls with its number."""
 SHORT_NAME = re.compile(r'(\bfrom |\bfiles\(")(?=(?:spec|reference|checker)(?:\.\w|"| import ))')
-"""How the first release imports itself."""
+"""Matches the imports of the first release, which lack the package's name."""
 
 ROLES: tuple[tuple[str, Subject | None], ...] = (
     ("spec/freedoms.py checker/world/faults/remedies.py", "suite"),
@@ -36,24 +36,27 @@ ROLES: tuple[tuple[str, Subject | None], ...] = (
     ("checker/system/* checker/world/clients/*", "code"),
     ("checker/world/* checker/invariants/*", "law"),
 )
-"""What a file decides, by the first pattern that fits. Only `code` can be compared by running it:
-a law or a suite that accepts more than before still accepts every run of the reference."""
+"""The role of each source file, given by the first pattern that matches its path.
+
+Only `code` can be compared by running it: an invariant or a suite that accepts more than before
+still accepts every run of the reference.
+"""
 
 
 def role_of(path: str) -> Subject | None:
-    """What a file decides; none where it is no part of the specification's meaning."""
+    """Return a file's role from `ROLES`, or None if it does not affect the specification."""
     fitting = (role for some, role in ROLES for each in some.split() if fnmatchcase(path, each))
     return next(fitting, None)
 
 
 def source_of(path: Path, package: str = PACKAGE) -> str:
-    """The text of a module, which imports its version by the name of a package."""
+    """Return a module's source, with its imports rewritten to use the name `package`."""
     with open_source(path) as file:
         return SHORT_NAME.sub(rf"\1{PACKAGE}.", file.read()).replace(PACKAGE, package)
 
 
 def files_of(root: Path) -> dict[str, bytes]:
-    """The content of each file of a version."""
+    """Return the content of each file of a version, by relative path."""
     return {
         path.relative_to(root).as_posix(): path.read_bytes()
         for folder in FOLDERS
@@ -68,7 +71,7 @@ def is_docstring(node: ast.AST) -> bool:
 
 
 def bare(source: str, *, is_typed: bool) -> ast.Module:
-    """The tree of a module without docstrings, and without annotations unless it is typed."""
+    """Parse a module, and remove its docstrings, and its annotations unless `is_typed`."""
     tree = ast.parse(source)
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef):
@@ -87,20 +90,20 @@ def bare(source: str, *, is_typed: bool) -> ast.Module:
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """What a module or a class gives a name to."""
+    """One named definition in a module or a class: a function, class, assignment or import."""
 
     declared: str
-    """All but the body of a function: a signature, a value, the fields of a class."""
+    """The definition without any function body: a signature, a value, or a class's fields."""
     node: ast.stmt
 
     @property
     def text(self) -> str:
-        """All of it."""
+        """The whole definition as a string, including a function's body, for comparison."""
         return ast.dump(self.node) if isinstance(self.node, ast.FunctionDef) else self.declared
 
 
 def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, Definition]]:
-    """The definitions among some statements, with their qualified names."""
+    """Yield each definition in a list of statements, with its qualified name."""
     for node in body:
         above = "".join(f"@{ast.unparse(each)} " for each in getattr(node, "decorator_list", ()))
         match node:
@@ -128,7 +131,7 @@ Position = tuple[str, int, int, int | None, int | None]
 
 
 def position_of(node: Branch) -> Position:
-    """What finds a node again in another tree of the same text."""
+    """Return a key that identifies a node in any parse of the same source."""
     return type(node).__name__, node.lineno, node.col_offset, node.end_lineno, node.end_col_offset
 
 
@@ -144,7 +147,10 @@ CONDITIONAL: Mapping[type, tuple[str, ...]] = {
 
 
 def branches(node: ast.AST, context: str = "") -> Iterator[tuple[str, Branch]]:
-    """What may or may not run below a node, each with its text and the conditions above it."""
+    """Yield each statement or conditional subexpression under a node, with a comparison key.
+
+    The key consists of its code and the conditions above it.
+    """
     tests = (getattr(node, name, None) for name in ("test", "iter", "pattern", "guard", "type"))
     context += "".join(ast.dump(each) for each in tests if each is not None)
     for name, value in ast.iter_fields(node):
@@ -157,7 +163,7 @@ def branches(node: ast.AST, context: str = "") -> Iterator[tuple[str, Branch]]:
 
 
 def conditions(node: ast.AST) -> Iterator[ast.expr]:
-    """The expressions below a node that are taken as true or false, but for those asserted."""
+    """Yield each expression under a node that is used as a condition, except in assertions."""
     found: list[ast.expr] = []
     match node:
         case ast.Assert():
@@ -187,7 +193,7 @@ class Probing(ast.NodeTransformer):
         self._numbers = numbers
 
     def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
-        """The node with its probes."""
+        """Return the node with its probes inserted."""
         self.generic_visit(node)
         if not isinstance(node, Branch):
             return node
@@ -205,7 +211,7 @@ class Probing(ast.NodeTransformer):
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """A piece of code that only one version has."""
+    """A probe on a piece of code that only one version has."""
 
     side: int
     path: str
@@ -226,7 +232,7 @@ class Sources:
         self.ran: set[int] = set()
         """The probes that ran since this set was last cleared."""
         self.laws: set[str] = set()
-        """The changed definitions of `spec/laws`, by name."""
+        """The names of the definitions in `spec/laws` that changed."""
         self.declarations: list[Gap] = []
         """The changed signatures, constants and defaults."""
         for path in self.paths:
@@ -279,12 +285,12 @@ class Sources:
                     self.probes += probe("was false"), probe("was true")
 
     def note(self, number: int, value: object = None) -> object:
-        """What a probe calls. That of a true condition has the number after that of a false one."""
+        """Record that a probe ran, and return `value`. A true value counts as `number + 1`."""
         self.ran.add(number + bool(value))
         return value
 
     def probed(self, side: int, path: str, source: str) -> ast.Module | str:
-        """A module with its probes."""
+        """Return a module's syntax tree with probes inserted, or its source if it has none."""
         numbers = {
             (each.position, each.event): number
             for number, each in enumerate(self.probes)
@@ -297,7 +303,7 @@ class Sources:
         return ast.fix_missing_locations(tree)
 
     def gaps(self, ran: Collection[int], is_imported: Callable[[str], bool]) -> Iterator[Gap]:
-        """What changed in the source, and is not settled by what ran."""
+        """Yield a gap for each change in the source that the executed code did not cover."""
         missed: dict[tuple[str, str], dict[int, Probe]] = {}
         for number, each in enumerate(self.probes):
             if number not in ran:
@@ -322,7 +328,7 @@ class Sources:
 def redeclared(
     path: str, name: str, old: Definition | None, new: Definition | None
 ) -> Iterator[Gap]:
-    """A changed signature, constant or default. No probe tells whether a run depended on it."""
+    """Yield a gap for a changed signature, constant or default, which no probe can cover."""
     is_public = not path.startswith("checker/") and not re.search(r"\b_[^_]", name)
     if old is not None and new is not None:
         is_passed = isinstance(new.node, ast.FunctionDef) and not re.search("[=@]", old.declared)
@@ -333,7 +339,7 @@ def redeclared(
 
 
 def edited(old: str, new: str) -> str:
-    """Two texts, without the items that both begin with."""
+    """Format a change as `old -> new`, omitting the leading items that both share."""
     before, after = old.split(", "), new.split(", ")
     pairs = enumerate(zip(before, after, strict=False))
     shared = next((at for at, (one, other) in pairs if one != other), 0)

@@ -1,7 +1,7 @@
-"""Where a scope first differs from its record: the first new state, and the first lost one.
+"""Explains a change in a scope's recorded size by its first new and its first lost state.
 
-The record has only numbers. The states come from the rules that it was made with, which are looked
-for in the history of the checkout.
+The record has only numbers. The old states come from the rules that the record was made with, which
+are searched for in the checkout's git history.
 """
 
 from collections.abc import Iterator
@@ -29,12 +29,12 @@ from malachi_model.checker.wording import counted
 from malachi_model.checker.world.kinds import Scope, Size
 
 MOST_STATES = 200_000
-"""Both versions are searched in plain Python, which takes some seconds for so many states."""
+"""The limit on a scope's states: both versions are searched in plain Python, in seconds."""
 RECORD = ("checker/world/scopes.toml", "checker/world/layers.txt")
 
 
 class Reachable:
-    """All states of a model, as texts: the values of two versions are of different classes."""
+    """All reachable states of a scope, as strings, so that two versions can be compared."""
 
     def __init__(self, scope: Scope) -> None:
         self.scope, model = scope, scope.build()
@@ -46,7 +46,7 @@ class Reachable:
         self.states = [tuple(map(getitem, texts, row)) for row in run.rows]
 
     def beyond(self, other: "Reachable") -> tuple[int, Trace]:
-        """How many states the other lacks, and the shortest run to one of them, if any."""
+        """Return how many of these states `other` lacks, and the shortest run to one of them."""
         known = set(other.states)
         own = [at for at, state in enumerate(self.states) if state not in known]
         rows = self.run.way_to(min(own, default=0))
@@ -54,7 +54,7 @@ class Reachable:
         return len(own), trace_by(self.model, way, LawReport("", "", "", "holds"))
 
     def lines(self, word: str, count: int, trace: Trace) -> Iterator[str]:
-        """Such a run, with what its last step changes."""
+        """Yield the report on new or lost states: their number, and the run to the first."""
         if not count:
             yield f"No state is {word}."
             return
@@ -80,7 +80,7 @@ def _compared(old: Reachable, new: Reachable) -> Iterator[str]:
 
 
 def first_states(scope: Scope, report: Report) -> tuple[str, ...]:
-    """The first new and the first lost state as lines, or one line that says why not."""
+    """Return lines on a scope's first new and first lost state, or on why they are not shown."""
     assert scope.size is not None, f"{scope.name} has a record"
     unshown = "New and lost states are not shown"
     if max(scope.size.states, report.states) > MOST_STATES:
@@ -101,7 +101,7 @@ def first_states(scope: Scope, report: Report) -> tuple[str, ...]:
 
 
 def _commits() -> list[str]:
-    """The last commit, and the last one that wrote the record."""
+    """Return the latest commit, and the latest commit that changed the recorded sizes."""
     with suppress(CommandError):
         if working_copy() == INSTALLED:
             logs = (git("log", "-1", "--format=%h", "--", *paths) for paths in ((), RECORD))

@@ -1,4 +1,4 @@
-"""Values of two versions, compared by structure: each version has classes of its own."""
+"""Compares the values of two versions by structure, because each has its own classes."""
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -18,27 +18,27 @@ Places = tuple[Difference, ...]
 
 @cache
 def fields_of(kind: type) -> tuple[str, ...] | None:
-    """The fields of a dataclass or a named tuple."""
+    """Return the field names of a dataclass or a named tuple, or None for any other type."""
     if is_dataclass(kind):
         return tuple(each.name for each in fields(kind))
     return getattr(kind, "_fields", None) if issubclass(kind, tuple) else None
 
 
 def shape_of(kind: type) -> tuple[str, ...]:
-    """The name of a class, and those of its fields."""
+    """Return the name of a class, followed by the names of its fields."""
     return kind.__name__, *(fields_of(kind) or ())
 
 
 def field_names(places: Iterable[Difference]) -> tuple[str, ...]:
-    """The paths of some places, without keys and indices."""
+    """Return the distinct paths of some differences, without their keys and indices."""
     return tuple(sorted({re.sub(r"\[.*?\]", "", each.path) for each in places}))
 
 
 class Values:
-    """Compares the fields that both versions have, and notes the others.
+    """Compares values on the fields that both versions have, and notes the other fields as gaps.
 
-    A field that one version lacks is still part of the other's state. Where it has an effect, that
-    shows later in what both have. The same goes for functions, which cannot be compared.
+    A field that one version lacks is still part of the other's state. If it has an effect, that
+    shows later in the shared fields. The same holds for functions, which cannot be compared.
     """
 
     def __init__(
@@ -47,14 +47,17 @@ class Values:
         self._ignored = ignored
         """The classes and fields that are not compared, as in `History.holes`."""
         self._shared = shared
-        """The shapes of the classes that both versions have."""
+        """The name and field names of each class that both versions have."""
         self.gaps: list[Gap] = []
         self._fields: dict[tuple[type, type], tuple[str, ...] | None] = {}
         self._known: dict[tuple[int, int], tuple[Places, object, object]] = {}
-        """By identity, as values share most of their parts. Holding them keeps their ids unique."""
+        """A cache of results by the ids of both values, as values share most of their parts.
+
+        It keeps the values alive, so that their ids stay unique.
+        """
 
     def places(self, old: object, new: object, path: str = "") -> Places:
-        """The smallest places in which two values differ."""
+        """Return the differences between two values, each at the deepest path where it shows."""
         if old is new or (type(old) in PLAIN and type(old) is type(new) and old == new):
             return ()
         key = id(old), id(new)
@@ -64,7 +67,7 @@ class Values:
         return known[0] and tuple(each._replace(path=path + each.path) for each in known[0])
 
     def is_opaque(self, value: object) -> bool:
-        """Whether nothing can be said of a value."""
+        """Return whether a value cannot be compared, such as a function."""
         return callable(value)
 
     def _walk(self, old: Any, new: Any) -> Iterator[Difference]:  # noqa: ANN401 - any values
@@ -98,7 +101,7 @@ class Values:
         return sorted(found, key=lambda each: each.path)
 
     def _common(self, old: type, new: type) -> tuple[str, ...] | None:
-        """The fields to compare; none where these are not two versions of one class."""
+        """Return the fields to compare, or None if the types are not two versions of one class."""
         before, after = fields_of(old), fields_of(new)
         if before is None or after is None:
             return None

@@ -31,7 +31,7 @@ from malachi_model.checker.search import model as contract
 from malachi_model.checker.search.model import Model, Parts, Step
 
 PACKAGES = ("malachi_older", "malachi_newer")
-"""As long as the real name, so that no code changes its column."""
+"""The package names of the two versions. They are as long as the real name, so columns match."""
 NUMBERED = re.compile(r"[DF][0-9]{1,3}[a-z]?", re.IGNORECASE)
 MODULES = {
     "SCOPES scope_named repaired_scope is_scripted": "world.scopes",
@@ -53,25 +53,27 @@ MODULES = {
     "begun": "cases.calls",
     "written": "cases.files cases.writing",
 }
-"""All that a version is asked for, and the modules of `checker` that have had it since the first
-release. Whoever moves one of these names adds its new module."""
+"""Each name that is looked up in a version, with the `checker` modules that have defined it.
+
+These cover all releases. When you move one of these names, add its new module here.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """One side of a comparison. Its values are of its own classes, so they have no types here."""
+    """One side of a comparison. Its values have its own classes, so they are typed `Any` here."""
 
     name: str
     root: Path
     package: str
     defect: Any = None
     finding: Any = None
-    """The finding whose worlds stand for the scopes, where a remedy is compared."""
+    """When a remedy is compared: the finding whose models replace those of the scopes."""
     is_remedied: bool = False
     repairs: tuple[str, ...] = ()
 
     def __getitem__(self, name: str) -> Any:  # noqa: ANN401 - of that version
-        """One of the names in MODULES."""
+        """Look up one of the names in `MODULES` in this version. Raises CommandError if absent."""
         modules = next(found for names, found in MODULES.items() if name in names.split())
         for each in modules.split():
             if (self.root / "checker" / f"{each.replace('.', '/')}.py").is_file():
@@ -82,43 +84,43 @@ class Version:
         raise CommandError(f"{said}: this program is too old or too new to compare it")
 
     def forget_steps(self) -> None:
-        """Let scripts run their rules again, and not answer from memory."""
+        """Clear the cache of script steps, so that their rules run again."""
         if (self.root / "checker" / "system").is_dir():
             self["forget_steps"]()
         else:
             self["_play"].cache_clear()
 
     def module(self, name: str) -> ModuleType:
-        """A module of this version. Raises CommandError where it does not import."""
+        """Import a module of this version. Raises CommandError if the import fails."""
         try:
             return import_module(f"{self.package}.{name}")
         except (Exception, SystemExit) as error:  # noqa: BLE001 - whatever its author got wrong
             raise CommandError(f"{self.name} does not import: {self.failure(error)}") from None
 
     def path_of(self, file: str) -> str | None:
-        """Where a file stands in this version, if it is one of its own."""
+        """Return a file's path relative to this version, or None if it is not one of its files."""
         path = file.removeprefix(f"{self.root}/")
         return path if path.startswith(FOLDERS) and "checker/compare/" not in path else None
 
     def failure(self, error: BaseException) -> str:
-        """An exception, behind the last line of this version that it passed."""
+        """Describe an exception, prefixed by the last line of this version in its traceback."""
         frames = ((self.path_of(at.filename), at.lineno) for at in extract_tb(error.__traceback__))
         places = [f"{path}:{line}" for path, line in frames if path]
         said = raised(error).replace(self.package, PACKAGE).replace(f"{self.root}/", "")
         return " ".join([*places[-1:], said])
 
     def has_imported(self, path: str) -> bool:
-        """Whether a file was needed so far."""
+        """Return whether this version has imported the file so far."""
         return f"{self.package}.{path.removesuffix('.py').replace('/', '.')}" in sys.modules
 
     def classes(self) -> set[type]:
-        """The classes of its imported modules."""
+        """Return the classes in all modules that this version has imported."""
         own = [each for name, each in sys.modules.items() if name.startswith(f"{self.package}.")]
         return {each for module in own for each in vars(module).values() if isinstance(each, type)}
 
     @property
     def overlay(self) -> Any:  # noqa: ANN401 - of that version
-        """The defect that is in it, or the finding whose remedy is; else none."""
+        """The defect applied to this version, or the finding whose remedy is applied, or None."""
         return self.finding if self.is_remedied else self.defect
 
     def repaired(self, scope: str) -> str:
@@ -129,7 +131,7 @@ class Version:
         return name
 
     def model(self, scope: str) -> Model:
-        """The model of a scope."""
+        """Build the model of a scope, with this version's defect, remedy or repairs applied."""
         built: Model
         scope = self.repaired(scope)
         if self.defect is not None:
@@ -142,7 +144,7 @@ class Version:
         return built
 
     def answers(self) -> Callable[[Step, Parts, Parts], Parts]:
-        """What tells the answers to clients in a step of a script, by kind and number."""
+        """Return a function that gives a script step's answers to clients, by kind and number."""
         owner_of = self["owner_of"]
 
         def answered(step: Step, before: Parts, after: Parts) -> Parts:
@@ -156,7 +158,10 @@ class Version:
         return answered
 
     def world(self, scope: str) -> World | None:
-        """How a case names that model. A case has a defect or a remedy in its own scope alone."""
+        """Return the `World` by which a case names this version's model of a scope.
+
+        Returns None for a defect or a remedy outside its own scope, which no case can name.
+        """
         pinned, scope = self.defect or self.finding, self.repaired(scope)
         if pinned is None:
             return World(scope)
@@ -174,7 +179,7 @@ class Importer:
     def find_spec(
         self, name: str, _path: Sequence[str] | None = None, _target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Tell where a module is, if it is of this version."""
+        """Return the import spec of a module of this version, or None for any other module."""
         package, *rest = name.split(".")
         if package != self.package:
             return None
@@ -187,13 +192,13 @@ class Importer:
         return None
 
     def __enter__(self) -> str:
-        """Answer for the package from now on."""
+        """Install this importer, and return the name of the version's package."""
         sys.meta_path.insert(0, self)
         sys.modules[f"{self.package}.checker.search.model"] = contract
         return self.package
 
     def __exit__(self, *_: object) -> None:
-        """Forget its modules."""
+        """Remove this importer, and unload the version's modules."""
         sys.meta_path.remove(self)
         for name in [each for each in sys.modules if each.partition(".")[0] == self.package]:
             del sys.modules[name]
@@ -207,7 +212,7 @@ class Loader(SourceFileLoader):
         self._file, self._importer = file, importer
 
     def exec_module(self, module: ModuleType) -> None:
-        """Run it."""
+        """Execute the module's source with its probes inserted."""
         importer, sources = self._importer, self._importer.sources
         path = self._file.relative_to(importer.root).as_posix()
         code = sources.probed(importer.side, path, source_of(self._file, importer.package))
@@ -225,7 +230,10 @@ def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
 
 
 def root_of(name: str | None, stack: ExitStack) -> Path | None:
-    """The folder of a name, or a temporary one with its commit; none where it names neither."""
+    """Return the folder of a named version: a checkout, or a commit in a temporary folder.
+
+    Returns None if the name is neither, and the working copy if there is no name.
+    """
     if name is None:
         return working_copy()
     if not name or NUMBERED.fullmatch(name):
@@ -247,7 +255,7 @@ def root_of(name: str | None, stack: ExitStack) -> Path | None:
 
 
 def overlaid(version: Version, name: str) -> Version:
-    """The version with the defect of a name in it, or with the remedy of a finding."""
+    """Return the version with the named defect, or the named finding's remedy, applied."""
     if (defect := version["defect_named"](name)) is not None:
         return replace(version, name=f"the defect {defect.name}", defect=defect)
     finding = version["finding_named"](name)
@@ -262,7 +270,10 @@ def overlaid(version: Version, name: str) -> Version:
 
 
 def facing(version: Version, other: Version) -> Version:
-    """A version in the worlds of the finding that the other one remedies: they may have a mode."""
+    """Return `version` set to use the models of the finding whose remedy `other` has, if any.
+
+    Those models may have their own mode.
+    """
     if not other.is_remedied or version.overlay is not None:
         return version
     return replace(version, finding=version["finding_named"](other.finding.name))
@@ -281,7 +292,7 @@ class Pair:
 
     @property
     def overlays(self) -> list[Any]:
-        """The defects and remedied findings in them."""
+        """The defects, and the findings with remedies, that are applied to either version."""
         return [each.overlay for each in self if each.overlay is not None]
 
     @property
@@ -291,7 +302,7 @@ class Pair:
 
     @property
     def is_repair(self) -> bool:
-        """Whether only the new one has repairs."""
+        """Whether only the new version has repairs."""
         return self.old.repairs != self.new.repairs
 
 
@@ -299,9 +310,10 @@ class Pair:
 def opened(
     old: str | None, new: str | None = None, repairs: tuple[str, ...] = ()
 ) -> Iterator[Pair]:
-    """Yield the versions of two names. A defect or remedy that stands alone is the new one.
+    """Load the two named versions, and yield them as a `Pair`.
 
-    Both get the repairs. Without any name only the new one does.
+    A defect or remedy that is given alone becomes the new version. Both versions get the repairs;
+    if no name is given, only the new one does.
     """
     with ExitStack() as stack:
         given = [(name, root_of(name, stack)) for name in (old, new)]

@@ -1,8 +1,8 @@
-"""The answers to clients that a stream of events shows by itself, for the invariants of harm.
+"""Derives from a stream of events the answers to clients that the invariants of harm check.
 
-A cluster reports more to the observer: which client asked, and what each frontend has been told.
-A case of calls has none of that. Its records may repeat their values, so each is known here by its
-segment and offset.
+A cluster reports more to the observer: which client asked, and what each frontend has been told. A
+case of calls has none of that. Its records may repeat their values, so each is identified here by
+its segment and offset.
 """
 
 from collections.abc import Iterator, Mapping
@@ -36,27 +36,27 @@ UNANSWERED: Mapping[str, str] = {
     "no_record_outlives_its_retention": CALLERS,
     "no_segment_is_closed_without_a_cause": CALLERS,
 }
-"""The invariants of harm whose answers a stream of events does not have, and why."""
+"""The invariants of harm that a stream of events cannot check, each with the reason."""
 
 
 @dataclass(slots=True)
 class Consumer:
-    """What a consumer has been given. A page that begins at its cursor is its next one."""
+    """The records delivered to one consumer. A page that begins at its cursor is its next page."""
 
     given: set[bytes] = field(default_factory=set)
     last: dict[bytes | None, Written] = field(default_factory=dict)
-    """By key, the record that it was given last."""
+    """For each key, the record that the consumer received last."""
 
 
 class Answers:
-    """Computes the answers of the steps of one run."""
+    """Derives the answers that clients get in each step of one run."""
 
     def __init__(self, history: History) -> None:
         self.history = history
         self._consumers: dict[tuple[RangeId, Cursor], Consumer] = {}
 
     def of(self, before: RunState, after: RunState) -> Iterator[Answer]:
-        """Yield the answers of the step between two states."""
+        """Yield the answers that clients get in the step between two states."""
         yield from self._holdings(after)
         event = after.event
         if after.is_made_up:
@@ -71,7 +71,7 @@ class Answers:
             yield self._consumed(before)
 
     def _holdings(self, state: RunState) -> Iterator[Holding]:
-        """Yield how many copies hold each batch that is new, or of which a copy has lost some."""
+        """Yield the replica count of each batch that is new, or of which a copy lost records."""
         batches, copies = list(self.history.latest), state.now.copies
         for each in filter(copies.__contains__, state.touched):
             own = state.before.copies.get(each)
@@ -110,7 +110,7 @@ class Answers:
         return Receipt(frozenset(reported), frozenset(stored))
 
     def _consumed(self, state: RunState) -> Consumed:
-        """Return a page, with those earlier records of its consumer that bear on it."""
+        """Return the page just read, with the consumer's earlier records that relate to it."""
         event, page = state.event, state.event.reply
         assert isinstance(event, Event), "a frontend serves pages"
         range_id, asked, cursor = (
@@ -174,14 +174,17 @@ class Answers:
         )
 
     def _is_before(self, one: Written, other: Written) -> bool:
-        """Whether one record was certainly acknowledged before another was sent."""
+        """Return whether one record was certainly acknowledged before another was sent."""
         first, second = (self._batches_at(each.range_id, each.offset) for each in (one, other))
         is_known = len(first) == len(second) == 1 and first[0].is_stored and second[0].is_stored
         return is_known and first[0].acknowledged_at < second[0].sent_at
 
 
 def _known_skips(skips: tuple[Skip, ...], passed: list[tuple[RangeId, Passed]]) -> Iterator[Skip]:
-    """Yield a skip for each record that a counted skip covers. A case may begin above offset 0."""
+    """Split each skip that has a count into one skip for each known record that it covers.
+
+    Only known records count, because a case may begin above offset 0.
+    """
     for skip in skips:
         if skip.offsets is None:
             yield skip

@@ -1,4 +1,4 @@
-"""Reads the table: a `Binding` says when one invariant is judged, and asks it about a step."""
+"""Builds `Binding`s from `table`: when an invariant is checked, and with which arguments."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -25,7 +25,10 @@ from malachi_model.checker.protocol.recorder import AnyEvent
 from malachi_model.spec.premises import Judgement, events_of, laws_read
 
 Judges = Literal["state", "change", "event", "question"]
-"""`question`: a state in which a search makes a call that changes nothing."""
+"""The kind of thing that an invariant is checked on.
+
+`question` means a state in which the search makes a call that changes nothing.
+"""
 Test = Callable[[Subject], bool]
 
 
@@ -38,21 +41,21 @@ def all_invariants() -> Mapping[str, Judgement]:
 
 @dataclass(frozen=True, slots=True)
 class Binding:
-    """One way in which an invariant is judged."""
+    """One way to check an invariant: on which states or events, and with which arguments."""
 
     invariant: Judgement
     judges: Judges
     keys: tuple[str, ...]
-    """The key of each parameter in a `Subject`."""
+    """For each parameter of the invariant, the key of its value in a `Subject`."""
     needs: tuple[Need, ...]
     select: Selection
     calls: frozenset[str] = frozenset()
-    """The kinds of events that it judges."""
+    """The kinds of events on which the invariant is checked."""
 
     def test(self, function: Judgement, *, otherwise: bool) -> Test:
-        """Return a function that asks the invariant, or its precondition, about a subject.
+        """Return a predicate that evaluates the invariant, or its precondition, on a subject.
 
-        It returns `otherwise` for a subject of which the run does not show enough.
+        The predicate returns `otherwise` if the run lacks a value that the subject needs.
         """
         values = itemgetter(*self.keys, self.keys[0])  # one more, so that it is always a tuple
         parameters = signature(self.invariant).parameters.values()
@@ -71,14 +74,14 @@ class Binding:
         return ask
 
     def holds_in(self, events: Iterable[AnyEvent], state: State) -> bool:
-        """Whether the invariant holds of some events that leave a state as it is."""
+        """Return whether the invariant holds for events that leave the given state unchanged."""
         holds = self.test(self.invariant, otherwise=True)
         return all(map(holds, self.select(Transition(events, state, state))))
 
 
 @cache
 def bindings_of(invariant: Judgement) -> tuple[Binding, ...]:
-    """Return the ways in which an invariant is judged; none if the table lacks a parameter."""
+    """Return an invariant's bindings; empty if the table cannot compute one of its parameters."""
     return tuple(each for each in _bindings(invariant) if each is not None)
 
 
@@ -112,7 +115,7 @@ def _narrowed(trigger: Trigger, only: Test) -> Trigger:
 
 
 def _keys_of(invariant: Judgement) -> Iterator[str]:
-    """Yield the key of each parameter: its name with its type if the table has that."""
+    """Yield each parameter's key in the table: `name: Type` if that is listed, else `name`."""
     given = {key for table in SUBJECTS.values() for each in table.values() for key in each.gives}
     for name, kind in get_type_hints(invariant).items():
         typed = f"{name}: {TYPES.get(kind)}"
@@ -143,7 +146,7 @@ def _in_states(each: Callable[..., Any]) -> Selection:
 
 @cache
 def _on_events(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> Selection:
-    """Return the selection of the subjects of those events that meet one of the triggers."""
+    """Return a function that lists the subjects of a step's events that match a trigger."""
     conditions: dict[str, list[Any]] = {}
     for trigger in triggers:
         for call in trigger.calls:

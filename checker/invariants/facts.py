@@ -1,4 +1,4 @@
-"""What the cluster reports to the observer: requests, answers, faults, and what disks hold.
+"""The facts that the cluster reports to the observer: requests, answers, faults, disk contents.
 
 No fact shows a frontend's counters, heads or rolls. A plain string among the facts is a phrase for
 the reader of a trace.
@@ -23,12 +23,12 @@ from malachi_model.spec.vocabulary import (
 )
 
 Setting = tuple[TopicName, str]
-"""Something that clients set and look up: a topic, and `keys`, `policy` or `g in r1`."""
+"""The key of a value that clients set and look up: a topic, and `keys`, `policy` or `g in r1`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Acting:
-    """The facts that follow happen at this frontend."""
+    """A marker: the facts that follow happen at this frontend."""
 
     frontend: str
 
@@ -38,22 +38,22 @@ class Acting:
 
 @dataclass(frozen=True, slots=True)
 class Faulted:
-    """A message of this step met a fault."""
+    """A fault hit a message of this step."""
 
 
 @dataclass(frozen=True, slots=True)
 class Disturbed:
-    """A fault left something behind, such as a broker that is down or a command without answer."""
+    """A fault has a lasting effect, such as a broker that is down or an unanswered command."""
 
 
 @dataclass(frozen=True, slots=True)
 class WindowPassed:
-    """As much time has passed as a fence is awaited."""
+    """The timeout for a fence's answer (the window) has elapsed."""
 
 
 @dataclass(frozen=True, slots=True)
 class StillHeld:
-    """After a window has passed, so many produces still wait for a fence."""
+    """The number of produce requests that still wait for a fence after its timeout."""
 
     count: int
 
@@ -93,7 +93,7 @@ class Aimed:
 
 @dataclass(frozen=True, slots=True)
 class TurnedAway:
-    """The frontend hears that a segment has refused a batch. The seal is recorded by now."""
+    """The frontend learns that a segment refused a batch, after the seal was recorded."""
 
     segment_id: SegmentId
 
@@ -104,11 +104,11 @@ class Stored:
 
     segment_id: SegmentId
     records: tuple[Record, ...]
-    """With their offsets."""
+    """The stored records, with their offsets."""
     holders: tuple[Broker, ...] | None
-    """Where a segment's first batch arrived while all brokers were up; otherwise None."""
+    """The brokers that got a segment's first batch, if all brokers were up; otherwise None."""
     now: Millis | None
-    """None if some copy is fenced: the segment's age no longer changes."""
+    """The current time; None if a copy is fenced, since the segment's age then stays fixed."""
     is_duplicate: bool = False
     """Whether the network delivered the batch a second time."""
 
@@ -120,7 +120,7 @@ class Acknowledged:
     records: tuple[Record, ...]
     placements: tuple[Placement, ...]
     is_closed: bool
-    """Whether their segment is fenced by now."""
+    """Whether the records' segment is already fenced."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,12 +130,12 @@ class Refused:
     records: tuple[Record, ...]
     error: str
     is_excused: bool = False
-    """Whether the specification lets it fail: it was refused twice, or a part of it is stored."""
+    """Whether the specification allows the failure: it was refused twice, or is partly stored."""
 
 
 @dataclass(frozen=True, slots=True)
 class OnDisks:
-    """By value, how many copies hold each record."""
+    """The number of copies that hold each record, keyed by the record's value."""
 
     copies: Map[bytes, int]
 
@@ -154,7 +154,7 @@ class Responded:
 
 @dataclass(frozen=True, slots=True)
 class Set:
-    """A request may have changed settings."""
+    """A request may have changed settings: a topic's keyspace or policy, or a group's position."""
 
     values: tuple[tuple[Setting, Hashable], ...]
     is_confirmed: bool
@@ -162,7 +162,7 @@ class Set:
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """A frontend answers what it knows of settings."""
+    """A frontend has answered a lookup with the values of the settings that it knows."""
 
     values: tuple[tuple[Setting, Hashable], ...]
 
@@ -176,16 +176,16 @@ class Pruned:
 
 @dataclass(frozen=True, slots=True)
 class Counted:
-    """A frontend answers how many segments are placed on too few racks."""
+    """A frontend reports how many segments are placed on too few racks."""
 
     thin: Map[TopicName, int]
     placed: tuple[tuple[TopicName, tuple[Broker, ...]], ...]
-    """Where each segment really is."""
+    """The actual placement of each segment: its topic and its brokers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Informed:
-    """A frontend hears which brokers there are, or which racks they are in."""
+    """A frontend learns which brokers exist, or which racks they are in."""
 
     brokers: tuple[Broker, ...] | None = None
     racks: Map[Broker, Attributes] | None = None
@@ -199,7 +199,7 @@ class Changed:
     """Topics, ranges or segments changed at the control plane."""
 
     is_known: bool
-    """Whether the acting frontend made the change, so that it is not behind."""
+    """Whether the acting frontend made the change, so that its view is not stale."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,14 +212,14 @@ class Opened:
 
 @dataclass(frozen=True, slots=True)
 class Moved:
-    """A segment is given other replicas."""
+    """A segment's replica set is changed."""
 
     segment_id: SegmentId
 
 
 @dataclass(frozen=True, slots=True)
 class Expired:
-    """A segment is removed from the control plane, with these records below its edge."""
+    """A segment is removed from the control plane; `records` are those below its sealed end."""
 
     segment_id: SegmentId
     records: tuple[Record, ...]
@@ -237,7 +237,7 @@ class TopicDeleted:
 
 @dataclass(frozen=True, slots=True)
 class Swept:
-    """Rolls are requested for the segments of a topic that were opened by this time."""
+    """Rolls are requested for the segments of a topic that were opened by the time `opened_by`."""
 
     topic: TopicName
     opened_by: Millis
@@ -255,12 +255,12 @@ class FailoverBegan:
     """A coordinator is about to fence a copy."""
 
     is_failing: bool
-    """Whether the primary is taken for dead, or a copy is damaged or fenced."""
+    """Whether the primary is presumed dead, or a copy is damaged or fenced."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fenced:
-    """Somebody's fence closes a copy."""
+    """A fence sent by `who` closes a copy of a segment."""
 
     who: str
     segment_id: SegmentId
@@ -268,7 +268,7 @@ class Fenced:
 
 @dataclass(frozen=True, slots=True)
 class FenceEnded:
-    """Somebody is done with a fence: its answer was recorded, or it never reached a copy."""
+    """A fence sent by `who` is over: its answer was recorded, or it never reached a copy."""
 
     who: str
     segment_id: SegmentId
@@ -280,7 +280,7 @@ class FenceEnded:
 
 @dataclass(frozen=True, slots=True)
 class ReadBegan:
-    """The frontend reads the control plane."""
+    """The frontend begins a read of the control plane."""
 
     number: int
     unread: frozenset[TopicName] | None
@@ -289,7 +289,7 @@ class ReadBegan:
 
 @dataclass(frozen=True, slots=True)
 class ReadEnded:
-    """The frontend installs a read, or gives it up."""
+    """The frontend installs a read of the control plane as its view, or discards the read."""
 
     number: int
     is_installed: bool
@@ -297,14 +297,14 @@ class ReadEnded:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryBegan:
-    """The frontend asks primaries where its ranges end."""
+    """The frontend begins a recovery: it asks the primaries where its ranges end."""
 
     number: int
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveryEnded:
-    """The frontend gets their answers."""
+    """The frontend ends a recovery with the primaries' answers on where its ranges end."""
 
     number: int
     answered: frozenset[RangeId]
@@ -313,10 +313,10 @@ class RecoveryEnded:
 
 @dataclass(frozen=True, slots=True)
 class Restarted:
-    """The frontend loses its memory, and reads the control plane."""
+    """The frontend has restarted: it loses its memory, and reads the control plane."""
 
     unfenced: frozenset[SegmentId]
-    """The heads that no fence has reached. A roll that was owed for one is forgotten."""
+    """The head segments that no fence has reached. The restart drops their pending rolls."""
 
 
 # Consumers
@@ -324,7 +324,7 @@ class Restarted:
 
 @dataclass(frozen=True, slots=True)
 class Pages:
-    """What a consumer is answered in one range."""
+    """The pages, and any error, that a consumer gets when it reads one range."""
 
     range_id: RangeId
     positions: range
@@ -341,24 +341,24 @@ class Pages:
 
 @dataclass(frozen=True, slots=True)
 class Consuming:
-    """A consumer reads the ranges that the frontend calls active."""
+    """A consumer reads the ranges that are active in the frontend's view."""
 
     consumer: str
-    """Empty for one that begins at the start and never comes back."""
+    """The consumer's name; empty for a one-off consumer that reads from the start."""
     topic: TopicName
     ranges: tuple[Pages, ...]
     budget: int
     is_once: bool = False
-    """Whether it asks for one page of each range."""
+    """Whether the consumer asks for only one page of each range."""
     has_skips: bool = True
     has_ancestors: bool = True
     is_judged: bool = True
-    """Whether all that the consumer has got is judged now. If not, a later read judges it."""
+    """Whether all the consumer's records are checked now. If not, a later read checks them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fetched:
-    """Somebody reads at one offset. No promise is judged by it."""
+    """A client reads at one offset. No invariant checks this fact."""
 
     range_id: RangeId
     offset: Offset
@@ -370,7 +370,7 @@ class Fetched:
 
 @dataclass(frozen=True, slots=True)
 class Healed:
-    """After a pass of healing, the live replicas of a segment that had lost one."""
+    """The live replicas, after a healing pass, of a segment that had lost a replica."""
 
     segment_id: SegmentId
     holders: tuple[Broker, ...]
@@ -379,7 +379,7 @@ class Healed:
 
 @dataclass(frozen=True, slots=True)
 class Retaining:
-    """Retention has chosen what to remove."""
+    """Retention has chosen the segments to remove."""
 
     max_age: Millis | None
     max_bytes: ByteSize | None
@@ -397,11 +397,11 @@ class HoleOpened:
 
 
 Fact = object
-"""One of the classes above, or a phrase."""
+"""A fact: an instance of one of the classes above, or a phrase for the trace."""
 
 
 def size_of(records: tuple[Record, ...]) -> int:
-    """Return the bytes of records (PRD-1), counted without the reference."""
+    """Return the encoded size of records in bytes (PRD-1), computed without the reference."""
     return sum(
         39 + len(each.key or b"") + len(each.value) + sum(8 + len(k + v) for k, v in each.headers)
         for each in records

@@ -1,9 +1,9 @@
-"""Recognises a broken invariant as a known finding, in a search and in a recorded run.
+"""Attributes a broken invariant to a known finding, in a search and in a recorded run.
 
-A scope lists the findings that occur in it, and a search lets only those pass. It sees a state and
-not the way to it, so it recognises a finding by what that leaves behind. A recorded run also has
-`Marks`, by which more findings are told apart. F36 breaks no invariant, but keeps a range closed:
-see `world/behaviours/progress.py`.
+A scope lists the findings that occur in it, and a search tolerates only those. A search sees a
+state and not the path to it, so it recognises a finding by its effect on the state. A recorded run
+also has `Marks`, which distinguish more findings. F36 breaks no invariant, but keeps a range
+closed: see `world/behaviours/progress.py`.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,23 +20,23 @@ from malachi_model.spec.truth import Acknowledged, Expired, edge_of, entry_of, i
 from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
 
 Found = str | tuple[str, ...] | None
-"""The finding that a subject shows, several, or none."""
+"""The result of a recogniser: the name of a finding, several names, or None."""
 REPLICAS = 3
-"""F39 takes a primary and two followers."""
+"""The number of replicas that finding F39 needs: a primary and two followers."""
 
 
 class Recogniser(NamedTuple):
-    """Tells which findings break one invariant for a subject."""
+    """Identifies the known findings that explain a violation of one invariant."""
 
     find: Callable[[Subject], Found]
     in_searches: tuple[str, ...] = ()
-    """The findings that it recognises without marks."""
+    """The findings that it can recognise in a search, which has no `Marks`."""
     needs: tuple[Need, ...] = ()
-    """What it reads for them, beside what the invariant does."""
+    """The data that it reads in a search, in addition to what the invariant reads."""
 
 
 def findings_in(invariant: str, subject: Subject) -> tuple[str, ...]:
-    """Return the names of the findings by which an invariant is broken for a subject."""
+    """Return the names of the known findings that explain an invariant's violation on a subject."""
     recogniser = RECOGNISERS.get(invariant)
     try:
         found = None if recogniser is None else recogniser.find(subject)
@@ -54,11 +54,12 @@ def _edge_in(view: View, segment_id: SegmentId) -> Offset | None:
 
 
 def _refused_registration(state: State, segment_id: SegmentId) -> str | None:
-    """Return the finding by which a segment has a log that the control plane did not register.
+    """Return the finding that explains a segment log which the control plane did not register.
 
-    Without marks, that shows as follows. The segment comes after a listed one, so it has not
-    expired. It is not listed, or was registered later at another start than its log has. It is F7
-    if both a roll and a failover closed the segment before it, and the log starts off that edge.
+    Without marks, such a log is recognised as follows. The segment comes after a listed one, so it
+    has not expired. It is not listed, or was registered later with another start than its log has.
+    It is F7 if both a roll and a failover closed the previous segment, and the log does not start
+    at that segment's edge.
     """
     listing = listing_in(state.plane, segment_id.range_id)
     listed = entry_of(listing, segment_id)
@@ -77,7 +78,7 @@ def _refused_registration(state: State, segment_id: SegmentId) -> str | None:
 
 
 def _hiding(state: State, segment_id: SegmentId) -> str | None:
-    """Return the finding that hides what was acknowledged in a segment."""
+    """Return the finding that explains why a segment's acknowledged records are hidden, or None."""
     marks = state.marks
     if marks is not None and state.is_listed(segment_id):
         if segment_id in marks.moved:
@@ -90,7 +91,7 @@ def _hiding(state: State, segment_id: SegmentId) -> str | None:
 
 
 def _hiding_either(state: State, *pair: Acknowledged | Expired) -> set[str]:
-    """Return the findings that hide one of two batches, if these are in different segments."""
+    """Return the findings that hide either of two batches, if they are in different segments."""
     segments = {each.segment_id for each in pair if isinstance(each, Acknowledged)}
     is_expired = state.marks is not None and any(isinstance(each, Expired) for each in pair)
     if len(segments) < len(pair) and not is_expired:
@@ -104,17 +105,23 @@ def _is_hidden(state: State, batch: Acknowledged) -> bool:
 
 
 def hidden_batch(it: Subject) -> Found:
-    """An acknowledged batch is in no listed segment, or above the edge of its own."""
+    """Return the finding that explains an acknowledged batch outside every listed segment.
+
+    The batch's segment is not listed, or the batch is above that segment's edge.
+    """
     return _hiding(it.after, it.segment_id)
 
 
 def other_owner(it: Subject) -> Found:
-    """A record is in a range that does not own its key."""
+    """Return the finding that explains a record in a range that does not own its key."""
     return "F11" if it.after.is_raft else "F10"
 
 
 def missing_from_queue(it: Subject) -> Found:
-    """An acknowledged record is not in the queue of its key: it is hidden, or in another range."""
+    """Return the finding that explains an acknowledged record missing from its key's queue.
+
+    The record is hidden, or is in another range.
+    """
     state, batch = it.after, it["batch"]
     if _is_hidden(state, batch):
         return hidden_batch(it)
@@ -127,7 +134,10 @@ def missing_from_queue(it: Subject) -> Found:
 
 
 def shared_offsets(it: Subject) -> Found:
-    """Of every two batches that share an offset, one is hidden; or the range has begun again."""
+    """Return the findings that explain why acknowledged batches share an offset.
+
+    Either one batch of each overlapping pair is hidden, or the range has started again.
+    """
     causes = [
         _hiding_either(it.after, one, other)
         for one, other in combinations(it["batches"], 2)
@@ -140,7 +150,7 @@ def shared_offsets(it: Subject) -> Found:
 
 
 def used_ids(it: Subject) -> Found:
-    """A range goes on below what has expired."""
+    """Return the finding that explains why a range reuses ids or offsets that have expired."""
     listing = listing_in(it.after.plane, it.range_id)
     again = [each for each, _ in listing if each in it.after.gone]
     if again:
@@ -152,7 +162,10 @@ def used_ids(it: Subject) -> Found:
 
 
 def own_length(it: Subject) -> Found:
-    """A seal came second: the counter is at the recorded edge, and the view at the fence's end."""
+    """Return the finding that explains a frontend's state after its seal lost to an earlier one.
+
+    Its counter is at the recorded edge, while its view has the end that its own fence returned.
+    """
     front, recorded = it.event.after, _edge_in(it.before.plane, it.segment_id)
     if it.after.marks is not None and not it.after.is_raft:
         is_refused = any(each in it.after.marks.refused for each, _ in it["listing"])
@@ -163,14 +176,14 @@ def own_length(it: Subject) -> Found:
 
 
 def cut_at_own_length(it: Subject) -> Found:
-    """A copy is cut and closed where the coordinator's own view says that the segment ends."""
+    """Return F39 if a copy was cut and fenced at the end that the coordinator's own view lists."""
     copy, believed = it["after: Copy"], _edge_in(it.event.args["view"], it.segment_id)
     is_sealed = _edge_in(it.before.plane, it.segment_id) is not None
     return "F39" if is_sealed and copy and copy.is_fenced and copy.end == believed else None
 
 
 def cut_to_the_failovers_length(it: Subject) -> Found:
-    """A roll closed the primary and a failover both followers, and all three end too early.
+    """Return F39 if a roll fenced the primary, a failover both followers, and all end too early.
 
     The primary was cut to the longer follower, so the two longest copies agree.
     """
@@ -181,7 +194,7 @@ def cut_to_the_failovers_length(it: Subject) -> Found:
 
 
 def short_leader(it: Subject) -> Found:
-    """After two seals of one segment, a copy leads it that ends too early."""
+    """Return F30, which explains a primary that ends too early, if a segment was sealed twice."""
     return "F30" if it.after.marks and it.after.marks.seconded else None
 
 
@@ -193,14 +206,17 @@ def _has_found_nothing(it: Subject) -> bool:
 
 
 def _is_unlearned(it: Subject, source: RangeId) -> bool:
-    """Whether a frontend takes a range to end before what is listed of it."""
+    """Return whether a frontend's counter for a range is below an edge at the control plane."""
     edges = [edge_of(segment) or 0 for _, segment in listing_in(it.before.plane, source)]
     counter: int = it.event.before.offsets.get(source, 0)
     return counter < max(edges, default=0)
 
 
 def passed_records(it: Subject) -> Found:
-    """A page has passed stored records: a store found nothing, or an end was not learned."""
+    """Return the finding that explains why a page skipped stored records.
+
+    Either a store returned nothing, or the frontend had not learned where a range ends.
+    """
     if _has_found_nothing(it):
         return "F14"
     passage, marks = it["passage"], it.after.marks
@@ -213,7 +229,7 @@ def passed_records(it: Subject) -> Found:
 
 
 def untold_loss(it: Subject) -> Found:
-    """A page has passed expired records without a skip."""
+    """Return the finding that explains why a page passed expired records and reported no skip."""
     if _has_found_nothing(it):
         return "F14"
     view = it.event.before.view
@@ -221,7 +237,7 @@ def untold_loss(it: Subject) -> Found:
 
 
 def lost_after_delivery(it: Subject) -> Found:
-    """A consumer was given what is not in the log."""
+    """Return the finding that explains why a delivered record is not in the log."""
     state = it.after
     if state.marks is not None and it.range_id.topic in state.marks.made_again:
         return "F18"
@@ -251,4 +267,4 @@ RECOGNISERS: Mapping[str, Recogniser] = {
     "a_delivered_record_lies_below_the_edge": Recogniser(lost_after_delivery),
     "a_queue_grows_at_its_back_alone": Recogniser(lost_after_delivery),
 }
-"""By the name of the invariant."""
+"""The recogniser of known findings for each invariant, by the invariant's name."""

@@ -1,4 +1,4 @@
-"""What happens inside the cluster. Clients do not see it, so the observer does not either."""
+"""The cluster's internal happenings, which neither clients nor the observer see."""
 
 from typing import Literal, NamedTuple
 
@@ -11,7 +11,7 @@ from malachi_model.spec.vocabulary import Broker, Dispatch, Offset, Placement, R
 
 
 class Applied(NamedTuple):
-    """The control plane has judged a command."""
+    """The control plane has applied or refused a command."""
 
     command: Command
     reply: CommandReply
@@ -22,7 +22,7 @@ class Applied(NamedTuple):
 
 
 class Replied(NamedTuple):
-    """A frontend has got the reply to a command, or has given up."""
+    """A frontend has received the reply to a command, or has stopped waiting for it."""
 
     command: Command
     reply: CommandReply
@@ -46,7 +46,7 @@ class Copied(NamedTuple):
 
 
 class Turned(NamedTuple):
-    """A frontend has changed."""
+    """A frontend's state has changed."""
 
     before: Frontend
     after: Frontend
@@ -62,7 +62,7 @@ class Installed(NamedTuple):
 
 
 class TurnedAway(NamedTuple):
-    """A frontend hears that a segment, whose seal is recorded, has refused its batch."""
+    """A frontend learns that a segment, whose seal is recorded, has refused its batch."""
 
     segment_id: SegmentId
 
@@ -89,7 +89,7 @@ class Served(NamedTuple):
 
 
 class Passed(NamedTuple):
-    """The coordinator has looked for heads to seal."""
+    """The coordinator has finished a pass that looks for head segments to seal."""
 
     view: View
 

@@ -1,4 +1,4 @@
-"""Judges what clients were answered by the invariants of harm."""
+"""Checks the answers that clients got against the invariants of harm."""
 
 from collections.abc import Iterable, Mapping
 from typing import get_args, get_type_hints
@@ -15,11 +15,11 @@ JUDGES: Mapping[type, tuple[Judgement, ...]] = {
     kind: tuple(each for each in INVARIANTS.values() if kind in get_type_hints(each).values())
     for kind in get_args(Answer)
 }
-"""By the class of an answer, the invariants that take it."""
+"""For each class of answer to a client, the invariants that check it."""
 
 
 def verdicts_on(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:
-    """Return the names of the invariants that some answer breaks, and of those that one meets."""
+    """Return two sets of invariant names: broken by an answer, and with their precondition met."""
     broken, met = set[str](), set[str]()
     for answer in answers:
         for invariant in JUDGES[type(answer)]:

@@ -1,4 +1,4 @@
-"""What clients were told in the course of a run, and which records the queues of a topic hold."""
+"""Tracks what clients were told during a run, and which records the queues of a topic hold."""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -59,13 +59,13 @@ READS = frozenset({"read_consume", "read", "stream_history"})
 
 
 class Moment(NamedTuple):
-    """The control plane and the stores between two events."""
+    """A snapshot of the control plane and the stores between two events."""
 
     plane: View
     copies: Mapping[SegmentId, Mapping[Broker, Log]] = Map()
     """Each broker's copy of a segment."""
     logs: Mapping[SegmentId, Log] = Map()
-    """The one log of a segment whose replicas the run does not tell apart."""
+    """The single log of each segment whose replicas the run does not distinguish."""
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
         """Return a broker's copy of a segment; by default the primary's, or else the longest."""
@@ -84,9 +84,9 @@ class Batch(NamedTuple):
 
     said: Acknowledged
     is_stored: bool
-    """Whether a store of the run gave the answer. What a case makes up is in no log."""
+    """Whether a store of the run acknowledged the batch. A made-up answer has it in no log."""
     sent_at: int = 0
-    """The number of the first event in which it can have been sent."""
+    """The number of the earliest event in which the batch can have been sent."""
     acknowledged_at: int = 0
 
 
@@ -98,37 +98,40 @@ class TopicHistory:
     """The acknowledged batches that have not expired."""
     expired: dict[RangeId, list[Batch]] = field(default_factory=dict)
     expired_edges: dict[RangeId, int] = field(default_factory=dict)
-    """How far the expired segments of a range reach, with records that nobody was told of."""
+    """For each range, the end of its expired segments, including unacknowledged records."""
     by_offset: dict[RangeId, dict[int, list[Batch]]] = field(default_factory=dict)
-    """Both kinds of batches, under each offset that they cover."""
+    """The live and the expired batches of each range, indexed by every offset that they cover."""
     delivered: dict[RangeId, dict[Delivered, None]] = field(default_factory=dict)
     cursors: dict[RangeId, set[Cursor]] = field(default_factory=dict)
-    """Where the consumers of a range are that have not gone on from there."""
+    """For each range, the cursors given to consumers from which no later read has continued."""
     promised: dict[tuple[Group, RangeId], tuple[str, CommittedPosition]] = field(
         default_factory=dict
     )
-    """The last commit of a group in a range, if a frontend confirmed it, and that frontend."""
+    """For each group and range, the confirming frontend and position of the last commit.
+
+    There is an entry only if a frontend confirmed that commit.
+    """
     sent: Counter[Content] = field(default_factory=Counter)
     """How often clients sent each content."""
     first_sent: dict[Content, int] = field(default_factory=dict)
     """The number of the event in which each content was sent first."""
     safe: Counter[Content] = field(default_factory=Counter)
-    """How often it was acknowledged."""
+    """How often each content was acknowledged."""
     stored: Counter[Content] = field(default_factory=Counter)
-    """How often primaries took it, or were said to. No log holds it more often."""
+    """How often primaries stored each content, or were said to. No log holds it more often."""
 
     def all_batches(self) -> list[Batch]:
         """Return the batches of all ranges that have not expired."""
         return [each for some in self.batches.values() for each in some]
 
     def is_overlapping(self, one: Batch) -> bool:
-        """Whether another acknowledged batch shares an offset with a batch."""
+        """Return whether another acknowledged batch shares an offset with a batch."""
         index = self.by_offset[one.said.segment_id.range_id]
         return any(len(index[at]) > 1 for at in range(one.said.first, one.said.last + 1))
 
 
 class Topics(dict[TopicName, TopicHistory]):
-    """The history of each topic. It begins empty."""
+    """Maps each topic to its history, and creates an empty history on first access."""
 
     def __missing__(self, topic: TopicName) -> TopicHistory:
         found = self[topic] = TopicHistory()
@@ -137,7 +140,7 @@ class Topics(dict[TopicName, TopicHistory]):
 
 @dataclass(slots=True)
 class History:
-    """What has happened in a run so far."""
+    """The record of a run so far: each topic's history, and the batches under way."""
 
     is_raft: bool
     policies: Mapping[PolicyName, TopicPolicy]
@@ -148,7 +151,7 @@ class History:
     latest: list[Batch] = field(default_factory=list)
     """The batches that the last event has acknowledged."""
     read_last: list[Delivered] = field(default_factory=list)
-    """The records that it has delivered."""
+    """The records that the last event has delivered."""
     gone: set[SegmentId] = field(default_factory=set)
     """The segments that were removed from the control plane."""
     given: dict[RangeId, set[Cursor]] = field(default_factory=dict)
@@ -157,7 +160,7 @@ class History:
     """The brokers that were added to a segment after it was sealed."""
     created: set[TopicName] = field(default_factory=set)
     landed: dict[Place, tuple[Record, ...]] = field(default_factory=dict)
-    """By segment and last offset, the batches that stores have taken and nobody has adopted."""
+    """The batches that are stored but not yet adopted by a frontend, by segment and last offset."""
     planned: dict[SegmentId, list[tuple[Record, ...]]] = field(default_factory=dict)
     """The batches that were planned for a segment and that no store has taken, oldest first."""
 
@@ -166,7 +169,7 @@ class History:
         return self.topics[range_id.topic]
 
     def follow_commands(self, event: AnyEvent, before: View, after: View) -> None:
-        """Note what the commands of an event mean for clients, and for known findings."""
+        """Update the topics' histories and the marks of known findings from an event's commands."""
         for command, reply in heard_in(event):
             match command:
                 case CreateTopic(topic) if _is_listed(after, topic) > _is_listed(before, topic):
@@ -189,7 +192,7 @@ class History:
                 self.marks.viewed[event.frontend] = event.call
 
     def _begin(self, topic: TopicName) -> None:
-        """Forget the topic that had this name before."""
+        """Start a new history for a created topic, forgetting any earlier topic of that name."""
         if topic in self.created:
             self.marks.made_again.add(topic)
         self.created.add(topic)
@@ -198,7 +201,7 @@ class History:
         self.spares = {k: v for k, v in self.spares.items() if k.range_id.topic != topic}
 
     def follow_listing(self, range_id: RangeId, before: View, after: View) -> None:
-        """Note which segments of a range were moved to other brokers, or removed."""
+        """Record which segments of a range were moved to other brokers, or removed."""
         now, topic = dict(listing_in(after, range_id)), self.of(range_id)
         for segment_id, old in listing_in(before, range_id):
             new = now.get(segment_id)
@@ -223,7 +226,7 @@ class History:
         topic.delivered[range_id] = {it: None for it in delivered if it.segment_id != segment_id}
 
     def follow_records(self, event: AnyEvent, made_up: Collection[int]) -> None:
-        """Note what an event sends, stores, acknowledges and delivers."""
+        """Record which records an event sends, stores, acknowledges and delivers."""
         self.count += 1
         self._send(event)
         self.latest = [*map(self._dated, self._acknowledged_by(event, made_up))]
@@ -267,8 +270,8 @@ class History:
     def _acknowledged_by(self, event: AnyEvent, made_up: Collection[int]) -> Iterator[Batch]:
         """Yield the batches that a call acknowledges.
 
-        A produce that fails does not say which of its batches stay. An adopted answer is that of a
-        batch which a store has taken, or of a planned one if the run does not show the store.
+        A produce that fails does not say which of its batches stay. An adopted answer belongs to a
+        batch that a store has taken, or to a planned batch if the run does not show the store.
         """
         if isinstance(event, Event) and isinstance(event.reply, Produced):
             for at, (kind, (sent, *_), answer) in enumerate(event.effects):
@@ -316,7 +319,7 @@ def _placed(segment_id: SegmentId, last: Offset, records: tuple[Record, ...]) ->
 
 
 def shared(old: Log | None, new: Log) -> int:
-    """Return the length of a log if a later one begins with all its records, and else 0."""
+    """Return the number of records in `old` if they are a prefix of `new`, and otherwise 0."""
     if old is None or old.start != new.start:
         return 0
     size = len(old.records)
@@ -324,22 +327,22 @@ def shared(old: Log | None, new: Log) -> int:
 
 
 def record_at(log: Log | None, offset: int) -> Record | None:
-    """Return what a log holds at an offset."""
+    """Return the record at an offset of a log, or None if there is none."""
     if log is None or not 0 <= offset - log.start < len(log.records):
         return None
     return log.records[offset - log.start]
 
 
 class Queues:
-    """The queues of a topic at a moment, in which each record has a unique id for its value.
+    """A topic's per-key queues at one moment, with each record's value replaced by a unique id.
 
-    The invariants of queues know a record by its value, and clients of a run may repeat values.
+    The invariants of queues identify a record by its value, and clients of a run may repeat values.
     """
 
     def __init__(self, now: Moment, topic: TopicName) -> None:
         self.now, self.topic = now, topic
         self.ids: dict[Place, bytes] = {}
-        """The records that the queues show. Set them before the first question."""
+        """The id of each record that the queues include. Fill this before the first query."""
         self._queues: dict[tuple[RangeId, ...], Queue] = {}
 
     @cached_property
@@ -349,7 +352,7 @@ class Queues:
         return {segment_id: log for segment_id, log in found if log is not None}
 
     def places(self) -> Iterator[tuple[Place, Record]]:
-        """Yield every record of those copies."""
+        """Yield each record in the primaries' logs, with its segment and offset."""
         for segment_id, log in self.logs.items():
             for record in log.records:
                 yield (segment_id, record.offset or Offset(0)), record
@@ -377,10 +380,11 @@ class Queues:
 def queued(
     now: Moment, name: TopicName, topic: TopicHistory, batches: Iterable[Batch], *, is_whole: bool
 ) -> Iterator[tuple[Acknowledged, Queue]]:
-    """Yield each record of some batches, with the records of its queue that have its id.
+    """Yield each record of the batches, with its occurrences in the queue of its key.
 
-    Unless `is_whole`, all other records are left out. Otherwise a stored record that no batch
-    explains gets the id of an acknowledged one if its content is stored more often than sent.
+    Records are identified by unique ids. Unless `is_whole`, all other records are left out of the
+    queue. Otherwise a stored record that no batch explains gets the id of an acknowledged record,
+    if its content is stored more often than it was sent.
     """
     queues, first, found = Queues(now, name), dict[Content, bytes](), list[Acknowledged]()
     for number, (said, is_stored, *_) in enumerate(batches):
@@ -412,9 +416,9 @@ def queued(
 def queues_around(
     before: Moment, after: Moment, name: TopicName, topic: TopicHistory
 ) -> Iterator[tuple[Queue, Queue]]:
-    """Yield for each key what clients know of its queue before a step, and what it is afterwards.
+    """Yield for each key its queue before a step, as far as clients know it, and after the step.
 
-    Records that have expired are left out, and so are those of before that no client has heard of.
+    Expired records are left out, and so are earlier records that no client has heard of.
     """
     heard = [(it.said.segment_id, each) for it in topic.all_batches() for each in it.said.records]
     heard += [(it.segment_id, it.record) for some in topic.delivered.values() for it in some]

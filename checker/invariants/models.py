@@ -1,4 +1,4 @@
-"""Lets a search judge a model by the invariants of the table: as `Law` and `StepLaw`."""
+"""Converts the invariants of `table` into the `Law` and `StepLaw` objects that a search checks."""
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -17,29 +17,29 @@ from malachi_model.spec.premises import Judgement, clause_cited, in_words, premi
 
 
 class Ability(NamedTuple):
-    """What the steps of one rule show."""
+    """The events that a rule's steps emit, and the kinds of data that they read and write."""
 
     calls: frozenset[str]
-    """The kinds of their events that are judged."""
+    """The kinds of the steps' events on which invariants are checked."""
     reads: frozenset[Need]
     writes: frozenset[Need]
 
 
 @dataclass(frozen=True)
 class Source:
-    """What a model shows to invariants."""
+    """An adapter that exposes a model's states and events to the invariants."""
 
     steps: Sequence[Step]
     parts: Mapping[Need, tuple[str, ...]]
-    """For each need that the model meets, the parts that meet it."""
+    """For each kind of data (`Need`) that the model provides, the parts that hold it."""
     state: Callable[[Parts, Parts | None], State]
-    """Takes some parts, and after a step also the parts before it."""
+    """Builds a `State` from parts and, after a step, also from the parts before that step."""
     calls: Callable[[Step], frozenset[str]]
     events: Callable[[Step, Parts, Parts], Iterable[AnyEvent]]
 
     @cached_property
     def abilities(self) -> Mapping[str, Ability]:
-        """By the name of a rule, what all its steps read, and what some of them call and write."""
+        """For each rule name, the data that all its steps read, and that any emits or writes."""
         found: dict[str, Ability] = {}
         for step in self.steps:
             new = Ability(self.calls(step), self._met(step.reads), self._met(step.writes))
@@ -56,7 +56,7 @@ class Source:
 
 
 def transition(source: Source, step: Step, before: Parts, after: Parts) -> Transition:
-    """Return an outcome of a step, with those of its events that its rule declares."""
+    """Return the `Transition` of a step's outcome, with only the events that its rule declares."""
     calls = source.abilities[step.rule_name].calls
     events = source.events(step, before, after) if calls else ()
     made = Transition(events, source.state(before, None), source.state(after, before))
@@ -65,12 +65,12 @@ def transition(source: Source, step: Step, before: Parts, after: Parts) -> Trans
 
 
 class _Last(Remembering[[Source, Step, Parts, Parts], Transition]):
-    """Keeps the last transition: all invariants judge it, one after the other."""
+    """Caches the last transition, since all invariants check the same one in turn."""
 
     _last: tuple[Any, ...] = (None, None, None, None, None)
 
     def of(self, source: Source, step: Step, before: Parts, after: Parts) -> Transition:
-        """Return the transition of an outcome."""
+        """Return the `Transition` of a step's outcome, reusing the last one if it is the same."""
         last = self._last
         if last[0] is not after or last[1] is not before or last[2] is not step:
             last = self._last = after, before, step, self.__wrapped__(source, step, before, after)
@@ -83,9 +83,9 @@ transition_of = _Last(transition).of
 def connected(
     source: Source, invariant: Judgement, findings: Collection[str] = ()
 ) -> Law | StepLaw | None:
-    """Return an invariant as a search judges it; None if the model shows too little for it.
+    """Return an invariant as a `Law` or `StepLaw`, or None if the model lacks the data for it.
 
-    It passes where it is broken by one of the findings.
+    A violation is tolerated if one of `findings` explains it.
     """
     bindings = sorted(bindings_of(invariant), key=lambda each: each.judges != "question")
     if not bindings:
@@ -108,9 +108,9 @@ def connected(
 
 
 def _is_for(binding: Binding, able: Ability) -> bool:
-    """Whether an invariant judges the steps of a rule.
+    """Return whether an invariant applies to the steps of a rule.
 
-    Where no state shows batches, an invariant of batches judges the steps that acknowledge one.
+    If no state shows batches, an invariant of batches applies to the steps that acknowledge one.
     """
     needs = frozenset(binding.needs)
     match binding.judges:
@@ -128,7 +128,7 @@ def _is_for(binding: Binding, able: Ability) -> bool:
 def _questions(
     binding: Binding, known: Sequence[str], ask: Callable[[Test, bool], Judgement]
 ) -> tuple[Judgement, Judgement, tuple[tuple[str, Judgement], ...]]:
-    """Return whether an invariant holds, whether its precondition is met, and each finding."""
+    """Return the predicates for an invariant, for its precondition, and for each known finding."""
     invariant, name = binding.invariant, binding.invariant.__name__
     holds = binding.test(invariant, otherwise=True)
     is_met = binding.test(premise_of(invariant).is_met, otherwise=False)
@@ -154,7 +154,7 @@ def _of_states(
     test: Test,
     of_all: bool,
 ) -> Judgement:
-    """Return the question whether all subjects of a state pass a test, or else whether any does."""
+    """Return a state predicate: whether all subjects pass `test`, or any if `of_all` is false."""
     together, state = all if of_all else any, source.state
 
     def question(*values: Hashable) -> bool:
@@ -165,7 +165,7 @@ def _of_states(
 
 
 def _of_steps(source: Source, select: Selection, test: Test, of_all: bool) -> Judgement:
-    """Return the same question about the subjects of an outcome of a step."""
+    """Return a step predicate: whether all subjects pass `test`, or any if `of_all` is false."""
     together = all if of_all else any
 
     def question(step: Step, before: Parts, after: Parts) -> bool:

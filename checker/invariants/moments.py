@@ -1,4 +1,4 @@
-"""`RunState`: a moment of a stream of events, as invariants see it."""
+"""`RunState`: the `State` that invariants see after each event of a recorded run."""
 # ruff: noqa: D102 # `State` describes the methods that `RunState` overrides
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -42,7 +42,7 @@ ACTIVE = vocabulary.State.ACTIVE
 
 
 class RunState(State):
-    """The moment after an event. It lists only the subjects that the event may have affected."""
+    """The state after one event of a run. It lists only the subjects that the event may affect."""
 
     def __init__(
         self, history: History, now: Moment, event: AnyEvent, before: Moment, *, is_made_up: bool
@@ -51,17 +51,20 @@ class RunState(State):
         self.plane, self.is_raft, self.policies = now.plane, history.is_raft, history.policies
         self.marks, self.gone, self.is_made_up = history.marks, history.gone, is_made_up
         self.relisted: list[RangeId] = []
-        """The ranges that are listed otherwise than before, or whose segments are."""
+        """The ranges whose entry or segments the event changed at the control plane."""
         self.touched: list[SegmentId] = []
         """The segments of which a copy has changed."""
         self.shaken: dict[TopicName, RangeId] = {}
-        """The topics whose queues have changed elsewhere than at their back, and in which range."""
+        """The topics whose queues changed other than by appending, each with the range."""
         self.doubled: set[TopicName] = set()
         """The topics that have stored some content more often than it was sent."""
 
     @property
     def news(self) -> tuple[Need, ...]:
-        """What the event has changed. An invariant of states that needs none of it is not asked."""
+        """The kinds of data that the event changed.
+
+        A state invariant that needs none is skipped.
+        """
         if self.plane is not self.before.plane:
             return get_args(Need)
         is_read = self.event.call == "read_consume" or self.history.read_last
@@ -72,7 +75,7 @@ class RunState(State):
         )
 
     def follow(self, made_up: Collection[int]) -> None:
-        """Bring the history up to date, and work out what has changed."""
+        """Update the history with this event, and compute what the event changed."""
         history, old, new = self.history, self.before.plane, self.plane
         history.follow_commands(self.event, old, new)
         self.gone = history.gone
@@ -118,7 +121,7 @@ class RunState(State):
                     yield each
 
     def _follow_records(self, segment_id: SegmentId) -> None:
-        """Count what a primary has taken, and note whether the queues only grew at their back."""
+        """Count the records that a primary stored, and note any queue change but an append."""
         range_id = segment_id.range_id
         topic, log = self.history.of(range_id), self.now.log(segment_id)
         for each in log.records[shared(self.before.log(segment_id), log) :] if log else ():
@@ -146,7 +149,10 @@ class RunState(State):
         return self.now.copies[segment_id]
 
     def copies(self, segment_id: SegmentId) -> Iterable[Copy]:
-        """Whoever seals a segment and shows no fence is taken to have closed it where it ends."""
+        """Return a segment's copies, treating each unfenced copy as fenced at its current end.
+
+        A run may seal a segment without showing the fence.
+        """
         log = self.now.logs.get(segment_id)
         segment = metadata_of(self.plane, segment_id.range_id.topic).segments.get(segment_id)
         is_alone = segment is not None and len(segment.replica_set) == 1
@@ -181,7 +187,10 @@ class RunState(State):
         return sorted({*self._relisted_segments(self.plane), *filter(self.is_listed, self.touched)})
 
     def rows(self, range_id: RangeId) -> Iterable[Listing]:
-        """A segment may be missing between two others: it was removed, or never registered."""
+        """Return a range's listed segments, split into runs of consecutive sequence numbers.
+
+        A segment may be missing between two others: it was removed, or never registered.
+        """
         rows: list[Listing] = []
         for entry in listing_in(self.plane, range_id):
             if rows and rows[-1][-1][0].seq + 1 == entry[0].seq:
@@ -218,7 +227,7 @@ class RunState(State):
         return [it.said for it in found if it.is_stored and self.is_listed(it.said.segment_id)]
 
     def _was_listed(self, segment_id: SegmentId) -> bool:
-        """Whether the control plane listed a segment before the event."""
+        """Return whether the control plane listed a segment before the event."""
         return segment_id in metadata_of(self.before.plane, segment_id.range_id.topic).segments
 
     def spans(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
@@ -306,7 +315,10 @@ class RunState(State):
                 yield range_id, position
 
     def readable_end(self, front: Frontend, range_id: RangeId) -> Offset | None:
-        """The counter of a frontend that writes is above the log while a batch is under way."""
+        """Return a frontend's counter for a range, capped at the end of what is stored.
+
+        The counter of a writing frontend is above the log while a batch is under way.
+        """
         counter = front.offsets.get(range_id)
         if self.is_made_up or counter is None:
             raise NotShownError
@@ -324,7 +336,7 @@ def _differing(old: Mapping[Any, object], new: Mapping[Any, object]) -> list[Any
 
 
 def _readable(now: Moment, segment_id: SegmentId) -> tuple[Record, ...]:
-    """Return the records of a segment that its primary holds below its edge, if it is listed."""
+    """Return the primary's records below a segment's sealed end; empty if it is not listed."""
     segment = metadata_of(now.plane, segment_id.range_id.topic).segments.get(segment_id)
     log = None if segment is None else now.log(segment_id)
     if segment is None or log is None:
@@ -334,7 +346,7 @@ def _readable(now: Moment, segment_id: SegmentId) -> tuple[Record, ...]:
 
 
 def _as_closed(log: Log) -> Copy:
-    """Return a copy as it was when it was closed, or as it would be if it were closed now."""
+    """Return a log as a `Copy`, as it was when it was fenced, or as if it were fenced now."""
     if log.latch is None:
         return Copy(log.start, log.records, (log.end, ByteSize(0)))
     copy = projection.copy_of(log)

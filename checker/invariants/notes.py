@@ -1,4 +1,4 @@
-"""What the observer notes of a run."""
+"""The data that the observer keeps about a run."""
 
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, fields
@@ -28,17 +28,17 @@ from malachi_model.spec.vocabulary import (
 
 
 class Configuration(NamedTuple):
-    """What the operator of the cluster has set."""
+    """The cluster's settings, as the observer knows them."""
 
     options: Options
     policies: Map[PolicyName, TopicPolicy]
     keyspace: int
     first_offset: int = 0
-    """Where the first range of a topic begins. A skip below it reports no record."""
+    """The offset at which a topic's first range begins. A skip below it reports no record."""
 
 
 class Bookmark(NamedTuple):
-    """How far a consumer has come in one range, and all that it got there."""
+    """A consumer's cursor in one range, and all records and skips that it got there."""
 
     cursor: ConsumeCursor = START
     records: tuple[Record, ...] = ()
@@ -46,90 +46,95 @@ class Bookmark(NamedTuple):
 
 
 class Reading(NamedTuple):
-    """What a read of the control plane brings once it is installed."""
+    """The records and settings that a frontend will know once it installs a control plane read."""
 
     promised: frozenset[Written]
     confirmed: Map[Setting, int]
     is_overtaken: bool
-    """Whether others have changed segments or ranges that it does not show."""
+    """Whether others have changed segments or ranges since the read began."""
 
 
 @dataclass(frozen=True, slots=True)
 class Exposure:
-    """What a frontend has been told, and so what its clients may expect of it.
+    """The information that has reached one frontend, and so what its clients may expect of it.
 
-    It follows from the messages that reached the frontend, never from what it made of them.
+    It is derived from the messages that reached the frontend, never from the frontend's own state.
     """
 
     brokers: tuple[Broker, ...]
     racks: Map[Broker, Attributes]
     due: frozenset[Written] = frozenset()
-    """The records that it owes to its consumers."""
+    """The records that the frontend must deliver to its consumers."""
     listed: frozenset[Written] = frozenset()
-    """Records in a read that it has installed. They are due after its next recovery."""
+    """The records covered by a read that the frontend installed; due after its next recovery."""
     ends: frozenset[RangeId] = frozenset()
-    """The ranges whose end it has heard."""
+    """The ranges whose end offset the frontend has learned."""
     old_ends: frozenset[RangeId] = frozenset()
-    """Those whose end it heard from a segment that was closed by then, and may ignore (PRD-24)."""
+    """The ranges whose end came from an already closed segment, and may be ignored (PRD-24)."""
     versions: Map[Setting, int] = Map()
-    """The oldest version of each setting that it may still show."""
+    """The oldest version of each setting that the frontend may still report."""
     sent: Map[SegmentId, int] = Map()
-    """The bytes that it has sent to each segment, where size rolls segments."""
+    """The bytes that the frontend has sent to each segment, if segments roll by size."""
     is_behind: bool = False
-    """Whether others changed segments or ranges since the read that it installed last."""
+    """Whether others changed segments or ranges since the frontend's last installed read."""
     reads: Map[int, Reading] = Map()
     recoveries: Map[int, frozenset[Written]] = Map()
     """For each recovery under way, the records that it makes due."""
     refusing: frozenset[SegmentId] = frozenset()
-    """The sealed segments that have refused a batch of it since it installed a read."""
+    """The sealed segments that have refused a batch of the frontend since its last refresh."""
     unexcused: frozenset[bytes] = frozenset()
-    """The records that it is producing, and that have had no cause to fail so far."""
+    """The records that the frontend is producing, and that so far have no valid reason to fail."""
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """All that the observer has noted."""
+    """The observer's whole state: what clients and each frontend have been told."""
 
     exposures: Map[str, Exposure]
     written: frozenset[Written] = frozenset()
     acknowledged: frozenset[bytes] = frozenset()
     promised: frozenset[Written] = frozenset()
-    """What was acknowledged or delivered."""
+    """The records that were acknowledged or delivered."""
     expired: frozenset[Written] = frozenset()
     deleted: frozenset[bytes] = frozenset()
-    """The records that went with their topic."""
+    """The records that were deleted with their topic."""
     order: frozenset[tuple[bytes, bytes]] = frozenset()
     """Pairs of records of one key, of which the first has to be delivered first."""
     newest: frozenset[tuple[TopicName, bytes | None, bytes]] = frozenset()
-    """With its topic and key, each acknowledged record that no acknowledged one has to follow."""
+    """The latest acknowledged records of each key, as (topic, key, value).
+
+    A record is latest if no other acknowledged record has to be delivered after it.
+    """
     bookmarks: Map[tuple[str, RangeId], Bookmark] = Map()
-    """By consumer and range."""
+    """Each consumer's progress in each range."""
     settings: Map[Setting, tuple[Hashable, ...]] = Map()
-    """Every version of each, also those whose command got no answer. Version 0 is `None`."""
+    """All versions of each setting, even from unanswered commands. Version 0 is `None`."""
     confirmed: Map[Setting, int] = Map()
     wishes: Map[SegmentId, Wish] = Map()
-    """How each segment that has no record yet had to be placed."""
+    """The placement requirements of each segment that has no record yet."""
     opened_at: Map[SegmentId, Millis] = Map()
     written_at: Map[SegmentId, Millis] = Map()
     closed_by: Map[SegmentId, Millis | None] = Map()
-    """Segments that are full, old or fenced, with the time by which each had to be sealed; None
-    until things have settled."""
+    """The segments that are full, old or fenced, each with the time by which it had to be sealed.
+
+    The time is None until the cluster has settled.
+    """
     forgotten: frozenset[SegmentId] = frozenset()
-    """Those whose roll a restart may have dropped. They wait for the next cause to roll."""
+    """The segments whose roll a restart may have dropped. They wait for the next cause to roll."""
     fencing: frozenset[tuple[str, SegmentId]] = frozenset()
-    """Who has sent a fence that has not arrived yet."""
+    """The fences that were sent and have not arrived yet, as (sender, segment)."""
     closing: frozenset[tuple[str, SegmentId]] = frozenset()
-    """Who has fenced a segment, and has not recorded the answer yet."""
+    """The fences that have arrived and whose answer is not recorded yet, as (sender, segment)."""
     is_disturbed: bool = False
-    """Whether a fault has left something behind since things last settled."""
+    """Whether a fault has had a lasting effect since the cluster last settled."""
     holes: frozenset[str] = frozenset()
-    """The holes of the documented protocol that have opened in this run."""
+    """The holes (known flaws of the documented protocol) that this run has triggered."""
 
 
 def first_history(
     configuration: Configuration, frontends: Iterable[str], topics: Iterable[TopicName]
 ) -> History:
-    """Return the notes on a cluster whose frontends know these empty topics."""
+    """Return the observer's initial history, in which all frontends know the given empty topics."""
     options, keys = configuration.options, [(topic, "keys") for topic in topics]
     told = Exposure(
         options.brokers, options.broker_attributes, versions=Map(dict.fromkeys(keys, 1))
@@ -142,12 +147,12 @@ def first_history(
 
 
 OF_HISTORY = tuple(each.name for each in fields(History))[1:]
-"""The fields of a history beside its exposures."""
+"""The names of the fields of `History`, except `exposures`."""
 OF_EXPOSURE = tuple(each.name for each in fields(Exposure))
 
 
 def flattened(history: History) -> list[Hashable]:
-    """Return the fields of a history, and then those of each exposure, by frontend."""
+    """Flatten a history to a list: its own fields, then those of each frontend's `Exposure`."""
     found = [getattr(history, name) for name in OF_HISTORY]
     for _, told in sorted(history.exposures.items()):
         found += [getattr(told, name) for name in OF_EXPOSURE]
@@ -155,7 +160,7 @@ def flattened(history: History) -> list[Hashable]:
 
 
 def history_of(values: Sequence[Any], frontends: Iterable[str]) -> History:
-    """Return the history that was flattened to these values."""
+    """Rebuild a history from the values that `flattened` returned."""
     own, each = len(OF_HISTORY), len(OF_EXPOSURE)
     exposures = {
         name: Exposure(*values[own + at * each : own + (at + 1) * each])

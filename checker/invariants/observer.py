@@ -1,8 +1,8 @@
-"""The observer: turns the facts of a run into the answers that the invariants of harm judge.
+"""The observer: turns the facts of a run into the answers that the invariants of harm check.
 
-It keeps what clients were told, and what each frontend has been told. From that it decides which
-records a frontend owes to its consumers, and whether a request has a cause to fail. No rule of the
-cluster reads these notes.
+It records what clients were told, and what each frontend has been told. From that it decides which
+records a frontend must deliver to its consumers, and whether a request has a valid reason to fail.
+No rule of the cluster reads these notes.
 """
 
 from collections import Counter
@@ -56,11 +56,11 @@ from malachi_model.spec.vocabulary import (
 )
 
 DUPLICATE = b"'"
-"""Appended to the value of a record that the network delivered again: that is another record."""
+"""A suffix for the value of a record that the network duplicated, to make it a distinct record."""
 
 
 class Observed(NamedTuple):
-    """What the observer makes of one step."""
+    """The observer's result for one step: new history, answers to check, and trace phrases."""
 
     history: History
     answers: tuple[Answer, ...]
@@ -70,7 +70,10 @@ class Observed(NamedTuple):
 def observe(
     configuration: Configuration, history: History, happened: Iterable[Fact], *, is_wrong: bool
 ) -> Observed:
-    """Take the facts of one step. `is_wrong`: the step's request has to be refused."""
+    """Process the facts of one step, and return the new history and the answers to check.
+
+    `is_wrong` says that the step's request has to be refused.
+    """
     own = SimpleNamespace(**{name: getattr(history, name) for name in OF_HISTORY})
     exposures = {
         frontend: SimpleNamespace(**{name: getattr(told, name) for name in OF_EXPOSURE})
@@ -83,9 +86,10 @@ def observe(
 
 
 class Observer:
-    """Changes the notes during one step. Each `on_` method takes one kind of fact.
+    """Updates the observer's history during one step. Each `on_` method handles one kind of fact.
 
-    The notes are objects with the fields of a `History` and of an `Exposure`, changed in place.
+    The history is held in objects with the fields of a `History` and of an `Exposure`, which are
+    changed in place.
     """
 
     def __init__(
@@ -105,14 +109,14 @@ class Observer:
         self.phrases: list[str] = []
 
     def take(self, happened: Iterable[Fact]) -> None:
-        """Take the facts of one step."""
+        """Pass each fact of one step to its handler."""
         for fact in happened:
             HANDLERS[type(fact)](self, fact)
 
     # When a request may fail
 
     def has_cause(self, name: str) -> bool:
-        """Whether something lasting lets the requests to a frontend fail."""
+        """Return whether a frontend's requests may fail, for example since its view is stale."""
         history = self.history
         return (
             history.is_disturbed
@@ -122,43 +126,46 @@ class Observer:
 
     @property
     def may_fail(self) -> bool:
-        """Whether a request to the acting frontend has a cause to fail now."""
+        """Whether a request to the acting frontend has a valid reason to fail now."""
         return self.has_failed or self.has_cause(self.name)
 
     def excuse(self, *, everybody: bool = False) -> None:
-        """Let the produces under way fail, at each frontend that has a cause now."""
+        """Allow the pending produces to fail at each frontend that has a valid reason now.
+
+        With `everybody`, allow it at all frontends.
+        """
         for name, told in self.exposures.items():
             if told.unexcused and (everybody or self.has_cause(name)):
                 self.expose(name, unexcused=frozenset())
 
     def on_faulted(self, _: facts.Faulted) -> None:
-        """Excuse the requests of this step, and the produces under way at its frontend."""
+        """Allow this step's requests, and the pending produces of its frontend, to fail."""
         self.has_failed = True
         self.expose(self.name, unexcused=frozenset())
 
     def on_disturbed(self, _: facts.Disturbed) -> None:
-        """Excuse every request until things have settled."""
+        """Allow every request to fail until the cluster has settled."""
         self.note(is_disturbed=True)
         self.excuse()
 
     def on_window_passed(self, _: facts.WindowPassed) -> None:
-        """Count a fence that takes longer than the window as a fault."""
+        """Treat a fence that is still pending after its timeout as a fault."""
         if self.history.closing or self.history.fencing:
             self.on_disturbed(facts.Disturbed())
 
     def on_still_held(self, fact: facts.StillHeld) -> None:
-        """Report the produces that wait beyond the window."""
+        """Report for checking how many produces still wait after the fence timeout."""
         self.answers.append(Timeout(fact.count))
 
     def on_settled(self, fact: facts.Settled) -> None:
-        """End the excuses: there was time for all that is owed."""
+        """Stop allowing failures for earlier faults, and make the pending seals due now."""
         closed_by = self.history.closed_by
         now = {each: fact.now for each, time in closed_by.items() if time is None}
         none: frozenset[tuple[str, SegmentId]] = frozenset()
         self.note(closed_by=closed_by.update(now), fencing=none, closing=none, is_disturbed=False)
 
     def on_changed(self, fact: facts.Changed) -> None:
-        """Note that the control plane has changed without the other frontends."""
+        """Mark as stale the view of each frontend that does not know of a control plane change."""
         for name, told in self.exposures.items():
             if name != self.name or not fact.is_known:
                 reads = {at: each._replace(is_overtaken=True) for at, each in told.reads.items()}
@@ -168,7 +175,10 @@ class Observer:
     # Produces
 
     def on_requested(self, fact: facts.Requested) -> None:
-        """Order new records after those of their key that are acknowledged, and within a batch."""
+        """Record the required delivery order of new records, for each key.
+
+        They come after the acknowledged records of their key, and in their order within the batch.
+        """
         history, pairs = self.history, set[tuple[bytes, bytes]]()
         earlier = [(key, value) for topic, key, value in history.newest if topic == fact.topic]
         for record in fact.records:
@@ -183,7 +193,7 @@ class Observer:
             self.expose(self.name, unexcused=self.exposure.unexcused | values)
 
     def on_sent(self, fact: facts.Sent) -> None:
-        """[ROL-11] Note when a frontend has filled a segment."""
+        """[ROL-11] Add up the bytes sent to a segment, and expect a seal once it is full."""
         sent = self.exposure.sent
         size = sent.get(fact.segment_id, 0) + size_of(fact.records)
         self.expose(self.name, sent=sent.set(fact.segment_id, size))
@@ -191,16 +201,16 @@ class Observer:
             self.expect_closed(fact.segment_id)
 
     def on_turned_away(self, fact: facts.TurnedAway) -> None:
-        """Note that the frontend has heard of a seal."""
+        """Record that a sealed segment has refused a batch of the acting frontend."""
         self.expose(self.name, refusing=self.exposure.refusing | {fact.segment_id})
 
     def on_aimed(self, fact: facts.Aimed) -> None:
-        """Judge that the frontend does not try a segment again that it knows to be closed."""
+        """Report for checking whether the frontend retries a segment that it knows to be sealed."""
         if refusing := self.exposure.refusing:
             self.answers.append(Retry(fact.segment_id in refusing))
 
     def on_stored(self, fact: facts.Stored) -> None:
-        """Note where records are, and judge where a new segment lies."""
+        """Record where records are stored, and report a new segment's placement for checking."""
         history, segment_id = self.history, fact.segment_id
         position, keyspace = self.configuration.options.position_fun, self.configuration.keyspace
         mark = DUPLICATE if fact.is_duplicate else b""
@@ -223,7 +233,7 @@ class Observer:
                 self.answers.append(Spread(fact.holders, wish))
 
     def on_acknowledged(self, fact: facts.Acknowledged) -> None:
-        """Note that the frontend owes these records, and judge the offsets that it reports."""
+        """Record that the frontend must deliver these records, and check their offsets."""
         self.answers.append(Response("", self.may_fail, self.is_wrong))
         history, told = self.history, self.exposure
         values = {each.value for each in fact.records}
@@ -251,14 +261,14 @@ class Observer:
         )
 
     def on_refused(self, fact: facts.Refused) -> None:
-        """Judge a failed produce: it needs a cause at some time while it was under way."""
+        """Report a failed produce for checking: it needs a reason to fail while it was pending."""
         values, unexcused = {each.value for each in fact.records}, self.exposure.unexcused
         may_fail = fact.is_excused or self.may_fail or not values <= unexcused
         self.answers.append(Response(fact.error, may_fail, self.is_wrong))
         self.expose(self.name, unexcused=unexcused - values)
 
     def on_disks(self, fact: facts.OnDisks) -> None:
-        """Report the acknowledged record that the fewest disks hold."""
+        """Report for checking the smallest number of copies that any acknowledged record has."""
         history = self.history
         if kept := history.acknowledged.difference(each.value for each in history.expired):
             fewest = min(fact.copies.get(each, 0) for each in kept)
@@ -268,11 +278,11 @@ class Observer:
     # Settings
 
     def on_responded(self, fact: facts.Responded) -> None:
-        """Report the answer to a request."""
+        """Report a request's response for checking, with whether it was allowed to fail."""
         self.answers.append(Response(fact.error, fact.is_excused or self.may_fail, self.is_wrong))
 
     def on_set(self, fact: facts.Set) -> None:
-        """Note a new version of each setting."""
+        """Record a new version of each setting that a request may have changed."""
         for key, value in fact.values:
             earlier = self.history.settings.get(key, (None,))
             self.note(settings=self.history.settings.set(key, (*earlier, value)))
@@ -281,7 +291,7 @@ class Observer:
                 self.expose(self.name, versions=self.exposure.versions.set(key, len(earlier)))
 
     def on_shown(self, fact: facts.Shown) -> None:
-        """Judge each answer against the versions that the frontend may still show."""
+        """Report each looked-up setting for checking, with the versions that are still allowed."""
         versions = self.exposure.versions
         for key, answer in fact.values:
             oldest = versions.get(key, 0)
@@ -296,11 +306,14 @@ class Observer:
         self.expose(self.name, versions=versions)
 
     def on_pruned(self, fact: facts.Pruned) -> None:
-        """[RNG-25] Judge that a group is sent to no retired range."""
+        """[RNG-25] Report for checking that a group keeps no position in a retired range."""
         self.answers.append(Lookup(fact.left, (frozenset(),)))
 
     def on_counted(self, fact: facts.Counted) -> None:
-        """Judge the count of thinly placed segments, if the frontend can know it."""
+        """Report for checking the count of segments on too few racks.
+
+        It is checked only if the frontend can know it.
+        """
         if self.may_fail:
             return
         options = self.configuration.options
@@ -312,21 +325,21 @@ class Observer:
             self.phrases.append(f"thin segments: {sum(fact.thin.values())}")
 
     def on_informed(self, fact: facts.Informed) -> None:
-        """Note the brokers or racks by which the frontend has to place segments."""
+        """Record the brokers or racks by which the frontend has to place segments."""
         told = self.exposure
         racks = told.racks if fact.racks is None else fact.racks
         brokers = fact.brokers or told.brokers
         self.expose(self.name, brokers=brokers, racks=racks, unexcused=frozenset())
 
     def wish(self, spread_by: str | None) -> Wish:
-        """Return how the acting frontend has to place a segment that is spread by an attribute."""
+        """Return the acting frontend's placement requirements for spreading by an attribute."""
         options, told = self.configuration.options, self.exposure
         is_hard = options.placement_policy != "soft"
         replicas, least = options.replication_factor, options.min_domains
         return Wish(told.brokers, replicas, spread_by, told.racks, least, is_hard)
 
     def wish_for(self, topic: TopicName) -> Wish:
-        """Return how the acting frontend has to place the segments of a topic."""
+        """Return the acting frontend's placement requirements for the segments of a topic."""
         policy = self.configuration.policies.get(PolicyName(str(self.policies_of(topic)[0])))
         return self.wish(
             self.configuration.options.spread_by if policy is None else policy.spread_by
@@ -340,19 +353,22 @@ class Observer:
     # Segments
 
     def on_opened(self, fact: facts.Opened) -> None:
-        """Note when a segment was opened, and how it had to be placed."""
+        """Record a new segment's opening time and its placement requirements."""
         history, topic = self.history, fact.segment_id.range_id.topic
         self.note(opened_at=history.opened_at.set(fact.segment_id, fact.now))
         if not self.may_fail and len(self.policies_of(topic)) == 1:
             self.note(wishes=history.wishes.set(fact.segment_id, self.wish_for(topic)))
 
     def on_moved(self, fact: facts.Moved) -> None:
-        """Forget how a segment had to be placed."""
+        """Drop the placement requirements of a segment whose replicas were changed."""
         if fact.segment_id in self.history.wishes:
             self.note(wishes=self.history.wishes.delete(fact.segment_id))
 
     def on_expired(self, fact: facts.Expired) -> None:
-        """Note which records have expired. Retention may overtake a produce under way."""
+        """Record the expired records, and allow all pending produces to fail.
+
+        Retention may overtake a produce that is under way.
+        """
         history, range_id = self.history, fact.segment_id.range_id
         places = {(each.value, each.offset) for each in fact.records}
         gone = {
@@ -393,49 +409,49 @@ class Observer:
         self.note(confirmed=self.history.confirmed.update(latest))
 
     def on_swept(self, fact: facts.Swept) -> None:
-        """Note which segments are old enough to be closed."""
+        """Expect a seal for each segment that is old enough for the sweep."""
         for segment_id, opened_at in self.history.opened_at.items():
             if segment_id.range_id.topic == fact.topic and opened_at <= fact.opened_by:
                 self.expect_closed(segment_id)
 
     def on_fence_sent(self, fact: facts.FenceSent) -> None:
-        """Judge that a roll has a cause."""
+        """Report a roll's fence for checking: the segment must be due to close."""
         history = self.history
         self.answers.append(Closure(fact.segment_id in history.closed_by, is_failing=False))
         self.note(fencing=history.fencing | {(self.name, fact.segment_id)})
 
     def on_failover_began(self, fact: facts.FailoverBegan) -> None:
-        """Judge that a failover has a cause."""
+        """Report a failover for checking: the segment must really be failing."""
         self.answers.append(Closure(is_due=False, is_failing=fact.is_failing))
 
     def on_fenced(self, fact: facts.Fenced) -> None:
-        """Excuse the requests to other frontends until the fence is recorded."""
+        """Allow requests to other frontends to fail until this fence's seal is recorded."""
         history, own = self.history, {(fact.who, fact.segment_id)}
         self.note(fencing=history.fencing - own, closing=history.closing | own)
         self.expect_closed(fact.segment_id)
         self.excuse()
 
     def on_fence_ended(self, fact: facts.FenceEnded) -> None:
-        """Note that a fence is no longer under way."""
+        """Record that a fence is no longer under way."""
         history, own = self.history, {(fact.who, fact.segment_id)}
         closing = history.closing - own if fact.is_recorded else history.closing
         self.note(fencing=history.fencing - own, closing=closing)
 
     def expect_closed(self, segment_id: SegmentId) -> None:
-        """Note that a segment has to be sealed by the time things have settled."""
+        """Record that a segment must be sealed by the time the cluster has settled."""
         history = self.history
         if segment_id not in history.closed_by or segment_id in history.forgotten:
             forgotten = history.forgotten - {segment_id}
             self.note(closed_by=history.closed_by.set(segment_id, None), forgotten=forgotten)
 
     def on_healed(self, fact: facts.Healed) -> None:
-        """Judge that a segment has its replicas again."""
+        """Report a healed segment's replicas for checking, unless this step had a fault."""
         if not self.has_failed:
             wish = replace(self.wish(None), brokers=fact.live, min_domains=None)
             self.answers.append(Spread(fact.holders, wish))
 
     def on_retaining(self, fact: facts.Retaining) -> None:
-        """Report what becomes of the records of each segment."""
+        """Report for checking whether retention keeps or removes the records of each segment."""
         history, sizes = self.history, dict(fact.sizes)
         may_fail = self.may_fail or None in history.closed_by.values()
         for segment_id in filter(history.written_at.__contains__, sizes):
@@ -461,7 +477,10 @@ class Observer:
     # What a frontend owes
 
     def on_read_began(self, fact: facts.ReadBegan) -> None:
-        """Note what clients were told by now: the read brings it, but for unread vnodes."""
+        """Record the acknowledged records and settings that a new control plane read will cover.
+
+        Topics of vnodes that did not answer are left out.
+        """
         history, told = self.history, self.exposure
         promised, confirmed = history.promised - history.expired - told.due, history.confirmed
         if fact.unread:
@@ -471,7 +490,7 @@ class Observer:
         self.expose(self.name, reads=told.reads.set(fact.number, reading))
 
     def on_read_ended(self, fact: facts.ReadEnded) -> None:
-        """Note what an installed read has brought."""
+        """Add the contents of an installed control plane read to what the frontend knows."""
         told = self.exposure
         reading, held = told.reads[fact.number], told.versions
         self.expose(self.name, reads=told.reads.delete(fact.number))
@@ -488,12 +507,16 @@ class Observer:
             )
 
     def on_recovery_began(self, fact: facts.RecoveryBegan) -> None:
-        """Note which records the answers of the primaries cover."""
+        """Record which records the frontend must deliver once this recovery ends."""
         told = self.exposure
         self.expose(self.name, recoveries=told.recoveries.set(fact.number, told.listed))
 
     def on_recovery_ended(self, fact: facts.RecoveryEnded) -> None:
-        """Make those records due. [RFR-23] A mute primary leaves an end that was heard before."""
+        """Require the frontend to deliver the records that the finished recovery covers.
+
+        [RFR-23] Ranges are left out if their primary is mute and the frontend keeps an end that it
+        heard before.
+        """
         told = self.exposure
         stale = (told.ends | told.old_ends) & fact.mute
         covered = {each for each in told.recoveries[fact.number] if each.range_id not in stale}
@@ -506,7 +529,7 @@ class Observer:
         )
 
     def on_restarted(self, fact: facts.Restarted) -> None:
-        """Forget what the frontend was told. A fence that it had begun is left unrecorded."""
+        """Reset what a restarted frontend knows. A fence that it had begun is left unrecorded."""
         history, told = self.history, self.exposure
         listed = history.promised - history.expired
         fresh = Exposure(told.brokers, told.racks, listed=listed, versions=history.confirmed)
@@ -518,7 +541,7 @@ class Observer:
     # Consumers
 
     def on_consuming(self, fact: facts.Consuming) -> None:
-        """Report all that a consumer has got of a topic, beside what it is owed."""
+        """Report for checking all that a consumer got from a topic, and the records it must get."""
         streams = tuple(self.stream_of(fact, each) for each in fact.ranges)
         if not fact.is_judged:
             return
@@ -540,7 +563,7 @@ class Observer:
         )
 
     def stream_of(self, fact: facts.Consuming, got: facts.Pages) -> Stream:
-        """Add pages to a consumer's bookmark in one range, and return all that it has there."""
+        """Add pages to a consumer's bookmark in one range, and return its whole stream there."""
         key = (fact.consumer, got.range_id)
         mark = self.history.bookmarks.get(key, Bookmark())
         records = [one for page in got.pages for one in page.records]
@@ -567,7 +590,7 @@ class Observer:
         )
 
     def told_apart(self, records: Iterable[Record], mark: Bookmark) -> Iterator[Record]:
-        """Yield delivered records, with a mark on each that is the network's duplicate."""
+        """Yield the delivered records, with a suffix on the value of each network duplicate."""
         written = self.history.written
         duplicates = {(one.value, one.offset) for one in written if one.value.endswith(DUPLICATE)}
         if duplicates:
@@ -580,7 +603,7 @@ class Observer:
                 yield record
 
     def above_the_start(self, skips: Iterable[Skip]) -> Iterator[Skip]:
-        """Yield skips without the offsets below the first one that a topic ever had."""
+        """Yield the skips, trimmed to the offsets from the topic's first offset on."""
         for skip in skips:
             below = self.configuration.first_offset - skip.from_offset
             if below <= 0 or skip.source_range_id.seq or skip.offsets is None:
@@ -590,38 +613,38 @@ class Observer:
                 yield replace(skip, from_offset=start, offsets=left)
 
     def on_fetched(self, _: facts.Fetched) -> None:
-        """Ignore a read at one offset."""
+        """Ignore a read at one offset: no invariant of harm checks it."""
 
     # Bookkeeping
 
     def on_acting(self, fact: facts.Acting) -> None:
-        """Turn to a frontend."""
+        """Set the frontend at which the following facts happen."""
         self.name = fact.frontend
 
     def on_hole_opened(self, fact: facts.HoleOpened) -> None:
-        """Note that a listed hole may explain later harm."""
+        """Record that a known hole was triggered, so that it may explain later violations."""
         if fact.name not in self.history.holes:
             self.note(holes=self.history.holes | {fact.name})
 
     def on_phrase(self, fact: str) -> None:
-        """Keep a phrase for the trace."""
+        """Add a phrase to the step's description in the trace."""
         self.phrases.append(fact)
 
     @property
     def exposure(self) -> Exposure:
-        """What the acting frontend has been told."""
+        """The information that has reached the acting frontend."""
         return self.exposures[self.name]
 
     def note(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
-        """Change the history."""
+        """Set the given fields of the history."""
         vars(self.history).update(changes)
 
     def expose(self, name: str, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
-        """Change what a frontend has been told."""
+        """Set the given fields of a frontend's `Exposure`, the record of what it has been told."""
         vars(self.exposures[name]).update(changes)
 
     def promise(self, values: set[bytes]) -> frozenset[Written]:
-        """Note that a client has heard of these records, and return where they are stored."""
+        """Mark the records with these values as known to a client, and return where they are."""
         found = frozenset(each for each in self.history.written if each.value in values)
         if not found <= self.history.promised:
             self.note(promised=self.history.promised | found)
@@ -633,4 +656,4 @@ HANDLERS: Mapping[type, Callable[[Observer, Any], None]] = {
     for name, method in vars(Observer).items()
     if name.startswith("on_")
 }
-"""By the class of a fact, the method that takes it."""
+"""The handler method for each class of fact."""

@@ -40,7 +40,7 @@ class Remembering(Generic[Given, Answer]):
     def __init__(self, function: Callable[Given, Answer]) -> None:
         self.__wrapped__ = function
         self._known: dict[Hashable, tuple[object, Answer]] = {}
-        """Each result with its first argument, which is kept so that its id is not reused."""
+        """The cached results, each with its first argument, kept so that its id is not reused."""
 
     def _answer(self, first: object, *rest: Hashable) -> Answer:
         key = (id(first), rest) if rest else id(first)
@@ -56,7 +56,7 @@ class Remembering(Generic[Given, Answer]):
     if TYPE_CHECKING:
 
         def __call__(self, *values: Given.args, **_: Given.kwargs) -> Answer:
-            """Return what the function returns."""
+            """Call the wrapped function, or return its cached result."""
 
     else:
         __call__ = _answer
@@ -110,7 +110,7 @@ def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
 
 @Remembering
 def seen_by(front: Frontend, range_id: RangeId) -> Seen:
-    """Return what a frontend remembers of one range."""
+    """Return a frontend's state for one range, as the `Seen` value that invariants take."""
     return Seen(
         counter=front.offsets.get(range_id),
         sequence=front.sequences.get(range_id),
@@ -125,7 +125,7 @@ def seen_by(front: Frontend, range_id: RangeId) -> Seen:
 
 
 def _is_about(command: Command, range_id: RangeId) -> bool:
-    """Whether a command names a segment of this range, or no segment."""
+    """Return whether a command names a segment of this range, or no segment."""
     segment_id = getattr(command, "segment_id", None)
     return segment_id is None or segment_id.range_id == range_id
 
@@ -139,7 +139,7 @@ def copy_of(log: Log) -> Copy:
 
 @Remembering
 def catalog_of(view: View) -> Catalog:
-    """Return what a view lists, by vnode."""
+    """Convert a view to a `Catalog`: each vnode's topics, ranges, segments and commits."""
     return Map(
         (vnode, Shard(each.topics, each.ranges, each.segments, each.committed))
         for vnode, each in view.vnodes.items()
@@ -147,12 +147,12 @@ def catalog_of(view: View) -> Catalog:
 
 
 def known_by(front: Frontend) -> Known:
-    """Return what a frontend holds of the control plane."""
+    """Return a frontend's view, cached heads and journal, as a `Known` value."""
     return Known(catalog_of(front.view), front.heads, front.journal)
 
 
 def viewed_in(read: PendingRead) -> Viewed:
-    """Return a read, with the commands since it began that went to vnodes which answered it."""
+    """Convert a control plane read to `Viewed`, with the later commands to vnodes that answered."""
     since = tuple(
         each
         for each in read.since
@@ -164,7 +164,7 @@ def viewed_in(read: PendingRead) -> Viewed:
 def wish_of(
     policies: Mapping[PolicyName, TopicPolicy], front: Frontend, topic: TopicName | None
 ) -> Wish:
-    """Return how a frontend must place a segment of a topic; without one, by its own options."""
+    """Return a frontend's placement requirements for a topic; for None, by its options alone."""
     options = front.options
     known = None if topic is None else metadata_of(front.view, topic).topics.get(topic)
     policy = None if known is None or known.policy is None else policies.get(known.policy)

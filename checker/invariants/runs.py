@@ -39,7 +39,7 @@ UNMET: Mapping[Need, str] = {
     "reads": "it is about the reads that a caller keeps, which no event of a call shows",
     "frontends": "it is about a frontend at any moment, and a run shows it only in its calls",
 }
-"""The needs that a stream of events does not meet, and why."""
+"""The kinds of data (`Need`) that a stream of events cannot provide, each with the reason."""
 SAID_TWICE: Mapping[str, str] = {
     "no_two_acknowledged_records_share_an_offset": "no_two_acknowledged_batches_share_an_offset",
     "no_offset_is_given_twice": "no_two_acknowledged_batches_share_an_offset",
@@ -48,14 +48,17 @@ SAID_TWICE: Mapping[str, str] = {
         "what_the_read_can_take_survives_the_refresh"
     ),
 }
-"""Invariants that are forms of another one for a deep scope. A run is judged by the other."""
+"""Invariants that restate another one for the deep scopes. A run checks only the original."""
 OF_AUTHORITATIVE = frozenset(
     {
         "a_command_brings_the_control_planes_own_view",
         "a_command_changes_the_view_only_by_its_answer",
     }
 )
-"""In the other modes a caller's own view comes back (RNG-41, RNG-43)."""
+"""The invariants that apply only in the mode `authoritative`.
+
+In the other modes a command returns the caller's own view (RNG-41, RNG-43).
+"""
 TOLD = ("batch", "batches", "position", "delivered", "cursor", "standing", "before: Queue")
 """The parameters that hold what clients were told. Their invariants are reported first."""
 
@@ -69,7 +72,7 @@ class Violation(NamedTuple):
 
 
 def why_not_judged(name: str) -> str | None:
-    """Return why no stream of events is judged by an invariant; None if one is."""
+    """Return why an invariant cannot be checked on a stream of events, or None if it can."""
     if name in harm.INVARIANTS:
         return UNANSWERED.get(name)
     if name in SAID_TWICE:
@@ -82,7 +85,7 @@ def why_not_judged(name: str) -> str | None:
 
 @cache
 def _plan(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], ...]:
-    """Return the bindings that judge a run: first those about what clients were told."""
+    """Return the bindings to check on a run, first those about what clients were told."""
     chosen = [
         each
         for name, invariant in all_invariants().items()
@@ -99,7 +102,7 @@ def _plan(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], .
 def _asked(
     mode: Mode, tempting: frozenset[str], news: tuple[Need, ...], *kinds: str
 ) -> tuple[tuple[Binding, Test], ...]:
-    """Return the bindings that judge a step with some changes and some kinds of events."""
+    """Return the bindings that apply to a step, given what it changed and its kinds of events."""
     return tuple(
         (each, holds)
         for each, holds in _plan(mode, tempting)
@@ -113,7 +116,7 @@ def _rank(binding: Binding) -> tuple[bool, bool, int]:
 
 
 class RunJudge:
-    """Judges the events of one run in their order. It reports each invariant once."""
+    """Checks the invariants on the events of one run, in order, and reports each at most once."""
 
     def __init__(
         self,
@@ -123,8 +126,9 @@ class RunJudge:
         *,
         judges_harm: bool = True,
     ) -> None:
-        """`tempting` names invariants that are known to be false, and are judged all the same.
+        """Set up the checks for one run in the given mode.
 
+        `tempting` names invariants that are known to be false, and are checked all the same.
         Without `judges_harm` the invariants of harm are left to an observer that knows more.
         """
         self.history = History(mode == "raft", policies)
@@ -142,12 +146,15 @@ class RunJudge:
         *,
         is_opaque: bool = False,
     ) -> list[Violation]:
-        """Judge one event, and return the invariants that it breaks for the first time.
+        """Check one event, and return the invariants that it breaks for the first time.
 
-        `also` are outer events that the same step amounts to, such as the end of a failover.
-        `made_up` are the places of those effects whose answers no control plane or store gave. Of
-        such a call only the states are judged, and the page that a consumer gets. With `is_opaque`
-        the event does not show the true state of its frontend, so only the states are judged.
+        `also` are further outer events of the same step, such as the end of a failover.
+
+        `made_up` are the indices of the effects whose answers came from no control plane or store.
+        For such a call only the states are checked, and the page that a consumer gets.
+
+        With `is_opaque` the event does not show the true state of its frontend, so only the states
+        are checked.
         """
         state = RunState(self.history, after, event, before, is_made_up=bool(made_up))
         state.follow(made_up)

@@ -1,4 +1,4 @@
-"""`State`: all that invariants may ask about one moment of a run.
+"""`State`: the interface through which invariants query one moment of a run.
 
 It has two implementations: the parts of a deep scope (`world/behaviours/showing.py`), and a moment
 of a stream of events (`moments.py`). Each supplies the primitives; the rest is computed here.
@@ -64,36 +64,37 @@ Need = Literal[
     "callers",  # what the callers of frontends remember and decide
     "reads",  # the reads of the control plane that are under way
 ]
-"""What a run has to show for some invariant to be judged in it."""
+"""A kind of data that a run must provide for an invariant to be checked on it."""
 
 ENDLESS = 1 << 4096
-"""More than every offset."""
+"""An integer larger than every offset."""
 
 
 class NotShownError(Exception):
-    """The run does not show a value for this subject, so the subject is not judged."""
+    """The run lacks a value that this subject needs, so the invariant is not checked on it."""
 
 
 @dataclass(slots=True)
 class Marks:
-    """What happened earlier in a run and tells one known finding from another."""
+    """Facts about a run's past that distinguish one known finding from another."""
 
     refused: set[SegmentId] = field(default_factory=set)
     """The segments whose registration the control plane refused."""
     seconded: set[SegmentId] = field(default_factory=set)
-    """The segments whose seal came second."""
+    """The segments that received a second seal after they were already sealed."""
     moved: set[SegmentId] = field(default_factory=set)
     """The segments that were given other replicas while they were open."""
     made_again: set[TopicName] = field(default_factory=set)
-    """The topics that were created after another one of their name."""
+    """The topics that were re-created under the name of an earlier topic."""
     viewed: dict[str, str] = field(default_factory=dict)
-    """By frontend, the call that changed its view last."""
+    """For each frontend, the call that last changed its view."""
 
 
 class State:
-    """One moment of a run. A method whose `Need` the run does not offer is never called.
+    """One moment of a run, as invariants query it.
 
-    The methods that list subjects may leave out those which the last step cannot have affected.
+    A method is never called if the run does not provide its `Need`. The methods that list subjects
+    may leave out those which the last step cannot have affected.
     """
 
     __slots__ = ()
@@ -101,9 +102,9 @@ class State:
     plane: View
     is_raft: bool
     rules: Rules | None = None
-    """The rules with which a search asks frontends questions; None in a recorded run."""
+    """The rules with which a search makes read-only calls of frontends; None in a recorded run."""
     marks: Marks | None = None
-    """None in a search, whose states do not show the way to them."""
+    """Facts about the run's past; None in a search, whose states have no history."""
     policies: Mapping[PolicyName, TopicPolicy] = Map()
     gone: Container[SegmentId] = frozenset()
     replaced: Container[TopicName] = frozenset()
@@ -116,15 +117,15 @@ class State:
         raise NotImplementedError
 
     def held(self, segment_id: SegmentId) -> Mapping[Broker, Log]:
-        """Return the copies of a segment by broker. Raises NotShownError if there is one log."""
+        """Return a segment's copies by broker. Raises NotShownError if the run has a single log."""
         raise NotImplementedError
 
     def copies(self, segment_id: SegmentId) -> Iterable[Copy]:
-        """Return every copy of a segment, as its sealed length is compared with them."""
+        """Return every copy of a segment, in the form that is compared with its sealed length."""
         raise NotImplementedError
 
     def changed_logs(self) -> Iterable[tuple[Log, Log]]:
-        """Return each copy that is there before and after a step, in both forms."""
+        """Return the logs (before, after) of each copy that exists before and after a step."""
         raise NotImplementedError
 
     def spares(self, segment_id: SegmentId) -> Iterable[Broker]:
@@ -132,17 +133,17 @@ class State:
         raise NotImplementedError
 
     def copy(self, segment_id: SegmentId, broker: Broker | None = None) -> Copy | None:
-        """Return `log` as a `Copy`."""
+        """Return a broker's log of a segment as a `Copy`; by default the primary's."""
         log = self.log(segment_id, broker)
         return None if log is None else projection.copy_of(log)
 
     def stored(self, segment_id: SegmentId) -> Stored | None:
-        """Return the primary's copy, and that of the other replicas."""
+        """Return the primary's copy of a segment and the followers' copy, as a `Stored` pair."""
         copy = self.copy(segment_id)
         return None if copy is None else Stored(copy, copy)
 
     def replicas(self, segment_id: SegmentId) -> Replicas:
-        """Return `held` as `Replicas`."""
+        """Return each broker's copy of a segment, as (broker, `Copy`) pairs."""
         held = self.held(segment_id).items()
         return tuple([(broker, projection.copy_of(log)) for broker, log in held])
 
@@ -153,15 +154,15 @@ class State:
         return projection.topics_in(self.plane)
 
     def ranges(self) -> Iterable[RangeId]:
-        """Return the ranges that it lists."""
+        """Return the ranges that the control plane lists."""
         return projection.ranges_in(self.plane)
 
     def segments(self) -> Iterable[SegmentId]:
-        """Return the segments that it lists."""
+        """Return the segments that the control plane lists."""
         return [each for one in self.ranges() for each, _ in listing_in(self.plane, one)]
 
     def rows(self, range_id: RangeId) -> Iterable[Listing]:
-        """Return the runs of a range's segments in which each must begin where another ends."""
+        """Return a range's segments, grouped into sequences whose offsets must be contiguous."""
         return (listing_in(self.plane, range_id),)
 
     def fronts(self) -> Iterable[Frontend]:
@@ -179,11 +180,11 @@ class State:
         raise NotImplementedError
 
     def stored_batches(self) -> Iterable[Acknowledged]:
-        """Return those of them that a store of the run has taken."""
+        """Return the acknowledged, unexpired batches that a store of the run has really taken."""
         return self.batches()
 
     def spans(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
-        """Return by range all batches that were ever acknowledged."""
+        """Return for each range all batches that were ever acknowledged, including expired ones."""
         raise NotImplementedError
 
     def written(self) -> Iterable[RangeId]:
@@ -195,7 +196,7 @@ class State:
         raise NotImplementedError
 
     def expired_end(self, range_id: RangeId) -> int:
-        """Return the offset after the last acknowledged record of a range that has expired."""
+        """Return the offset after a range's last acknowledged record that has expired."""
         raise NotImplementedError
 
     def queued(self) -> Iterable[tuple[Acknowledged, Queue]]:
@@ -211,31 +212,31 @@ class State:
         raise NotImplementedError
 
     def delivered_in(self, range_id: RangeId) -> Iterable[Delivered]:
-        """Return all of them that came from one range."""
+        """Return the records that consumers were given from one range."""
         return [each for each in self.delivered() if each.segment_id.range_id == range_id]
 
     def cursors(self) -> Iterable[tuple[RangeId, Cursor]]:
-        """Return the cursor of each consumer, with the source that it points into."""
+        """Return each consumer's cursor, with the range that the cursor points into."""
         raise NotImplementedError
 
     def promises(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterable[tuple[RangeId, CommittedPosition | None]]:
-        """Return by range the last position whose commit a frontend confirmed to a group."""
+        """Return for each range the last commit position that a frontend confirmed to a group."""
         raise NotImplementedError
 
     def position(self, key: bytes | None, keyspace_size: int) -> Position:
-        """Return where a key falls."""
+        """Return the position of a key in the keyspace."""
         return position_of(key, keyspace_size)
 
     def readable_end(self, front: Frontend, range_id: RangeId) -> Offset | None:
-        """Return how far a page with room must read in an open segment: the counter."""
+        """Return the offset that a non-full page must reach in an open segment: the counter."""
         return front.offsets.get(range_id)
 
     # What there is to read
 
     def end(self, range_id: RangeId) -> Offset:
-        """Return how far the log of a range reaches, with expired records, without hidden ones."""
+        """Return the end offset of a range's log, counting expired records but not hidden ones."""
         listing = listing_in(self.plane, range_id)
         ends = (log.start + size for log, size in self._visible(listing) if size)
         starts = (segment.start_offset for _, segment in listing)
@@ -244,7 +245,7 @@ class State:
     def stream(
         self, front: Frontend, range_id: RangeId, first: Cursor, end: Cursor
     ) -> Iterator[Passed]:
-        """Yield in order all that the stream of a range holds or held between two cursors."""
+        """Yield in order each record, stored or expired, between two cursors of a range."""
         for place, source in enumerate(sources_of(front, range_id)):
             if not first.source <= place <= end.source:
                 continue
@@ -271,9 +272,10 @@ class State:
                 )
 
     def stretch(self, front: Frontend, range_id: RangeId, source: RangeId) -> tuple[Passed, ...]:
-        """Return what stores hold of the segments that a frontend lists for a source of a range.
+        """Return the stored records of the segments that a frontend lists for `source`.
 
-        Raises NotShownError if a store has lost one of them.
+        `source` is the range itself or one of its ancestors. Raises NotShownError if a store has
+        lost one of the segments.
         """
         counter, found = front.offsets.get(source, 0), list[Passed]()
         for segment_id, segment in listing_in(front.view, source):
@@ -287,7 +289,7 @@ class State:
         return tuple(found)
 
     def is_listed(self, segment_id: SegmentId) -> bool:
-        """Whether the control plane lists a segment."""
+        """Return whether the control plane lists a segment."""
         return entry_of(listing_in(self.plane, segment_id.range_id), segment_id) is not None
 
     def _visible(self, listing: Listing) -> Iterator[tuple[Log, int]]:
@@ -307,5 +309,5 @@ class State:
 
 
 def place_of(cursor: HistoryCursor | ConsumeCursor) -> Cursor:
-    """Return a cursor as a source and an offset, also if it is the start."""
+    """Return a cursor as a (source, offset) pair; the start cursor becomes (0, 0)."""
     return cursor if isinstance(cursor, Cursor) else Cursor(0, Offset(0))

@@ -1,6 +1,6 @@
-"""The subjects of invariants: the ranges, segments, batches and calls that a step shows.
+"""Functions that list the subjects of invariants: a step's ranges, segments, batches and calls.
 
-An invariant is asked once about each subject. The table says which function here lists them.
+An invariant is evaluated once for each subject. The table says which function here lists them.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -44,18 +44,18 @@ from malachi_model.spec.vocabulary import (
 )
 
 UNANSWERED = " unanswered"
-"""Ends the kind of an event in which a command got no answer."""
+"""The suffix of an event's kind if one of its commands got no answer."""
 MOST_PAGES = 30
-"""More pages than any history of a deep scope has."""
+"""An upper bound on the number of pages in any range's history in a deep scope."""
 ONE = Count(1)
 
 
 class Subject(dict[str, Any]):
-    """What an invariant is asked about once. It maps the keys of parameters to their values."""
+    """One item that an invariant is evaluated on. It maps parameter keys to their values."""
 
     __slots__ = ("after", "before", "event", "range_id", "segment_id")
     values_by_key: ClassVar[Mapping[str, Callable[["Subject"], object]]] = {}
-    """Computes a value when it is first asked for. The table sets this."""
+    """For each key, the function that computes its value on first use. `table` sets this."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class Subject(dict[str, Any]):
         return value
 
     def given(self, values: Mapping[str, object]) -> "Subject":
-        """Set some values, and return the subject."""
+        """Set the values of the given parameter keys, and return the subject."""
         self.update(values)
         return self
 
@@ -81,7 +81,7 @@ Selection = Callable[["Transition"], Sequence[Subject]]
 
 
 class Transition(dict[Selection, Sequence[Subject]]):
-    """A step: its events, and the states around it. It caches the subjects of each selection."""
+    """A step's events with its states before and after. It caches the step's lists of subjects."""
 
     __slots__ = ("after", "before", "events")
 
@@ -110,7 +110,7 @@ def heard_in(event: AnyEvent) -> tuple[tuple[Command, CommandReply], ...]:
 
 
 def is_unanswered(reply: object) -> bool:
-    """Whether a reply says only that the control plane's answer did not come."""
+    """Return whether a reply is only a failure to get a usable answer from the control plane."""
     return isinstance(reply, Failed | Unexpected)
 
 
@@ -126,12 +126,12 @@ def kind_of(event: AnyEvent) -> str:
 
 
 def once(step: Transition, event: AnyEvent) -> Iterable[Subject]:
-    """Return the event itself, for invariants that name no range."""
+    """Return a single subject for the event, for invariants that are about no particular range."""
     return (Subject(step, event),)
 
 
 def each_named(step: Transition, event: AnyEvent) -> Iterable[Subject]:
-    """Return the segments or ranges that an event names; if it names none, every range."""
+    """Return a subject for each segment or range that an event names, or else for every range."""
     args, segments = event.args, None
     if "segment" in args:
         range_id = args.get("range", args["segment"].range_id)
@@ -157,25 +157,25 @@ def each_named(step: Transition, event: AnyEvent) -> Iterable[Subject]:
 
 
 def each_range_of_frontend(step: Transition, event: Any) -> Iterable[Subject]:  # noqa: ANN401
-    """Return every range that the event's frontend lists, before or after."""
+    """Return a subject for each range in the frontend's view before or after the event."""
     ranges = dict.fromkeys((*ranges_in(event.before.view), *ranges_in(event.after.view)))
     return [Subject(step, event, each) for each in ranges]
 
 
 def each_listed_range(step: Transition, event: AnyEvent) -> Iterable[Subject]:
-    """Return every range that the control plane lists afterwards."""
+    """Return a subject for each range that the control plane lists after the step."""
     return [Subject(step, event, each) for each in ranges_in(step.after.plane)]
 
 
 def each_placement(step: Transition, event: AnyEvent) -> Iterator[Subject]:
-    """Yield the replica set of each segment that a call registered."""
+    """Yield a subject with the replica set of each segment that a call registered."""
     for command, reply in heard_in(event):
         if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
             yield Subject(step, event).given({"replica_set": command.replica_set})
 
 
 def each_removed_copy(step: Transition, event: AnyEvent) -> Iterator[Subject]:
-    """Yield each broker that removes its copy of a segment."""
+    """Yield a subject for each broker that removes its copy of a segment."""
     segment_id, before = event.args["segment"], step.before
     brokers = [event.args["broker"]] if "broker" in event.args else []
     segment = metadata_of(before.plane, segment_id.range_id.topic).segments.get(segment_id)
@@ -186,7 +186,7 @@ def each_removed_copy(step: Transition, event: AnyEvent) -> Iterator[Subject]:
 
 
 def each_promise(step: Transition, event: AnyEvent) -> Iterator[Subject]:
-    """Yield each position that was confirmed to a group, with the one that it resumes at."""
+    """Yield a subject for each commit confirmed to a group, with the position it resumes at."""
     after = step.after
     for range_id, promised in after.promises(event.frontend, *event.args.values()):
         block = block_in(after.plane, range_id)
@@ -199,12 +199,12 @@ def each_promise(step: Transition, event: AnyEvent) -> Iterator[Subject]:
 
 
 def each_range(step: Transition) -> Iterable[Subject]:
-    """Return the ranges that the control plane lists."""
+    """Return a subject for each range that the control plane lists."""
     return [Subject(step, None, each) for each in step.after.ranges()]
 
 
 def each_row(step: Transition) -> Iterator[Subject]:
-    """Yield the runs of segments that follow each other."""
+    """Yield a subject for each sequence of consecutive segments in a range."""
     for range_id in step.after.ranges():
         for row in step.after.rows(range_id):
             yield Subject(step, None, range_id).given({"listing": row})
@@ -216,24 +216,24 @@ def _is_open(state: State, topic: TopicName) -> bool:
 
 
 def each_block(step: Transition) -> Iterable[Subject]:
-    """Return the ranges of the topics that take records."""
+    """Return a subject for each range of the topics that accept records."""
     return [each for each in each_range(step) if _is_open(step.after, each.range_id.topic)]
 
 
 def each_topic(step: Transition) -> Iterator[Subject]:
-    """Yield the ranges of each topic that takes records."""
+    """Yield a subject for each topic that accepts records, with the topic's ranges."""
     for topic in step.after.topics():
         if _is_open(step.after, topic):
             yield Subject(step).given({"blocks": blocks_in(step.after.plane, topic)})
 
 
 def each_segment(step: Transition) -> Iterable[Subject]:
-    """Return the segments that the control plane lists."""
+    """Return a subject for each segment that the control plane lists."""
     return [Subject(step, None, each.range_id, each) for each in step.after.segments()]
 
 
 def each_spare(step: Transition) -> Iterator[Subject]:
-    """Yield each segment with each broker that may have been added to it."""
+    """Yield a subject for each segment and each broker that may have been added to it."""
     for each in step.after.segments():
         for broker in step.after.spares(each):
             yield Subject(step, None, each.range_id, each).given({"broker": broker})
@@ -246,22 +246,22 @@ def _of_batch(step: Transition, batch: Acknowledged) -> Subject:
 
 
 def each_batch(step: Transition) -> Iterable[Subject]:
-    """Return the batches that are acknowledged and have not expired."""
+    """Return a subject for each acknowledged batch that has not expired."""
     return [_of_batch(step, each) for each in step.after.batches()]
 
 
 def each_stored_batch(step: Transition) -> Iterable[Subject]:
-    """Return those of them that a store of the run has taken."""
+    """Return a subject for each acknowledged, unexpired batch that a store of the run took."""
     return [_of_batch(step, each) for each in step.after.stored_batches()]
 
 
 def each_listed_batch(step: Transition) -> Iterable[Subject]:
-    """Return those of them whose segment is listed, with replicas."""
+    """Return a subject for each stored batch whose segment is listed and has replicas."""
     return [it for it in each_stored_batch(step) if it["segment"] and it["segment"].replica_set]
 
 
 def each_key(step: Transition) -> Iterator[Subject]:
-    """Yield the position of each acknowledged record's key."""
+    """Yield a subject for each acknowledged record, with the keyspace position of its key."""
     after = step.after
     for batch in after.batches():
         topic = batch.segment_id.range_id.topic
@@ -272,40 +272,40 @@ def each_key(step: Transition) -> Iterator[Subject]:
 
 
 def each_queued(step: Transition) -> Iterator[Subject]:
-    """Yield each acknowledged batch with the queue of its key."""
+    """Yield a subject for each acknowledged batch, with the queue of its key."""
     for batch, queue in step.after.queued():
         yield _of_batch(step, batch).given({"standing": queue})
 
 
 def each_span(step: Transition) -> Iterator[Subject]:
-    """Yield by range all batches that were ever acknowledged."""
+    """Yield a subject for each range, with all batches that were ever acknowledged in it."""
     for range_id, batches in step.after.spans().items():
         yield Subject(step, None, range_id).given({"batches": batches})
 
 
 def each_pair(step: Transition) -> Iterator[Subject]:
-    """Yield every two acknowledged batches of a range."""
+    """Yield a subject for each pair of acknowledged batches in the same range."""
     for range_id, batches in step.after.spans().items():
         for one, other in combinations([it for it in batches if isinstance(it, Acknowledged)], 2):
             yield Subject(step, None, range_id).given({"one": one, "other": other})
 
 
 def each_past(step: Transition) -> Iterator[Subject]:
-    """Yield by range all records that were ever acknowledged."""
+    """Yield a subject for each range, with all records that were ever acknowledged in it."""
     for range_id in step.after.written():
         records = tuple(step.after.acknowledged(range_id, range(-ENDLESS, ENDLESS)))
         yield Subject(step, None, range_id).given({"acknowledged": records})
 
 
 def each_delivered(step: Transition) -> Iterator[Subject]:
-    """Yield each record that a consumer was given."""
+    """Yield a subject for each record that was delivered to a consumer."""
     for each in step.after.delivered():
         subject = Subject(step, None, each.segment_id.range_id, each.segment_id)
         yield subject.given({"delivered": each})
 
 
 def each_cursor(step: Transition) -> Iterator[Subject]:
-    """Yield each consumer's cursor, with the end of the source that it points into."""
+    """Yield a subject for each consumer's cursor, with the end of the range it points into."""
     for source, cursor in step.after.cursors():
         if block_in(step.after.plane, source) is not None:
             yield Subject(step, None, source).given(
@@ -314,7 +314,7 @@ def each_cursor(step: Transition) -> Iterator[Subject]:
 
 
 def each_frontend(step: Transition) -> Iterator[Subject]:
-    """Yield each frontend with each range that it lists."""
+    """Yield a subject for each frontend and each range in its view."""
     for front in step.after.fronts():
         for each in ranges_in(front.view):
             yield Subject(step, None, each).given({"seen": projection.seen_by(front, each)})
@@ -324,12 +324,12 @@ def each_frontend(step: Transition) -> Iterator[Subject]:
 
 
 def whole_change(step: Transition) -> Iterable[Subject]:
-    """Return the step itself."""
+    """Return a single subject for the whole step."""
     return (Subject(step),)
 
 
 def each_changed_topic(step: Transition) -> Iterator[Subject]:
-    """Yield the ranges of each topic before and after."""
+    """Yield a subject for each topic, with its ranges before and after the step."""
     for topic in step.after.topics():
         if topic not in step.after.replaced:
             before, after = (blocks_in(each.plane, topic) for each in (step.before, step.after))
@@ -337,14 +337,14 @@ def each_changed_topic(step: Transition) -> Iterator[Subject]:
 
 
 def each_changed_copy(step: Transition) -> Iterator[Subject]:
-    """Yield each copy before and after."""
+    """Yield a subject for each copy of a segment, with its contents before and after the step."""
     copy_of = projection.copy_of
     for before, after in step.after.changed_logs():
         yield Subject(step).given({"before: Copy": copy_of(before), "after: Copy": copy_of(after)})
 
 
 def each_changed_queue(step: Transition) -> Iterator[Subject]:
-    """Yield each queue before and after."""
+    """Yield a subject for each key's queue, with its contents before and after the step."""
     for range_id, before, after in step.after.changed_queues():
         yield Subject(step, None, range_id).given({"before: Queue": before, "after: Queue": after})
 
@@ -357,7 +357,7 @@ def _ask(step: Transition, front: Frontend, call: str, reply: object, **args: An
 
 
 def ask_for_fences(step: Transition) -> Iterator[Subject]:
-    """Ask each frontend which fences it would send now."""
+    """Call `fences_to_send` on each frontend, and yield the results as subjects."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
         rolls = rules.fences_to_send(front, NOW, WINDOW)[1]
@@ -368,7 +368,7 @@ def ask_for_fences(step: Transition) -> Iterator[Subject]:
 
 
 def ask_what_is_awaited(step: Transition) -> Iterator[Subject]:
-    """Ask each frontend whether it still awaits the fences that it sent."""
+    """Call `awaiting_fence` for each frontend and range, and yield the results as subjects."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
         for each in ranges_in(front.view):
@@ -380,7 +380,7 @@ def ask_what_is_awaited(step: Transition) -> Iterator[Subject]:
 
 
 def ask_for_pages(step: Transition) -> Iterator[Subject]:
-    """Ask each frontend for the first page of each range, while the stores hold nothing."""
+    """Yield as subjects each frontend's first page of each range, read from empty stores."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
         for each in ranges_in(front.view):
@@ -397,7 +397,7 @@ def _serve(state: State) -> Callable[[Broker, SegmentId, Offset, Count], ReadRep
 
 
 def ask_for_records(step: Transition) -> Iterator[Subject]:
-    """Read each range at every offset up to the frontend's counter."""
+    """Yield as subjects the reads of each range at every offset up to the frontend's counter."""
     state, rules = step.after, step.after.rules
     assert rules is not None, "a search asks"
     front = state.reader()
@@ -411,7 +411,7 @@ def ask_for_records(step: Transition) -> Iterator[Subject]:
 
 
 def ask_for_histories(step: Transition) -> Iterator[Subject]:
-    """Page through the history of each range whose copies are all there."""
+    """Yield as subjects the history pages of each range whose copies all exist."""
     state, rules = step.after, step.after.rules
     assert rules is not None, "a search asks"
     front = state.reader()
@@ -430,6 +430,6 @@ def ask_for_histories(step: Transition) -> Iterator[Subject]:
 
 
 def history_of(state: State, front: Frontend, range_id: RangeId) -> tuple[Any, ...]:
-    """Return what stores hold of the segments that a frontend lists for all sources of a range."""
+    """Return the stored records of a range and its ancestors, by a frontend's list of segments."""
     sources = sources_of(front, range_id)
     return tuple(each for source in sources for each in state.stretch(front, range_id, source))

@@ -1,13 +1,12 @@
-"""The one table that says what each invariant of `spec.laws` is shown.
+"""The table that says when each invariant of `spec.laws` is checked, and with which arguments.
 
-An invariant says itself when it is judged (`@after`), and its parameters say what it takes.
+An invariant declares when it is checked (`@after`), and its parameters say what it takes.
 
-- `TRIGGERS` gives, for each word of `@after`, the calls that it stands for.
-- `SUBJECTS` lists what an invariant is asked about, by one of its parameters.
-- `VALUES` computes each other parameter.
-- `EXCEPTIONS` has a line for each invariant that these three do not settle.
+`TRIGGERS` gives, for each phrase of `@after`, the calls that it refers to. `SUBJECTS` lists the
+items that an invariant is evaluated on, by one of its parameters. `VALUES` computes each other
+parameter. `EXCEPTIONS` has a line for each invariant that these three do not settle.
 
-So a new invariant whose parameters are here needs no line at all.
+So a new invariant whose parameters are already here needs no new line.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -81,37 +80,40 @@ from malachi_model.spec.vocabulary import State as Life
 
 
 class Trigger(NamedTuple):
-    """The events that one word of `@after` stands for."""
+    """The events that one phrase of `@after` refers to."""
 
     calls: frozenset[str]
     when: Callable[[Subject], object] | None = None
-    """Which of their subjects are judged; by default all."""
+    """A filter on the subjects of these events; None checks all of them."""
 
 
 def on(*calls: str, when: Callable[[Subject], object] | None = None) -> Trigger:
-    """Return the trigger for some calls whose commands, if any, were all answered."""
+    """Return a trigger for the named calls, matching only events with no unanswered command."""
     return Trigger(frozenset(calls), when)
 
 
 def lost(*calls: str) -> tuple[str, ...]:
-    """Return the kinds of the events in which a command of these calls got no answer."""
+    """Return the event kinds for the named calls when one of their commands got no answer."""
     return tuple(each + UNANSWERED for each in calls)
 
 
 def either(*calls: str) -> tuple[str, ...]:
-    """Return the kinds of all events of these calls, with and without answers."""
+    """Return the event kinds for the named calls, both with and without answered commands."""
     return (*calls, *lost(*calls))
 
 
 def _is_whole(it: Subject) -> bool:
-    """Whether a call's commands all had one fate. A produce that fails keeps some of its views."""
+    """Return whether a call's commands were either all answered or all unanswered.
+
+    A failed `produce` never qualifies, since it keeps only some of its views.
+    """
     if it.event.call == "produce" and not isinstance(it.event.reply, Produced):
         return False
     return len({is_unanswered(reply) for _, reply in heard_in(it.event)}) <= 1
 
 
 def _has_moved(it: Subject) -> bool:
-    """Whether a call has given the subject's segment other replicas."""
+    """Return whether a call successfully changed the replica set of the subject's segment."""
     moves = [
         reply
         for command, reply in heard_in(it.event)
@@ -121,7 +123,7 @@ def _has_moved(it: Subject) -> bool:
 
 
 def _is_not_held(it: Subject) -> bool:
-    """[RNG-35] Whether the control plane looked at the commands: not while their topic moves."""
+    """[RNG-35] Return whether no command of a call was refused because its topic is migrating."""
     return not any(isinstance(reply, Migrating) for _, reply in heard_in(it.event))
 
 
@@ -133,11 +135,14 @@ COMMANDING = tuple(name for name, call in CALLS.items() if "command" in call.eff
 SEALING = ("record_fence", "record_seal")
 RESHAPING = ("split_range", "merge_ranges")
 ALL_OR_NOTHING = frozenset({"produce_plan", *SEALING, *RESHAPING})
-"""The calls that keep no view if they are refused (PRD-17, ROL-5, RNG-15)."""
+"""The calls that discard their view updates if they are refused (PRD-17, ROL-5, RNG-15)."""
 HEARING = ("adopt_offsets", "forget_sealed", "give_up")
-"""`give_up` is the caller's decision when a batch fails or is lost."""
+"""The calls by which a frontend handles the result of a batch.
+
+`give_up` is the caller's decision when a batch fails or is lost.
+"""
 REMOVING = frozenset({"store_drop", "store_cut", "store_copy", "store_force"})
-"""The outer events that change a copy on purpose. Invariants of changes do not judge that copy."""
+"""The store events that rewrite a copy on purpose. Invariants of changes skip that copy."""
 
 TRIGGERS: Mapping[Event, Trigger] = {
     "a plan": on("produce_plan", when=lambda it: isinstance(it.event.reply, Planned)),
@@ -188,19 +193,22 @@ TRIGGERS: Mapping[Event, Trigger] = {
     "a page": on("read_consume", when=lambda it: isinstance(it.event.reply, Page)),
     "a resumed consumer": on("committed_offsets"),
 }
-"""`any change` needs no event: see `SUBJECTS`. The observer supplies `an answer to a client`."""
+"""The trigger for each phrase of `@after`.
+
+`any change` needs no event: see `SUBJECTS`. The observer supplies `an answer to a client`.
+"""
 
 
 # What it is asked about
 
 
 class Each(NamedTuple):
-    """A kind of subject."""
+    """A kind of subject: the function that lists such subjects, and the data that it needs."""
 
     subjects: Callable[..., Iterable[Subject]]
     needs: tuple[Need, ...]
     gives: tuple[str, ...] = ()
-    """The parameters whose values the subjects bring with them."""
+    """The parameters whose values these subjects already carry."""
 
 
 SUBJECTS: Mapping[str, Mapping[str, Each]] = {
@@ -244,10 +252,11 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
         "promised": Each(subjects.each_promise, ("control", "consumers"), ("promised", "resumed")),
     },
 }
-"""By what an invariant judges, the first of its parameters here decides its subjects.
+"""Selects an invariant's subjects by its kind (state, change or event) and its parameters.
 
-An invariant of events with none of them is asked about each range or segment that the event names
-if a value depends on that, and otherwise once.
+The first key listed here that is a parameter of the invariant decides. An invariant of events with
+none of them is evaluated on each range or segment that the event names if a value depends on that,
+and otherwise once.
 """
 
 
@@ -255,26 +264,26 @@ if a value depends on that, and otherwise once.
 
 
 class Value(NamedTuple):
-    """How a parameter is computed."""
+    """The function that computes one parameter of an invariant, and the data that it needs."""
 
     of: Callable[[Subject], object]
     needs: tuple[Need, ...] = ()
     is_of_range: bool = False
-    """Whether it depends on the subject's range or segment."""
+    """Whether the value depends on the subject's range or segment."""
 
 
 def of_range(of: Callable[[Subject], object], *needs: Need) -> Value:
-    """Return a value that depends on the subject's range or segment."""
+    """Return a `Value` that depends on the subject's range or segment."""
     return Value(of, needs, is_of_range=True)
 
 
 def of_call(of: Callable[[Subject], object], *needs: Need) -> Value:
-    """Return a value that does not."""
+    """Return a `Value` that does not depend on the subject's range or segment."""
     return Value(of, needs)
 
 
 def argument(name: str, default: object = None, *needs: Need) -> Value:
-    """Return the value that is an argument of the event."""
+    """Return a `Value` that reads the named argument of the subject's event."""
     return Value(lambda it: it.event.args.get(name, default), needs)
 
 
@@ -292,7 +301,7 @@ def _listed_block(it: Subject) -> Range:
 
 
 def _heard(it: Subject) -> Heard:
-    """Return the answer to a batch, as a store gives it or a frontend hears it."""
+    """Return the reply to a batch, from either a store's event or a frontend's event."""
     args, reply = it.event.args, it.event.reply
     if it.event.call == "adopt_offsets":
         reply = Appended(args["last"])
@@ -302,7 +311,7 @@ def _heard(it: Subject) -> Heard:
 
 
 def _closing(it: Subject) -> Closing:
-    """Return the answer to a fence, as a store gives it or a frontend records it."""
+    """Return the reply to a fence, from either a store's event or a frontend's event."""
     args, latch = it.event.args, it.event.reply
     if "roll" in args:
         start = args["roll"].start_offset
@@ -311,7 +320,7 @@ def _closing(it: Subject) -> Closing:
 
 
 def _asked(it: Subject) -> Asked:
-    """Return the commands of a call, and those whose answers changed the view that it keeps."""
+    """Return a call's commands and reply, and which commands changed the view that it keeps."""
     event, commands = it.event, effects_of(it.event, "command")
     is_undone = event.call in ALL_OR_NOTHING and isinstance(event.reply, Refusal)
     if event.call == "record_fence" and commands:  # it hides the refusal of its seal
@@ -321,7 +330,7 @@ def _asked(it: Subject) -> Asked:
 
 
 def _read_listing(it: Subject) -> Listing:
-    """Return what a refresh has read of the subject's range."""
+    """Return the segments of the subject's range, as the refresh's read lists them."""
     read = it.event.args["read"]
     if read.unread and route(read.view, it.range_id.topic) in read.unread:
         raise NotShownError
@@ -329,7 +338,7 @@ def _read_listing(it: Subject) -> Listing:
 
 
 def _last_copies(it: Subject) -> Stored | None:
-    """Return the copies of the subject's segment, or else of the last one of its range."""
+    """Return the copies of the subject's segment, or else of the last segment of its range."""
     if it.segment_id is not None:
         return it.after.stored(it.segment_id)
     listing = listing_in(it.event.after.view, it.range_id)
@@ -337,7 +346,7 @@ def _last_copies(it: Subject) -> Stored | None:
 
 
 def _passage(it: Subject) -> Passage:
-    """Return a page with all that it passed."""
+    """Return a consumer's page, with every record between its start and end cursors."""
     event, page = it.event, it.event.reply
     sources, asked = sources_of(event.before, it.range_id), event.args["cursor"]
     if place_of(asked).source >= len(sources):
@@ -352,14 +361,14 @@ def _has_failed_read(it: Subject) -> bool:
 
 
 def _readable(it: Subject) -> Seen:
-    """Return what a frontend remembers, with the counter up to which records are stored."""
+    """Return a frontend's state for a range, with its counter capped at what is stored."""
     counter = it.before.readable_end(it.event.before, it.range_id)
     seen = seen_by(it.event.before, it.range_id)
     return seen if counter == seen.counter else replace(seen, counter=counter)
 
 
 def _stretch(it: Subject) -> object:
-    """Return what stores hold of the range that is read; for a history, of its ancestors too."""
+    """Return the stored records of the range being read; for a history, of its ancestors too."""
     args, front = it.event.args, it.event.before
     is_known = block_in(front.view, it.range_id) is not None
     if not is_known or _has_failed_read(it) or args.get("offset", 0) < 0 or args.get("max", 1) < 1:
@@ -373,7 +382,10 @@ def _stretch(it: Subject) -> object:
 
 
 def _counted(it: Subject) -> object:
-    """Return how many thin segments a frontend counts. A search asks it after the call."""
+    """Return a frontend's count of segments that are placed on too few racks.
+
+    A search asks the frontend for it after the call.
+    """
     if it.event.call == "domain_violations":
         return it.event.reply
     if it.after.rules is None:
@@ -478,7 +490,7 @@ VALUES: Mapping[str, Value] = {
     "before: reads": _reads(name="begun"),
     "after: reads": _reads(name="left"),
 }
-"""By the name of a parameter, and by its type too where one name has several meanings."""
+"""How to compute each parameter of an invariant, keyed by name, or `name: Type` if ambiguous."""
 
 TYPES: Mapping[object, str] = {
     **{each: each.__name__ for each in (Seen, Known, Copy, Stored, Viewed, Asked, Range)},
@@ -495,11 +507,11 @@ TYPES: Mapping[object, str] = {
     tuple[Blocks, Listing, Seen]: "everything",
     tuple[Viewed, ...]: "reads",
 }
-"""How the keys above spell types."""
+"""The name of each type, as the keys of `VALUES` spell it."""
 
 
 def _if_commanded(it: Subject, key: str) -> object:
-    """Return a value of the control plane if the call sent a command, and otherwise None."""
+    """Return the subject's value for `key` if the call sent a command, and otherwise None."""
     return it[key] if effects_of(it.event, "command") else None
 
 
@@ -515,17 +527,17 @@ Subject.values_by_key = {key: each.of for key, each in VALUES.items()}
 
 
 class Instead(NamedTuple):
-    """What one invariant is shown in place of what its parameters say."""
+    """Overrides, for one invariant, of the subjects and values that its parameters imply."""
 
     values: Mapping[str, str] = {}
-    """By the key of a parameter, another key of `VALUES`."""
+    """Maps a parameter's key to the key of `VALUES` that is used in its place."""
     each: Each | None = None
     trigger: Trigger | None = None
-    """More events that it judges."""
+    """Additional events on which the invariant is checked."""
     only: Callable[[Subject], bool] | None = None
-    """Leaves out subjects for which another clause makes an exception."""
+    """A filter that drops the subjects for which another clause makes an exception."""
     asks: Each | None = None
-    """For an invariant of a call that changes nothing: how a search makes the call in a state."""
+    """For an invariant of a read-only call: how a search makes that call in each state."""
 
 
 def _is_of_sent_fence(it: Subject) -> bool:
@@ -543,12 +555,15 @@ def _is_active(front: Frontend, range_id: RangeId) -> bool:
 
 
 def _is_not_retired(it: Subject) -> bool:
-    """[RFR-13] The head of a retired range is dropped in any case."""
+    """[RFR-13] Return whether the range is active; a retired range's head is always dropped."""
     return _is_active(it.event.after, it.range_id)
 
 
 def _asks_the_primary_now(it: Subject) -> bool:
-    """A late answer, or that of a former primary, is not about the log that is shown."""
+    """Return whether a recovery's answer is timely and comes from the current primary.
+
+    A late answer, or that of a former primary, is not about the log that the invariant sees.
+    """
     if it.after.marks is None:  # a search has neither
         return True
     own = listing_in(it.event.after.view, it.range_id)[-1:]
@@ -561,26 +576,29 @@ def _asks_the_primary_now(it: Subject) -> bool:
 
 
 def _has_read_no_migration(it: Subject) -> bool:
-    """A read takes no command for a topic that it shows as migrating."""
+    """Return whether a refresh's read shows no migrating topic, for which it takes no command."""
     return not any(each.migrating for each in it.event.args["read"].view.vnodes.values())
 
 
 def _has_no_retired_position(it: Subject) -> bool:
-    """[RNG-24] A replayed commit removes the positions in retired ranges."""
+    """[RNG-24] Return whether all commits of a read are in active ranges.
+
+    A replayed commit removes the positions in retired ranges.
+    """
     committed = whole(it["read: Viewed"].catalog).committed.values()
     own = (each.positions for each in it["read: Viewed"].since if isinstance(each, CommitOffset))
     return all(_is_active(it.event.after, each) for some in (*committed, *own) for each in some)
 
 
 def _may_roll(it: Subject) -> bool:
-    """[ROL-15] No roll is owed for a segment that is sealed, or has no replicas."""
+    """[ROL-15] Return whether the subject's segment can roll: it is unsealed and has replicas."""
     segment = dict(it.event.args["segments"])[it.segment_id]
     is_open = not is_sealed_in(listing_in(it.event.before.view, it.range_id), it.segment_id)
     return is_open and segment.state is Life.ACTIVE and bool(segment.replica_set)
 
 
 def _is_not_garbled(it: Subject) -> bool:
-    """Whether each answer is a success or a refusal, which is all that the invariant knows."""
+    """Return whether every reply is a success or a refusal, the only kinds the invariant knows."""
     return not any(isinstance(reply, Unexpected) for _, reply in heard_in(it.event))
 
 

@@ -1,4 +1,4 @@
-"""What a history shows: anomalies with their records and readers, and how much was judged."""
+"""The result of judging a history: anomalies, their records and readers, and coverage counts."""
 
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable
@@ -11,18 +11,18 @@ from malachi_model.checker.wording import counted
 Kind = Literal["lost", "duplicated", "reordered", "phantom", "position"]
 Outcome = Literal["ok", "fail", "lost"]
 NEVER = float("inf")
-"""The time of what does not happen, or is not known to."""
+"""The timestamp of an event that never happens, or is not known to happen."""
 LONGEST = 100
-"""A report shows so many characters of a value or a name."""
+"""The most characters of a value or a name that a report shows."""
 
 
 def brief(text: str) -> str:
-    """Return a string of the user, shortened if it is long."""
+    """Return a string from the user's input, truncated if it is long."""
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}... ({len(text):,} characters)"
 
 
 class Spot(NamedTuple):
-    """A line of the input. `file` is empty where there is only one."""
+    """The location of a line in the input. `file` is empty if there is only one file."""
 
     line: int
     file: str = ""
@@ -42,7 +42,7 @@ class Client(NamedTuple):
 
 
 class Sighting(NamedTuple):
-    """The answer in which a reader saw an anomaly."""
+    """One observation of an anomaly: the line of the answer, the reader and the stream."""
 
     spot: Spot
     reader: Client
@@ -65,7 +65,7 @@ class Subject(NamedTuple):
     key: str | None
     value: str
     sends: tuple[Send, ...] = ()
-    """The first attempts to produce it."""
+    """The first few attempts to produce the record."""
     offset: int | None = None
 
     def __str__(self) -> str:
@@ -89,11 +89,11 @@ class Anomaly:
     kind: Kind
     record: Subject | None
     how: str
-    """What the first reader saw."""
+    """A description of what the first reader saw."""
     sightings: dict[Client, Sighting]
     """The first sighting of each reader."""
     related: tuple[Spot, ...] = ()
-    """The other lines that `how` relies on."""
+    """The other input lines that the description in `how` refers to."""
 
     @property
     def first(self) -> Sighting:
@@ -131,7 +131,7 @@ class Anomalies:
         how: str,
         *related: Spot,
     ) -> None:
-        """Note a sighting. Those with the same `kind` and `about` are one anomaly."""
+        """Record a sighting. Sightings with the same `kind` and `about` form one anomaly."""
         first, known = self._found.get((kind, about), (seen.spot, None))
         sightings = {} if known is None else known.sightings
         if seen.spot <= sightings.get(seen.reader, seen).spot:
@@ -156,18 +156,21 @@ class TooMuchWorkError(Exception):
 
 
 class Effort:
-    """Keeps time and memory in proportion to the input where many readers lack many records."""
+    """A work budget that keeps the judge's time and memory proportional to the input's size.
+
+    It matters when many readers lack many records.
+    """
 
     FREE = 5_000_000
     PER_RECORD = 30
     KEPT = 10
-    """What a missing record costs that is kept for the report."""
+    """The cost, in steps, of keeping one missing record for the report."""
 
     def __init__(self, records: int) -> None:
         self._left = self.FREE + self.PER_RECORD * records
 
     def spend(self, steps: int = 1) -> None:
-        """Count steps. Raises TooMuchWorkError."""
+        """Charge steps to the budget. Raises TooMuchWorkError when it is used up."""
         self._left -= steps
         if self._left < 0:
             raise TooMuchWorkError
@@ -179,25 +182,25 @@ class Verdict:
 
     events: int = 0
     faults: int = 0
-    """Lines that note a fault."""
+    """The number of lines that note a fault."""
     calls: defaultdict[str, Counter[Outcome]] = field(default_factory=lambda: defaultdict(Counter))
-    """How the calls of each kind ended."""
+    """For each kind of call, the number of calls with each outcome."""
     produced: int = 0
-    """Records in produce calls."""
+    """The number of records in all produce calls."""
     acknowledged: int = 0
-    """Records in produce calls that succeeded."""
+    """The number of records in produce calls that succeeded."""
     confirmed: int = 0
     """Acknowledged records that were delivered."""
     delivered: int = 0
-    """Records in pages."""
+    """The number of records in the pages that readers received."""
     skipped: int = 0
-    """Records that a final reading lacks, and that a reported skip excuses."""
+    """The number of records that a final reading lacks, but that a reported skip explains."""
     unread: int = 0
-    """Records that may be stored or lost: no reading to the end shows which."""
+    """The number of records that may be stored or lost, as no complete reading decides it."""
     earlier: int = 0
     """Records from before the history, which are not judged."""
     unplaced: int = 0
-    """Readings that begin at a cursor whose place is not known."""
+    """The number of readings that begin at a cursor whose position is unknown."""
     final_readings: int = 0
     finished_readings: int = 0
     """Final readings that reached the end."""
@@ -205,9 +208,9 @@ class Verdict:
     notes: list[str] = field(default_factory=list)
     """Sentences that help to understand the verdict."""
     cut: str = ""
-    """Why the end of the file is missing, if it is."""
+    """Why the file counts as truncated; empty if it is complete."""
     unfinished: str = ""
-    """Why the judge gave up, if it did."""
+    """Why the judge gave up; empty if it finished."""
     unclear: list[str] = field(default_factory=list)
     """Sentences about parts of the input that may show an anomaly, or may not."""
 
@@ -231,7 +234,7 @@ class Verdict:
             yield "no acknowledged record was delivered"
 
     def exit(self) -> Exit:
-        """Return the exit code. 0 needs an acknowledged record that was delivered."""
+        """Return the exit code. It is 0 only if an acknowledged record was delivered."""
         if self.anomalies:
             return Exit.BROKEN
         if self.cut:

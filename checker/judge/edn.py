@@ -1,7 +1,7 @@
-"""Reads the forms of an EDN file, each with its line, in bounded memory.
+"""Reads the forms of an EDN file, each with its line number, in bounded memory.
 
-The library parses. It needs some hundred bytes for each character of a string and each element of
-a vector, so it is given a few forms at a time, and no long string.
+The parser library needs hundreds of bytes for each character of a string and each element of a
+vector. So it is given only a few forms at a time, and no long strings.
 """
 
 import re
@@ -15,11 +15,11 @@ from malachi_model.checker.judge.anomalies import LONGEST, brief
 from malachi_model.checker.judge.sources import WHOLE_BYTES, HistoryError, Source, joined
 
 PIECE = 1 << 17
-"""The library is given about so many characters at once, as it begins slowly."""
+"""The approximate number of characters given to the parser at once, as it starts slowly."""
 FORM = 1 << 20
-"""The longest form that is read, without its long strings."""
+"""The greatest length of a form in characters, not counting its long strings."""
 STRING = 1_000
-"""A longer string is replaced by its beginning and a hash."""
+"""A string longer than this is replaced by its beginning and a hash."""
 TOKEN = re.compile(r'[\[\](){}]|"(?:[^"\\]++|\\.)*+"?|;.*+|\\.')
 OPENING = re.compile(r"(?:\s|;.*+)*+([\[(])")
 BLANK = re.compile(r"(?:[\s,]++|;.*+)*+")
@@ -61,7 +61,7 @@ def texts(source: Source) -> Iterator[tuple[int, str]]:
 
 
 def form_at(text: str, start: int, end: int) -> tuple[str, int]:
-    """Return the form that begins at a place, and where it ends. Raises ValueError."""
+    """Return the text of the form at `start`, and its end index. Raises ValueError."""
     parts, copied, depth, stop, dropped = [], start, 0, end, 0
     for token in TOKEN.finditer(text, start, end):
         at, to = token.span()
@@ -83,14 +83,17 @@ def form_at(text: str, start: int, end: int) -> tuple[str, int]:
 
 
 def shortened(string: str) -> str:
-    """Return a short string literal that is equal only for equal ones."""
+    """Return a short literal that represents a long string: its beginning and its hash."""
     digest = blake2b(string.encode("utf-8", "surrogateescape"), digest_size=12).hexdigest()
     begin = re.sub(r'[\\"]', "", string[: LONGEST // 2])
     return f'"{begin}... (hash {digest})"'
 
 
 def parsed_piece(source: Source, piece: list[tuple[int, str]]) -> Iterator[tuple[int, Any]]:
-    """Yield the forms of some texts. One that cannot be read is found by halving."""
+    """Parse a batch of form texts, and yield each form with its line.
+
+    If parsing fails, the batch is bisected to find the form at fault.
+    """
     if not piece:
         return
     try:
@@ -123,7 +126,7 @@ def parsed(text: str) -> list[Any]:
 
 
 def untagged(element: object) -> object:
-    """Return an element without its tag: histories are read for their maps alone."""
+    """Return a tagged EDN element without its tag: only the maps of a history matter."""
     return element
 
 

@@ -1,7 +1,7 @@
-"""Final readings: which records each must hold when it reaches the end, and what stays undecided.
+"""Checks that each final reading holds all the records that are due when it reaches the end.
 
-Each final reading is judged by itself. A delivery in one makes nothing due in another, so their
-order does not matter.
+It also counts the records that stay undecided. Each final reading is judged by itself. A delivery
+in one makes nothing due in another, so their order does not matter.
 """
 
 from collections import defaultdict
@@ -24,12 +24,12 @@ class End:
 
 
 class Ends:
-    """Keeps the copies that readings lack, and compares final readings with what is due."""
+    """Tracks the record copies that readings lack, and checks final readings for completeness."""
 
     def __init__(self, reading: Reading, effort: Effort) -> None:
         self._reading, self._effort = reading, effort
         self.known: defaultdict[Stream, dict[Record, None]] = defaultdict(dict)
-        """The records that anybody got in each stream."""
+        """The records that any reader received, for each stream."""
         self.missing: list[Missing] = []
         """The missing copies that no gap excuses."""
         self._excused: dict[Gap, set[Copy]] = {gap: set() for gap in Gap}
@@ -38,7 +38,7 @@ class Ends:
         self._homes: defaultdict[Queue, dict[Stream, None]] = defaultdict(dict)
         self._due: dict[Stream, list[Copy]] = {}
         self._strays: defaultdict[str, list[Copy]] = defaultdict(list)
-        """For each topic the due copies that may belong to several of its streams."""
+        """For each topic, the undelivered copies that could belong to several of its streams."""
         self._finals: defaultdict[str, list[Stream]] = defaultdict(list)
         self._open: set[str] = set()
         """The topics with a stream whose final readings all stop before the end."""
@@ -49,7 +49,7 @@ class Ends:
         return list(self._homes.get(queue, ()))
 
     def prepare(self, streams: Sequence[Stream], ledger: Ledger) -> None:
-        """Work out which copies are due in which stream."""
+        """Compute which record copies a final reading of each stream must contain."""
         due: dict[Stream, list[Record]] = {}
         for stream in streams:
             for record in self.known[stream]:
@@ -74,7 +74,7 @@ class Ends:
             self._due[stream] = sorted(copies, key=lambda each: each.due)
 
     def miss(self, missing: Missing) -> None:
-        """Note that the reading lacks a copy."""
+        """Record that the reading lacks a copy, and whether a gap in the reading explains it."""
         self._effort.spend(2)
         self._reading.missing[missing.copy] = missing
         missing.excuse = self._reading.excuse(missing.copy, missing.page)
@@ -88,7 +88,7 @@ class Ends:
         self._effort.spend(Effort.KEPT)
 
     def after(self, page: Page) -> None:
-        """Judge the reading if it ends with this page."""
+        """Check the reading for missing records, if this page ends a final reading."""
         reading, due = self._reading, self._due.get(page.stream)
         if due is None or not page.leads_to_final:
             return
@@ -118,7 +118,7 @@ class Ends:
             self._disputed.add(copy)
 
     def judge_strays(self) -> None:
-        """Judge the copies that no stream delivered by the ends of all streams of their topic."""
+        """Judge undelivered copies of an unknown stream against all streams of their topic."""
         for topic, strays in self._strays.items():
             streams = self._finals[topic]
             ends = [end for stream in streams for end in self._ends[stream]]
@@ -173,7 +173,7 @@ class Ends:
             verdict.notes.append("final readings differ in records that were never acknowledged")
 
     def _is_open(self, copy: Copy, skipped: set[Copy]) -> bool:
-        """Return whether a copy is neither shown to be stored nor to be lost."""
+        """Return whether the history leaves undecided if a copy is stored or lost."""
         if copy in self._disputed or copy in self._excused[Gap.RETENTION]:
             return True
         if copy.is_in_final:

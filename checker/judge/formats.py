@@ -1,4 +1,4 @@
-"""Client histories in the formats of other tools: what a file is, and which judge reads it."""
+"""Detects the format of a client history, and passes the file to the judge for that format."""
 
 import csv
 import re
@@ -17,7 +17,7 @@ from malachi_model.checker.judge.verdict import judge
 
 
 class Kind(Enum):
-    """The formats that are read."""
+    """The supported formats of client histories."""
 
     NATIVE = auto()
     VERIFIABLE = auto()
@@ -26,11 +26,11 @@ class Kind(Enum):
 
 
 OPERATIONS = re.compile(r"(?:\s|;.*\n)*+[\[(]?(?:\s|;.*\n)*+(?:#[\w./-]+\s*)?\{\s*:")
-"""How a history begins in EDN, behind comments."""
+"""Matches the start of an EDN history, after any comments."""
 ARRAY = re.compile(r"\s*\[\s*\{")
-"""How objects begin that are all in one array, however it is printed."""
+"""Matches the start of a JSON array of objects, with any whitespace."""
 INDENTED = re.compile(r"\s*\{[ \r]*\n")
-"""How objects begin that take several lines each, as jq prints them."""
+"""Matches the start of a JSON object that spans several lines, as jq prints it."""
 PACKED: Mapping[bytes, str] = {
     b"\x1f\x8b": "a gzip archive: unpack it first",
     b"\x28\xb5\x2f\xfd": "a Zstandard archive: unpack it first",
@@ -43,13 +43,13 @@ PACKED: Mapping[bytes, str] = {
     b"Obj\x01": "an Avro file",
     b"%PDF": "a PDF document",
 }
-"""The first bytes of files that are no text."""
+"""The magic bytes of binary file formats, each with a description for the error message."""
 
 OURS: Mapping[str, str] = {
     "malachi-trace": "a recording of a frontend: `malachi-model replay` judges it",
     "malachi-case": "a case: `malachi-model run` judges it",
 }
-"""Other formats of this project, by the beginning of their name."""
+"""Descriptions of this project's other file formats, by the prefix of the format's name."""
 
 TEXTS: tuple[tuple[re.Pattern[str], str], ...] = (
     (
@@ -67,11 +67,11 @@ TEXTS: tuple[tuple[re.Pattern[str], str], ...] = (
     (re.compile(r"(?m)^(\[[\w.\"-]+\]|\[\[[\w.\"-]+\]\]|[\w-]+ = .*)$"), "TOML"),
     (re.compile(r"\A(---\n|[\w-]+:( .*)?\n)"), "YAML"),
 )
-"""What text looks like, the most special first."""
+"""Patterns of unsupported text formats with their descriptions, the most specific first."""
 
 
 def kind_of(source: Source) -> Kind:
-    """The format of a file. Raises HistoryError for one that is not read."""
+    """Detect the format of a file. Raises HistoryError for an unsupported format."""
     head = source.head()
     for magic, said in PACKED.items():
         if head.startswith(magic):
@@ -99,7 +99,7 @@ def kind_of(source: Source) -> Kind:
 
 
 def objects_in(text: str) -> Iterator[dict[str, Any]]:
-    """The objects that stand on lines of their own, or the one that is all of a text."""
+    """Yield each JSON object that fills one line of the text, or the whole text."""
     lines = [line.strip() for line in text.split("\n")]
     for each in [*(line for line in lines if line.startswith("{")), text]:
         try:
@@ -111,7 +111,7 @@ def objects_in(text: str) -> Iterator[dict[str, Any]]:
 
 
 def kind_of_object(source: Source, found: dict[str, Any]) -> Kind:
-    """The format of a file by its first object."""
+    """Detect the format of a file from its first JSON object."""
     if "format" in found and "type" not in found:
         for ours, said in OURS.items():
             if str(found["format"]).startswith(ours):
@@ -127,7 +127,7 @@ def kind_of_object(source: Source, found: dict[str, Any]) -> Kind:
 
 
 def kind_of_start(source: Source, text: str) -> Kind:
-    """The format of a file whose first value goes on behind what was looked at, or is broken."""
+    """Detect the format of a file whose first value is invalid, or longer than `text`."""
     is_json = ARRAY.match(text) or INDENTED.match(text)
     if is_json and FORMAT in text.replace("\\/", "/"):
         return Kind.NATIVE
@@ -144,7 +144,7 @@ def kind_of_start(source: Source, text: str) -> Kind:
 
 
 def kind_of_text(text: str) -> str:
-    """What text looks like that is neither JSON nor EDN."""
+    """Guess the format of a text that is neither JSON nor EDN, for the error message."""
     for pattern, said in TEXTS:
         if pattern.search(text):
             return said
@@ -157,7 +157,7 @@ def kind_of_text(text: str) -> str:
 
 
 def unread(source: Source, looks: str) -> HistoryError:
-    """The refusal of a file that is not read."""
+    """Return the error for a file in an unsupported format, which `looks` describes."""
     return HistoryError(
         f"{source.name} looks like {looks}; it is no client history. "
         f"`malachi-model schema history` prints the schema of {FORMAT}, and "
@@ -176,7 +176,7 @@ def judge_native(source: Source) -> Verdict:
 
 
 def judge_files(sources: Sequence[Source], *, is_complete: bool = False) -> Verdict:
-    """Judge a history in any format that is read. Raises HistoryError."""
+    """Judge a history in any supported format. Raises HistoryError."""
     kinds = [kind_of(source) for source in sources]
     if set(kinds) == {Kind.VERIFIABLE}:
         return kafka.judge(sources, is_complete=is_complete)

@@ -32,14 +32,14 @@ SETTINGS = {
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """What the system promises to its clients. It comes before all other events."""
+    """The guarantees that the system claims, from the history's header. It is the first event."""
 
     delivery: Delivery = "exactly-once"
-    """Whether a reader may be given again what it was given before."""
+    """Whether a reader may receive the same record more than once."""
     without_key: WithoutKey = "one-queue"
     """Whether records without a key keep their order, or are spread over streams."""
     retention: Retention = "reported"
-    """Whether a page says so where it skips records that have expired."""
+    """Whether a page reports it when it skips records that have expired."""
     topics: Topics = "new"
     """Whether the topics may hold records from before the history."""
 
@@ -58,7 +58,7 @@ class Produce:
     client: Client
     topic: str
     records: tuple[tuple[str | None, str], ...]
-    """Key and value of each."""
+    """The key and the value of each record."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +71,9 @@ class Consume:
     topic: str
     stream: str
     origin: str | None
-    """The cursor from which it reads: `start` for the beginning, None if it is not known."""
+    """The cursor that the read starts from: `start` for the beginning, None if unknown."""
     is_final: bool = False
-    """Whether it belongs to the reading to the end after the last produce."""
+    """Whether the call is part of a final reading, which reads to the end after all produces."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,14 +106,14 @@ Invoked = Produce | Consume | Commit | Committed
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """A call ended: with an answer, with a refusal that is certain, or with neither."""
+    """The end of a call: it succeeded, certainly failed, or has an unknown outcome."""
 
     outcome: Outcome
     id: int
     records: tuple[tuple[str | None, str], ...] = ()
     cursor: str | None = None
     skipped: float = 0
-    """So many records were reported as skipped; infinite where nobody knows."""
+    """The number of records reported as skipped; infinite if the number is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +124,7 @@ class Fault:
 
 
 Event = Promise | Invoked | Ended | Fault
-"""Each call has an `id` of its own, which its end names; `id` says nothing else."""
+"""An event of a history. Each call has a unique `id`, which only links it to its end."""
 
 
 def events(file: Path | Source) -> Iterator[tuple[int, Event]]:
@@ -136,7 +136,7 @@ def events(file: Path | Source) -> Iterator[tuple[int, Event]]:
 def read(
     lines: Iterator[tuple[int, Any]], name: str = "the history"
 ) -> Iterator[tuple[int, Event]]:
-    """Yield the events of numbered values. Raises HistoryError."""
+    """Yield the events parsed from JSON values with line numbers. Raises HistoryError."""
     calls, count, faults = Calls(), -1, 0
     for number, found in lines:
         try:
@@ -158,7 +158,7 @@ def read(
 
 
 def promise(header: object) -> Promise:
-    """Return what the header says of the whole history."""
+    """Parse the guarantees that the header of a history declares."""
     if not isinstance(header, dict) or header.get("format") != FORMAT:
         raise HistoryError(f"it is no header of {FORMAT}")
     given = {name: header[name] for name in SETTINGS if header.get(name) is not None}
@@ -170,10 +170,10 @@ def promise(header: object) -> Promise:
 
 
 class Calls:
-    """The calls that have not ended.
+    """Tracks the open calls of a history, and matches each end to its call.
 
-    Several recorders may each count their own calls. Where their numbers meet, `client` or
-    `process` in the end of a call says whose it is.
+    Several recorders may each number their own calls. If their numbers collide, `client` or
+    `process` in the end of a call says which call it is.
     """
 
     def __init__(self) -> None:
@@ -182,12 +182,12 @@ class Calls:
         self._clients: dict[Client, Client] = {}
 
     def client(self, name: str, node: str | None) -> Client:
-        """Return the one object that all calls of a client through a node share."""
+        """Return the shared `Client` object for a client name and a node."""
         client = Client(name, node)
         return self._clients.setdefault(client, client)
 
     def begin(self, found: dict[str, Any]) -> int:
-        """A call begins; an id that no other call has."""
+        """Register the start of a call, and return a unique id for it."""
         number = number_of(found["invoke"], "invoke")
         client, process = found.get("client"), found.get("process")
         same = self._open.get(number)
@@ -200,7 +200,7 @@ class Calls:
         return self._count
 
     def end(self, outcome: str, found: dict[str, Any]) -> int:
-        """A call ends; its id."""
+        """Find the open call that a line ends, close it, and return its id."""
         number = number_of(found[outcome], outcome)
         same = self._open.get(number, [])
         if len(same) == 1 and "client" not in found and "process" not in found:
@@ -224,7 +224,7 @@ class Calls:
 
 
 def event_of(found: object, calls: Calls) -> Event | int:
-    """Return what a line says, or the count of a footer. Unknown fields are left alone."""
+    """Parse a line into an event, or into the count of a footer. Unknown fields are ignored."""
     if not isinstance(found, dict):
         raise HistoryError("it is no object")
     if "footer" in found:
@@ -251,7 +251,7 @@ def footer(found: dict[str, Any]) -> int:
 
 
 def is_fault(found: dict[str, Any]) -> bool:
-    """Return whether a line that begins and ends no call is a note, and not a misspelt call."""
+    """Return whether a line that neither begins nor ends a call is a note, and not a typo."""
     if "fault" in found:
         return True
     if not found or found.keys() & {"records", "cursor", "format"} or found.get("op") in [*INVOKED]:
@@ -261,7 +261,7 @@ def is_fault(found: dict[str, Any]) -> bool:
 
 
 def invoked(found: dict[str, Any], calls: Calls) -> Invoked:
-    """Return the beginning of a call."""
+    """Parse an `invoke` line into the event that begins a call."""
     if "op" not in found:
         raise HistoryError(missing("op", found))
     op = found["op"]
@@ -285,13 +285,13 @@ def invoked(found: dict[str, Any], calls: Calls) -> Invoked:
 
 
 def missing(name: str, found: dict[str, Any]) -> str:
-    """A field that is not there, and one that may have been meant for it."""
+    """Return the message for a missing field, naming an unknown field that may be a typo."""
     strange = next((each for each in found if each not in FIELDS), None)
     return f"{name} is missing" + ("" if strange is None else f", and {shown(strange)} is unknown")
 
 
 def ended(outcome: Outcome, found: dict[str, Any], calls: Calls) -> Ended:
-    """The end of a call."""
+    """Parse an `ok`, `fail` or `lost` line into the event that ends a call."""
     number = calls.end(outcome, found)
     if outcome != "ok" or len(found) == 1:
         return Ended(outcome, number)
@@ -306,7 +306,7 @@ def ended(outcome: Outcome, found: dict[str, Any], calls: Calls) -> Ended:
 
 
 def records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:
-    """Keys and values."""
+    """Parse a list of records into pairs of key and value."""
     if not isinstance(value, list):
         raise HistoryError(f"{name} is {shown(value)}, and no list")
     made = []
@@ -319,33 +319,33 @@ def records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:
 
 
 def content(value: object) -> str:
-    """Return a key or a value as a string: what is none as its JSON."""
+    """Return a key or a value as a string, using its JSON if it is not a string."""
     return value if isinstance(value, str) else json.dumps(value, sort_keys=True)
 
 
 def number_of(value: object, name: str) -> int:
-    """Return an integer from 0."""
+    """Return the value as a non-negative integer, or raise HistoryError."""
     if type(value) is not int or value < 0:
         raise HistoryError(f"{name} is {shown(value)}, and no integer from 0")
     return value
 
 
 def flag(value: object, name: str) -> bool:
-    """True or false."""
+    """Return the value as a boolean, or raise HistoryError."""
     if not isinstance(value, bool):
         raise HistoryError(f"{name} is {shown(value)}, and neither true nor false")
     return value
 
 
 def text(value: object, name: str) -> str:
-    """Return a name, which is a string or an integer."""
+    """Return a name, given as a string or an integer, as a string. Raises HistoryError."""
     if not isinstance(value, str) and type(value) is not int:
         raise HistoryError(f"{name} is {shown(value)}, and neither a string nor an integer")
     return str(value)
 
 
 def cursor(value: object, name: str) -> str:
-    """A cursor as text, in which nobody looks for more than whether it is the beginning."""
+    """Return a cursor as an opaque string, or `START` if it denotes the beginning."""
     if isinstance(value, str):
         return START if value == "0" else value
     numbers = value if isinstance(value, list) else [value]
@@ -356,7 +356,7 @@ def cursor(value: object, name: str) -> str:
 
 
 def shown(value: object) -> str:
-    """A value in a few characters."""
+    """Format a value as JSON for an error message, truncated if it is long."""
     said = json.dumps(value, ensure_ascii=False)
     return said if len(said) <= WIDTH else said[: WIDTH - 3] + "..."
 

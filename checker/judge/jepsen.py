@@ -1,7 +1,7 @@
-"""Histories of the kafka workload of Jepsen and Maelstrom, in EDN or JSON.
+"""Reads histories of the kafka workload of Jepsen and Maelstrom, in EDN or JSON.
 
-An operation is begun and ended by two entries of one process. Sends and polls name offsets; a
-process goes on where its last poll ended, until it is assigned keys anew or an operation fails.
+Two entries of the same process begin and end an operation. Sends and polls carry offsets. A process
+continues where its last poll ended, until it is reassigned keys or an operation fails.
 """
 
 from collections import defaultdict
@@ -20,7 +20,7 @@ TRANSACTIONS = frozenset({"send", "poll", "txn"})
 ASSIGNMENTS = frozenset({"assign", "subscribe"})
 OTHERS = frozenset({"debug-topic-partitions"})
 EMPTY_POLLS = 3
-"""After so many polls in a row that bring nothing, a process has read to the end."""
+"""After this many empty polls in a row, a process counts as having read to the end."""
 
 Operation = Mapping[str, Any]
 
@@ -56,32 +56,32 @@ def judge(source: Source, operations: Iterable[tuple[int, Any]], *, is_complete:
 
 @dataclass(slots=True, eq=False)
 class Position:
-    """Where a process is in a key."""
+    """The progress of one process in reading one key."""
 
     run: Run
     time: int = 0
-    """When it was sent to the beginning."""
+    """The time at which the process was moved to the beginning of the key."""
     empty: int = 0
-    """How many of its last polls brought nothing."""
+    """The number of empty polls in a row, up to the latest poll."""
     empty_since: int = 0
-    """When the first of them began."""
+    """The time at which the current series of empty polls began."""
     polled: Spot | None = None
-    """The last of them."""
+    """The line of the latest empty poll."""
 
 
 @dataclass(slots=True)
 class Key:
-    """A key, which is a partition."""
+    """The sends and readings of one Jepsen key, which corresponds to a partition."""
 
     sent: list[Sent] = field(default_factory=list)
     runs: list[Run] = field(default_factory=list)
     acknowledged: int = 0
-    """When a send ended well for the last time."""
+    """The time of the latest successful send."""
     finals: dict[Client, Position] = field(default_factory=dict)
-    """The last reading of each process that began at the beginning."""
+    """Each process's latest reading from the beginning of the key."""
 
     def log(self, name: str) -> Log:
-        """Return the partition. A reading ends only with empty polls after the last send."""
+        """Return the key's `Log`. Only empty polls after the last send complete a reading."""
         for each in self.finals.values():
             if each.empty >= EMPTY_POLLS and each.empty_since > self.acknowledged:
                 each.run.end, each.run.ended = each.polled, each.empty_since
@@ -89,7 +89,7 @@ class Key:
 
 
 class History:
-    """A history, taken entry by entry."""
+    """Collects the entries of a Jepsen history one by one, and then judges them."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
@@ -105,7 +105,7 @@ class History:
         """The last poll of each process."""
 
     def take(self, line: int, entry: object) -> None:
-        """Take the next entry. Raises KeyError, IndexError, TypeError or ValueError."""
+        """Process the next entry. Raises KeyError, IndexError, TypeError or ValueError."""
         if not isinstance(entry, Mapping):
             raise TypeError("it is no map")
         self._time += 1
@@ -144,7 +144,7 @@ class History:
             self._others.add(name)
 
     def _begin(self, who: int, reader: Client, keys: Iterable[str]) -> None:
-        """A process reads keys from their beginning."""
+        """Start a new reading by a process from the beginning of each key."""
         for key in keys:
             position = Position(Run(reader, is_from_start=True), self._time)
             self._positions[who][key] = position
@@ -152,7 +152,7 @@ class History:
             self._keys[key].finals[reader] = position
 
     def _leave(self, who: int) -> None:
-        """A process may go on from elsewhere."""
+        """Forget a process's positions, because its next poll may start at any offset."""
         self._positions.pop(who, None)
 
     def _sent(
@@ -164,7 +164,7 @@ class History:
         entry: Operation,
         end: Spot | None,
     ) -> None:
-        """The sends of an operation, with their offsets where the answer has them."""
+        """Record the sends of an operation, with their offsets if the answer has them."""
         answers = entry.get("value") or ()
         steps = asked.get("value") or ()
         names = {name_of(each[0]) for each in steps} or {name_of(asked["f"])}
@@ -188,7 +188,7 @@ class History:
                 sent.ended = key.acknowledged = self._time
 
     def _polled(self, who: int, spot: Spot, began: int, kind: str, entry: Operation) -> None:
-        """The polls of an operation. One that failed may have moved the process, or not."""
+        """Record the polls of an operation. After a failure, the process's position is unknown."""
         if kind != "ok":
             self._leave(who)
             return
@@ -216,7 +216,7 @@ class History:
             self._leave(who)
 
     def verdict(self, *, is_complete: bool) -> Verdict:
-        """Judge what was taken. Raises HistoryError."""
+        """Judge the entries collected so far. Raises HistoryError."""
         for line, began, asked in self._open.values():
             try:
                 if name_of(asked["f"]) in TRANSACTIONS:
@@ -258,7 +258,7 @@ def client_of(entry: Operation) -> Client:
 
 
 def rebalanced(entry: Operation) -> Iterator[str]:
-    """The keys that a process was given or that were taken from it during an operation."""
+    """Yield the keys that were assigned to or revoked from a process during an operation."""
     for change in entry.get("rebalance-log") or ():
         for name, keys in change.items():
             if name_of(name) == "keys":
@@ -266,7 +266,7 @@ def rebalanced(entry: Operation) -> Iterator[str]:
 
 
 def polls(entry: Operation) -> Iterator[tuple[str, list[tuple[int, str]]]]:
-    """What an operation brought, poll by poll and key by key: offsets and values."""
+    """Yield each key with its (offset, value) pairs, for each poll of an operation."""
     for each in entry.get("value") or ():
         if name_of(each[0]) == "poll" and len(each) > 1 and each[1]:
             for key, pairs in each[1].items():
@@ -275,7 +275,7 @@ def polls(entry: Operation) -> Iterator[tuple[str, list[tuple[int, str]]]]:
 
 
 def pair_of(term: Any) -> tuple[int | None, Any]:  # noqa: ANN401 # whatever the file holds
-    """Offset and value of a record: before it is stored it has a value alone."""
+    """Return the offset and value of a sent record. The offset is None until it is stored."""
     if isinstance(term, Sequence) and not isinstance(term, str):
         offset, value = term
         return None if offset is None else whole(offset), value
@@ -283,7 +283,7 @@ def pair_of(term: Any) -> tuple[int | None, Any]:  # noqa: ANN401 # whatever the
 
 
 def whole(offset: object) -> int:
-    """An offset."""
+    """Return an offset unchanged. Raises TypeError if it is not an integer."""
     if type(offset) is not int:
         raise TypeError(f"the offset {offset} is no integer")
     return offset

@@ -1,7 +1,7 @@
-"""What Kafka's VerifiableProducer and VerifiableConsumer print: a line of JSON for each event.
+"""Reads the logs of Kafka's VerifiableProducer and VerifiableConsumer: one JSON event a line.
 
-A producer prints a record when its send has ended, never when it begins. So what a stopped producer
-had under way is in no log, and the order of two producers is known from offsets alone.
+A producer logs a record when its send ends, never when it begins. So the sends in flight when a
+producer stops are in no log, and only offsets show the order between two producers.
 """
 
 import re
@@ -30,17 +30,17 @@ CONSUMER = frozenset(
 BOTH = frozenset({"startup_complete", "shutdown_complete", "tool_data"})
 NAMES = PRODUCER | CONSUMER | BOTH
 SHARED = "offsets_acknowledged"
-"""An event of a consumer in a share group, which is promised no order."""
+"""The event that identifies a consumer in a share group, which has no ordering guarantee."""
 PRODUCING = Client("a producer")
 EVENT = re.compile(rb'"name\\?"\s*:\s*\\?"(?:%b)\\?"' % "|".join([*NAMES, SHARED]).encode())
-"""What the line of an event holds, also where it is quoted."""
+"""Matches the event name in a log line, even if the line's JSON is escaped inside a string."""
 COLOUR = re.compile(rb"\x1b\[[0-9;]*m")
 CONTAINER = re.compile(rb"\s*(?:([\w.-]+) +\| |\[(pod/[^\]]+)\] )")
-"""How Docker Compose and kubectl name the container of a line."""
+"""Matches the container name that Docker Compose or kubectl puts before a log line."""
 
 
 def judge(sources: Iterable[Source], *, is_complete: bool) -> Verdict:
-    """Judge what the logs of producers and consumers say together. Raises HistoryError."""
+    """Judge the logs of producers and consumers together. Raises HistoryError."""
     logs = Logs()
     for source in sources:
         read(logs, source)
@@ -48,7 +48,7 @@ def judge(sources: Iterable[Source], *, is_complete: bool) -> Verdict:
 
 
 def read(logs: "Logs", source: Source) -> None:
-    """Take every event of a file, which may hold the logs of several containers."""
+    """Read every event of a file into `logs`. The file may mix the logs of several containers."""
     tools: dict[str, OneLog] = {}
     skipped = 0
     for number, line in source.lines():
@@ -76,9 +76,10 @@ def read(logs: "Logs", source: Source) -> None:
 
 
 def event_in(source: Source, number: int, line: bytes) -> tuple[str, dict[str, Any]] | None:
-    """Return the container and the event of a line, if it has one. Raises HistoryError.
+    """Return the container name and the event of a line, or None if it has no event.
 
-    Tools log between their events, and what collects the lines may put a prefix before each.
+    Raises HistoryError. The tools log other text between their events, and a log collector may put
+    a prefix before each line.
     """
     line = COLOUR.sub(b"", line)
     prefix, brace, rest = line.partition(b"{")
@@ -100,22 +101,22 @@ def event_in(source: Source, number: int, line: bytes) -> tuple[str, dict[str, A
 
 
 class Stop(NamedTuple):
-    """The end of a consumer, with its run in a partition that it still had."""
+    """The point at which a consumer stopped, with its run in a partition still assigned to it."""
 
     run: Run
     spot: Spot
     time: int
     is_orderly: bool
-    """Whether it shut down and its last commit did not fail, so that its group goes on there."""
+    """Whether the consumer shut down without a failed last commit, so its group resumes there."""
 
 
 @dataclass(slots=True)
 class Logs:
-    """What was found in all files so far."""
+    """The sends, reads and consumer stops that were collected from all files so far."""
 
     sent: defaultdict[Partition, list[Sent]] = field(default_factory=lambda: defaultdict(list))
     uncertain: defaultdict[str, list[Sent]] = field(default_factory=lambda: defaultdict(list))
-    """For each topic the sends that ended with an error: nobody knows their partition."""
+    """The sends that ended with an error, by topic, because their partition is unknown."""
     runs: defaultdict[Partition, list[Run]] = field(default_factory=lambda: defaultdict(list))
     stops: defaultdict[Partition, list[Stop]] = field(default_factory=lambda: defaultdict(list))
     acknowledged: dict[Partition, int] = field(default_factory=dict)
@@ -123,11 +124,11 @@ class Logs:
     verdict: Verdict = field(default_factory=Verdict)
     sessions: int = 0
     producers: set[int] = field(default_factory=set)
-    """The sessions that sent something."""
+    """The ids of the sessions that sent at least one record."""
     consumers: list[Sighting] = field(default_factory=list)
     """The last line of each consumer."""
     open_producers: set[str] = field(default_factory=set)
-    """Those that did not print all of their sends."""
+    """The files with a producer that did not log all of its sends."""
 
     def judged(self, *, is_complete: bool) -> Verdict:
         """Judge the partitions. Raises HistoryError."""
@@ -174,7 +175,7 @@ class Logs:
         return verdict
 
     def _place_uncertain(self) -> None:
-        """Give sends that ended with an error to the partition where their record was seen."""
+        """Assign each send that ended with an error to the partition where its record was read."""
         if not any(self.uncertain.values()):
             return
         known = {
@@ -191,7 +192,7 @@ class Logs:
         }
 
         def likelihood(place: tuple[Partition, int]) -> tuple[bool, int, Partition]:
-            """What is below the first acknowledged offset may be of an earlier run."""
+            """Rank a position: one below the first acknowledged offset may be from an older run."""
             return place[1] >= firsts.get(place[0], NEVER), place[1], place[0]
 
         free = {record: sorted(places, key=likelihood) for record, places in seen.items()}
@@ -207,10 +208,10 @@ class Logs:
 
 
 def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
-    """Mark the runs that reach the end of a partition, and return why others are undecided.
+    """Mark the consumer runs that reach a partition's end, and return why others are undecided.
 
-    Each stop is compared with all runs, whenever they were, so their order does not matter.
-    `acknowledged` is when the last record of the partition was.
+    Each stop is compared with all runs, whenever they happened, so their order does not matter.
+    `acknowledged` is the time of the partition's last acknowledgement.
     """
     firsts = sorted(run.first for run in log.runs)
     delivered = sorted({offset for run in log.runs for offset, _ in run.cells()})
@@ -234,7 +235,7 @@ def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
 
 
 class OneLog:
-    """The log of one producer or consumer, session by session."""
+    """Parses the log of one producer or consumer, which may cover several sessions."""
 
     def __init__(self, logs: Logs, source: Source, container: str) -> None:
         self._logs, self._source = logs, source
@@ -245,13 +246,13 @@ class OneLog:
         """Runs that ended since the last assignment: a consumer also revokes when it shuts down."""
         self._is_assigned = self._is_commit_refused = False
         self._unsummed: Counter[Partition] = Counter()
-        """Records of each partition since the last summary."""
+        """The number of records read per partition since the last `records_consumed` event."""
         self._sends: Counter[str] = Counter()
-        """How the sends of the session ended."""
+        """The number of successful and of failed sends in the current session."""
         self._is_verbose = False
         self._counted = 0
         self._hole: HistoryError | None = None
-        """The first summary that does not fit the lines before it."""
+        """The error for the first summary whose counts disagree with the lines before it."""
         self._is_consumer = False
         self.is_sending = False
         """Whether a producer has sent something, and has not ended yet."""
@@ -263,7 +264,7 @@ class OneLog:
         self._session = self._logs.sessions = self._logs.sessions + 1
 
     def take(self, line: int, found: dict[str, Any]) -> None:
-        """Take an event. Raises AttributeError, KeyError, TypeError or HistoryError."""
+        """Process one event. Raises AttributeError, KeyError, TypeError or HistoryError."""
         name, self._line = found["name"], line
         self._logs.verdict.events += 1
         if name != "startup_complete" and type(found.get("timestamp")) is int:
@@ -305,7 +306,7 @@ class OneLog:
         self._stop(is_orderly=False)
 
     def _rebalanced(self, moved: list[Partition], *, is_assigned: bool) -> None:
-        """End the runs of partitions that a consumer loses or is given."""
+        """End the consumer's runs in the partitions that a rebalance assigns or revokes."""
         self._revoked |= {each: self._runs.pop(each) for each in moved if each in self._runs}
         if is_assigned:
             self._revoked.clear()
@@ -323,7 +324,7 @@ class OneLog:
         self._is_assigned = self._is_commit_refused = False
 
     def _turn(self, line: int, *, is_end: bool) -> None:
-        """A session begins or ends. One that was killed has no end."""
+        """Handle the startup or the shutdown of a session. A killed session logs no shutdown."""
         if is_end and self._is_ended:
             said = "a second tool ends where one had begun: give the log of each by itself"
             raise self._source.error(line, said)
@@ -337,7 +338,7 @@ class OneLog:
         self._unsummed.clear()
 
     def _sent(self, line: int, found: dict[str, Any]) -> None:
-        """A send that ended, well or with an error after which the record may be stored."""
+        """Record a finished send. After an error, the record may still have been stored."""
         logs, spot = self._logs, Spot(line, self._source.label)
         self.is_sending = True
         self._sends[found["name"]] += 1
@@ -354,7 +355,7 @@ class OneLog:
         logs.verdict.calls["produce"][sent.outcome] += 1
 
     def _totalled(self, line: int, found: dict[str, Any]) -> None:
-        """The totals of a producer: its lines must show them, or some are missing."""
+        """Check a producer's totals against its logged sends, to detect missing lines."""
         acknowledged, successes = found.get("acked"), self._sends["producer_send_success"]
         self._logs.producers.update(() if self._sends else [self._session])
         if type(acknowledged) is int and acknowledged > successes:
@@ -364,7 +365,7 @@ class OneLog:
             self._logs.open_producers.add(self._source.name)
 
     def _delivered(self, line: int, found: dict[str, Any]) -> None:
-        """A record that the consumer was given."""
+        """Add a record that the consumer received to its run in that partition."""
         self._is_verbose = True
         partition, offset = partition_of(found), whole(found, "offset")
         run = self._runs.get(partition)
@@ -375,7 +376,7 @@ class OneLog:
         self._unsummed[partition] += 1
 
     def _summed(self, line: int, found: dict[str, Any]) -> None:
-        """A summary: it must fit the records before it, or lines are missing."""
+        """Check a `records_consumed` summary against the logged records, to find lost lines."""
         count = whole(found, "count")
         self._counted += count
         self._logs.verdict.calls["consume"]["ok"] += 1
@@ -392,7 +393,7 @@ class OneLog:
 
 
 def topic_of(found: dict[str, Any]) -> str:
-    """The topic that is named."""
+    """Return the topic of an event. Raises TypeError if it is not a string."""
     topic = found["topic"]
     if not isinstance(topic, str):
         raise TypeError(f"topic is {shown(topic)}, and no string")
@@ -400,12 +401,12 @@ def topic_of(found: dict[str, Any]) -> str:
 
 
 def partition_of(found: dict[str, Any]) -> Partition:
-    """The partition that is named."""
+    """Return the topic and the partition number of an event."""
     return topic_of(found), whole(found, "partition")
 
 
 def whole(found: dict[str, Any], name: str) -> int:
-    """Return an integer."""
+    """Return an integer field of an event. Raises TypeError if it has another type."""
     value = found[name]
     if type(value) is not int:
         raise TypeError(f"{name} is {shown(value)}, and no integer")

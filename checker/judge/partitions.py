@@ -25,7 +25,7 @@ from malachi_model.checker.judge.anomalies import (
 )
 
 Cell = tuple[int, str]
-"""An offset, and the value there."""
+"""An offset, and the value of the record at that offset."""
 
 
 @dataclass(slots=True, eq=False)
@@ -38,7 +38,7 @@ class Sent:
     outcome: Outcome = "lost"
     offset: int | None = None
     clock: int = 0
-    """Attempts with the same clock have an order in time, by when they began and ended."""
+    """The id of the clock behind `began` and `ended`. Only times of one clock are comparable."""
     began: int = 0
     ended: float = NEVER
     answered: Spot | None = None
@@ -55,45 +55,45 @@ class Page:
 
 @dataclass(slots=True, eq=False)
 class Run:
-    """What a reader got of a partition without a jump of its position."""
+    """An unbroken read of one partition by one reader, with no jump in its position."""
 
     reader: Client
     is_from_start: bool = False
-    """Whether it certainly begins where the partition does."""
+    """Whether the run certainly starts at the beginning of the partition."""
     pages: list[Page] = field(default_factory=list)
     end: Spot | None = None
-    """Where it reached the end of the partition after the last send, if it did."""
+    """The line at which the run reached the partition's end after the last send, if it did."""
     ended: float = NEVER
-    """The time of that."""
+    """The time at which the run reached the partition's end."""
 
     @property
     def first(self) -> float:
-        """Return the offset from which it read."""
+        """The offset at which the run started; -1 for the beginning of the partition."""
         return -1 if self.is_from_start else self.pages[0].cells[0][0] if self.pages else NEVER
 
     @property
     def last(self) -> int:
-        """Return the highest offset that it got."""
+        """The highest offset that the run received, or -1."""
         return max((at for at, _ in self.cells()), default=-1)
 
     def cells(self) -> Iterator[Cell]:
-        """Yield all that it got."""
+        """Yield the offset and value of each record that the run received."""
         for page in self.pages:
             yield from page.cells
 
 
 @dataclass(slots=True)
 class Log:
-    """One partition."""
+    """All sends to one partition, and all reads of it."""
 
     name: str
     sent: list[Sent] = field(default_factory=list)
     runs: list[Run] = field(default_factory=list)
-    """The runs of one reader are in the order of time."""
+    """The unbroken reads of the partition. Those of one reader are in time order."""
     unlogged: bool = False
     """Whether a producer may have sent records that no line shows."""
     counted_alike: bool = False
-    """Whether those may have the same values as the others."""
+    """Whether unlogged records may have the same values as logged ones."""
 
 
 @dataclass(slots=True, eq=False)
@@ -104,15 +104,16 @@ class Record:
     value: str
     sent: Sent | None
     seen: Sighting | None = None
-    """Its first delivery."""
+    """The record's first delivery."""
     due: float = NEVER
-    """When it was first delivered outside a final reading; 0 if it was acknowledged."""
+    """When the record was first delivered outside a final reading; 0 if it was acknowledged."""
 
 
 def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> Verdict:
     """Judge partitions, and write the result into the verdict.
 
-    `everybody` is the last line of each reader if together they read all there was, or else empty.
+    If the readers together read everything, `everybody` holds the last line of each reader;
+    otherwise it is empty.
     """
     logs, found = list(logs), Anomalies()
     verdict.produced = sum(len(log.sent) for log in logs)
@@ -138,7 +139,7 @@ class Partition:
         self._log, self._found, self._effort = log, found, effort
         self._cells: dict[Cell, Record] = {}
         self._records: list[Record] = []
-        """Those with a sender. Two that were acknowledged alike share a cell, and one is lost."""
+        """The records with a known sender. Of two acknowledged at one offset, one is lost."""
         self._unplaced: defaultdict[str, list[Sent]] = defaultdict(list)
         """The attempts without an offset, by value; the likeliest to be stored is last."""
         for each in sorted(log.sent, key=lambda each: ("fail", "lost", "ok").index(each.outcome)):
@@ -163,7 +164,7 @@ class Partition:
                         yield run, page, cell
 
     def _identify(self) -> None:
-        """Find the record of each cell that was delivered."""
+        """Match each delivered (offset, value) pair to the send that stored it."""
         first = min((at for at, _ in self._cells), default=NEVER)
         others = sorted({cell for _, _, cell in self._deliveries()} - self._cells.keys())
         below = [cell for cell in others if cell[0] < first]
@@ -188,7 +189,7 @@ class Partition:
                 record.due = min(record.due, page.time)
 
     def _explains(self, cells: list[Cell]) -> bool:
-        """Return whether the attempts without an offset can have stored all of these."""
+        """Return whether the sends with unknown offsets can account for all these records."""
         needed: defaultdict[str, int] = defaultdict(int)
         for _, value in cells:
             needed[value] += 1
@@ -208,11 +209,11 @@ class Partition:
         self._judge_strangers()
 
     def _judge_run(self, run: Run) -> None:
-        """A run gets each record between its first and last offset once, and in order."""
+        """Check that a run gets each record between its first and last offset once, in order."""
         got: dict[Record, Spot] = {}
         at_offset: dict[int, Record] = {}
         steps: list[tuple[int, Spot]] = []
-        """Each offset that was the highest so far, and where it came."""
+        """Each offset that was a new maximum in the run, with the line that delivered it."""
         for page in run.pages:
             for cell in page.cells:
                 offset, record = cell[0], self._cells.get(cell)
@@ -258,7 +259,7 @@ class Partition:
             self._add("reordered", record, seen, how, highest[1])
 
     def _judge_end(self, run: Run, end: Spot, beyond: list[Record]) -> None:
-        """Report what lies beyond the offset at which a final reading ends."""
+        """Report as lost the due records beyond the offset at which a final reading ends."""
         self._effort.spend(len(self._records) - len(self._ordered) + len(beyond))
         for record in (*beyond, *self._records[len(self._ordered) :]):
             if record.due < run.ended:
@@ -267,7 +268,7 @@ class Partition:
                 self._disputed.add(record)
 
     def _judge_times(self) -> None:
-        """Report a reader that gets a record after one that was sent after its acknowledgement."""
+        """Report a reader that gets B before A, though A was acknowledged before B was sent."""
         got: set[tuple[Client, Record]] = set()
         latest: dict[tuple[Client, int], tuple[int, Record]] = {}
         for run, page, cell in self._deliveries():
@@ -285,7 +286,7 @@ class Partition:
                 self._add("reordered", record, self._sighting(run, page.spot), how)
 
     def _judge_strangers(self) -> None:
-        """Report the records that no attempt stored at their offsets."""
+        """Report the delivered records that no send explains, as phantoms or duplicates."""
         log = self._log
         namesakes: defaultdict[str, list[Record]] = defaultdict(list)
         for record in self._records if self._strangers else ():

@@ -1,7 +1,8 @@
-"""Readings: the pages that one reader got, each linked to the page that answered its cursor.
+"""Readings: the chains of pages that readers got, linked by their cursors.
 
-The pages of a stream form trees, since a reader may ask twice with one cursor. A reading is a path
-from a root. Readings are never merged, so an anomaly in one is what its reader really saw.
+Each page is linked to the page that returned its cursor. The pages of a stream form trees, since a
+reader may ask twice with one cursor. A reading is a path from a root. Readings are never merged, so
+an anomaly in one is what its reader really saw.
 """
 
 from collections import defaultdict
@@ -15,23 +16,23 @@ from malachi_model.checker.judge.records import Copy, Queue, Record
 
 
 class Gap(IntEnum):
-    """A reason why a reading may lack records. They are tried in this order."""
+    """A reason why a reading may legitimately lack records. Reasons are tried in this order."""
 
     RESUMED = auto()
-    """The cursor is not known, and may be after what another member of a group was given."""
+    """The cursor is unknown, and may lie after records that another group member received."""
     UNCOUNTED = auto()
-    """The page reports a skip, and not its size."""
+    """The page reports a skip, but not its size."""
     COUNTED = auto()
     """The page reports how many records it skips."""
     OUTSIDE = auto()
-    """The reading begins at a cursor whose place is not known."""
+    """The reading begins at a cursor whose position is unknown."""
     RETENTION = auto()
     """Retention may have removed the oldest records without a report."""
 
 
 @dataclass(slots=True, eq=False)
 class Page:
-    """A consume call, and its answer."""
+    """A consume call and the page of records that it returned."""
 
     reader: Client
     stream: "Stream"
@@ -39,23 +40,23 @@ class Page:
     is_final: bool
     parent: "Page | None"
     gaps: tuple[Gap, ...]
-    """The gaps before or in this page."""
+    """The reasons why records may be missing before or inside this page."""
     line: int = 0
     records: tuple[Record, ...] = ()
     cursor: str | None = None
     skipped: float = 0
     root: int = 0
-    """The line of the first page of its reading."""
+    """The line of the first page of the reading that this page belongs to."""
     digest: int | None = None
     """A hash of all records of the reading so far, in any order; None after a gap."""
     children: tuple["Page", ...] | list["Page"] = ()
     is_end: bool = False
-    """Whether it is an empty final page after which its reader got no other."""
+    """Whether this is an empty final page, after which its reader got no further page."""
     leads_to_final: bool = False
-    """Whether a final call continues its reading."""
+    """Whether this page is part of a reading that leads to a final call."""
 
     def sighting(self) -> Sighting:
-        """Return the page as an anomaly names it."""
+        """Return the page's line, reader and stream, for use in an anomaly."""
         return Sighting(Spot(self.line), self.reader, self.stream.name)
 
 
@@ -68,24 +69,25 @@ class Stream:
     promise: Promise
     roots: list[Page] = field(default_factory=list)
     final_readers: dict[Client, None] = field(default_factory=dict)
-    """Those who asked for a final page."""
+    """The readers that asked for a final page, as an ordered set."""
     disputes: dict[str, dict[int, Page]] = field(default_factory=dict)
-    """Cursors before which readings got different records, with a page for each digest."""
+    """The cursors that readings reached with different records, with a page for each digest."""
     commits: dict[str, int] = field(default_factory=dict)
-    """When each of the last two clients to commit a position began to do so."""
+    """The last two clients that committed a position, each with the line where it began."""
     _answered: dict[str, Page] = field(default_factory=dict)
-    """For each cursor the first page without a gap that answered it."""
+    """For each cursor, the first page without a gap that returned it."""
     _handed: dict[str | None, Page | None] = field(default_factory=dict)
-    """The page that another reader continues with a cursor; None if such pages differ."""
+    """For each cursor, the page that another reader continues from; None if it is ambiguous."""
     _own: defaultdict[Client, dict[str | None, Page]] = field(
         default_factory=lambda: defaultdict(dict)
     )
-    """The last page that answered a reader each cursor; under None, its last page of all.
+    """For each reader and cursor, the last page that returned that cursor to the reader.
 
-    A reader without a node is that client through any node.
+    The key None holds its last page of all. A reader without a node means that client through any
+    node.
     """
     _begun: dict[tuple[str, Record], Page] = field(default_factory=dict)
-    """Pages without a known cursor, by their reader and first record."""
+    """The pages without a known cursor, by their reader and first record."""
 
     def committed(self, client: str, line: int) -> None:
         """Note that a client begins to commit a position."""
@@ -93,7 +95,7 @@ class Stream:
         self.commits = dict([*others[-1:], (client, line)])
 
     def ask(self, line: int, asked: Consume) -> Page:
-        """Return the page of a call that begins, without its answer."""
+        """Return a new, still empty page for a consume call that begins."""
         reader, parent = asked.client, self._parent(asked)
         gaps: tuple[Gap, ...] = ()
         if asked.origin is None:
@@ -125,7 +127,7 @@ class Stream:
     def answer(
         self, line: int, page: Page, origin: str | None, got: Ended, records: tuple[Record, ...]
     ) -> None:
-        """Add a page that was answered to its reading."""
+        """Fill a page with its answer, and link it into its reading."""
         page.line, page.records, page.cursor = line, records, got.cursor
         if got.skipped == NEVER:
             page.gaps += (Gap.UNCOUNTED,)
@@ -148,7 +150,7 @@ class Stream:
             self._compare(page.cursor, page)
 
     def _go_back(self, page: Page) -> None:
-        """A page without a known cursor that begins like an earlier one had that one's cursor."""
+        """Give a page without a cursor the parent of an earlier page with the same first record."""
         first = page.records[0]
         if len(first.attempts) == 1:
             page.parent = self._begun.setdefault((page.reader.name, first), page).parent
@@ -183,68 +185,74 @@ class Stream:
 
 
 def lead_to_final(page: Page | None) -> None:
-    """Mark the pages that a final call continues."""
+    """Mark a page and its ancestors as leading to a final call."""
     while page is not None and not page.leads_to_final:
         page.leads_to_final, page = True, page.parent
 
 
 @dataclass(slots=True, eq=False)
 class Delivery:
-    """A copy in a reading."""
+    """The delivery of one copy of a record within a reading."""
 
     copy: Copy
     page: Page
     at: int
-    """How many copies the reading got before it."""
+    """The number of copies that the reading got before this one."""
     previous: "Delivery | None"
-    """The delivery of its key before it."""
+    """The previous delivery with the same key."""
     latest: Copy
-    """Of the copies of its key so far, the one that was sent last."""
+    """The copy that was sent last among those delivered so far with this key."""
     oldest: float
-    """Of those since the last gap, the earliest `Copy.ended`."""
+    """The earliest `Copy.ended` among the copies of this key since the last gap."""
 
 
 @dataclass(slots=True, eq=False)
 class Missing:
-    """A copy that a reading should have got by some page, and did not."""
+    """A record copy that a reading should have received by a certain page, but did not."""
 
     copy: Copy
     page: Page
     before: Copy | None = None
-    """The copy that came without it. None at a cursor or at the end."""
+    """The later copy whose delivery revealed the gap. None at a cursor or at the end."""
     witness: Page | None = None
-    """The page of another reading that shows its place, if the produce calls do not."""
+    """A page of another reading that shows the copy's position, if the produce calls do not."""
     excuse: Gap | None = None
     came: bool = False
-    """Whether the reading got it later."""
+    """Whether the reading received the copy later."""
 
 
 class Reading:
-    """What a reader has got up to a page. `walk` moves it through the trees of a stream."""
+    """The records that a reader has received up to a page.
+
+    `walk` moves this state through the trees of pages of a stream.
+    """
 
     def __init__(self) -> None:
         self.followed: dict[Copy, tuple[Delivery, ...]] = {}
-        """What any reading got of its key directly before each copy. `restore` keeps it."""
+        """For each copy, the deliveries of its key that directly preceded it in any reading.
+
+        `restore` does not undo this.
+        """
         self.got: dict[Copy, Delivery] = {}
         self.last: dict[Queue, Delivery] = {}
         self.missing: dict[Copy, Missing] = {}
         self.passed: dict[tuple[Copy, int] | Page | Delivery, Missing | None] = {}
-        """Each time that a cursor passed a copy, and what was searched of other readings."""
+        """Each skip of a copy by a cursor, and the parts of other readings already searched."""
         self.repeats: dict[Record, list[int]] = {}
-        """The numbers of the copies that it got of each record that was sent several times."""
+        """For each record that was sent several times, the numbers of the copies received."""
         self.gaps: dict[Gap, int] = {}
         """The line of the last gap of each kind."""
         self.skips: float = 0
-        """How many more missing records the reported skips excuse."""
+        """How many more missing records the reported skips can account for."""
         self.gapless: float = 0
-        """No gap follows the delivery with this `at`."""
+        """The index (`Delivery.at`) of the first delivery after the last gap."""
         self.oldest: float = NEVER
-        """The earliest `Copy.ended` since then, of any key."""
+        """The earliest `Copy.ended` among the deliveries of any key since the last gap."""
         self.complete = 0
-        """It got so many of the first copies that are due at the end of its stream."""
+        """The length of the prefix of the stream's due copies that the reading has received."""
 
     def walk(self, stream: Stream) -> Iterator[Page]:
-        """Yield each page, with the reading as it was after the page's parent."""
+        """Yield each page of a stream, with the reading set to its state just before it."""
         stack = [(page, self.state()) for page in reversed(stream.roots)]
         empty = self.state()
         while stack:
@@ -271,7 +279,7 @@ class Reading:
             self.gapless = len(self.got)
 
     def next_copy(self, record: Record, page: Page) -> Copy | None:
-        """Return the copy that a delivered record is at least, or None if there is none left."""
+        """Return the earliest copy that a delivered record can be, or None if no copy is left."""
         copies = record.copies
         if len(copies) > 1 and not page.stream.promise.is_repeating:
             numbers = self.repeats.get(record)
@@ -290,13 +298,13 @@ class Reading:
         return None if copy in self.got or copy.begun > page.line else copy
 
     def _is_excused(self, copy: Copy, page: Page) -> bool:
-        """Return whether a gap took a copy, and the next one may have been sent."""
+        """Return whether a gap explains a missing copy, and the next copy may have been sent."""
         missing = self.missing.get(copy)
         is_sent = copy.record.copies[copy.number + 1].begun < page.line
         return is_sent and missing is not None and missing.excuse is not None
 
     def add(self, copy: Copy, page: Page) -> Delivery:
-        """Append a copy."""
+        """Append a copy to the reading, and return its delivery."""
         queue, at = copy.record.queue, len(self.got)
         previous, latest, oldest = self.last.get(queue), copy, copy.ended
         if at >= self.gapless and oldest < self.oldest:
@@ -315,19 +323,19 @@ class Reading:
         return made
 
     def passes(self, copy: Copy) -> Iterator[Missing]:
-        """Yield each time that a cursor of the reading passed a copy."""
+        """Yield a `Missing` for each time that a cursor of the reading skipped this copy."""
         count = 0
         while found := self.passed.get((copy, count)):
             yield found
             count += 1
 
     def state(self) -> "State":
-        """Return what `restore` needs to come back here."""
+        """Return a checkpoint of the reading, for `restore`."""
         sizes = len(self.got), len(self.missing), len(self.passed)
         return sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete
 
     def restore(self, state: "State") -> None:
-        """Undo all that happened after a state."""
+        """Roll the reading back to a checkpoint from `state`."""
         sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete = state
         while len(self.got) > sizes[0]:
             copy, undone = self.got.popitem()
@@ -344,11 +352,14 @@ class Reading:
 
     @property
     def may_go_back(self) -> bool:
-        """Return whether a commit may lie before records that the reading never got."""
+        """Whether the reader may go back to a commit that precedes records it never received."""
         return Gap.RESUMED in self.gaps or Gap.OUTSIDE in self.gaps
 
     def excuse(self, copy: Copy, page: Page) -> Gap | None:
-        """Return the gap in which a missing copy can lie. A counted skip is used up by one."""
+        """Return the gap that can explain a missing copy, or None.
+
+        This uses up one counted skip.
+        """
         if not self.gaps or self._follows_the_gaps(copy):
             return None
         first = copy.record.copies[0]
@@ -375,7 +386,10 @@ class Reading:
         return copy.is_single and any(each and each.at >= self.gapless for each in earlier)
 
     def _may_have_expired(self, copy: Copy, page: Page) -> bool:
-        """Return False if the copy, or an older one of its stream, is shown to be there still."""
+        """Return whether a missing copy may have been removed by retention.
+
+        It cannot if the copy, or an older one of its stream, is shown to still exist.
+        """
         if copy.is_single and not page.is_final and copy.last_asked > page.line:
             return False
         return page.stream.promise.is_repeating or copy.record.copies[0].begun < self.oldest

@@ -1,7 +1,7 @@
-"""What was produced: each record with its attempts, and the times by which it was stored.
+"""Tracks the produced records, their attempts, and the times by which they were stored.
 
 Topic, key and value identify a record. A client that sends it again makes another attempt, and each
-attempt may store one copy. A time is the number of a line.
+attempt may store one copy. A time is a line number.
 """
 
 from bisect import bisect_left
@@ -11,7 +11,7 @@ from malachi_model.checker.judge.anomalies import NEVER, Client, Outcome, Send, 
 from malachi_model.checker.judge.history import Produce, Promise
 
 SENDS = 10
-"""An anomaly lists so many attempts of its record."""
+"""The most attempts of a record that an anomaly lists."""
 Name = tuple[str, str | None, str]
 
 
@@ -26,7 +26,7 @@ class Attempt:
     ended: int = 0
 
     def send(self) -> Send:
-        """Return the attempt as an anomaly names it."""
+        """Return the attempt as a `Send`, for use in an anomaly."""
         ended = Spot(self.ended) if self.ended else None
         return Send(self.client, Spot(self.begun), self.outcome, ended)
 
@@ -47,56 +47,56 @@ class Record:
     queue: Queue
     attempts: tuple[Attempt, ...] | list[Attempt] = ()
     copies: tuple["Copy", ...] = ()
-    """One for each attempt that was not refused, in the order in which they would be stored."""
+    """One copy for each attempt that was not refused, in the order they would be stored."""
 
     def subject(self) -> Subject:
-        """Return the record as an anomaly names it."""
+        """Return the record as a `Subject`, for use in an anomaly."""
         return Subject(*self.name, tuple(each.send() for each in self.attempts[:SENDS]))
 
 
 @dataclass(slots=True, eq=False)
 class Copy:
-    """The first, second, ... place that a record may have in its queue."""
+    """One possible occurrence of a record in the log: each attempt to send it may store a copy."""
 
     record: Record
     number: int
-    """From 0."""
+    """The index of this copy among the record's copies, from 0."""
     begun: int
-    """It was not stored before this time."""
+    """The earliest time at which the copy can have been stored."""
     is_single: bool
     """Whether only one attempt can have stored the record."""
     batch: Attempt | None = None
-    """The attempt of a single copy."""
+    """The attempt that stored the copy, if only one attempt can have done so."""
     index: int = 0
-    """Its place in that attempt."""
+    """The record's index in the batch of that attempt."""
     previous: "Copy | None" = None
-    """The stored copy of the same key before it in its attempt, if that attempt is known."""
+    """The preceding stored copy with the same key in the same batch, if the batch is known."""
     is_acknowledged: bool = False
     delivered: float = NEVER
-    """When it was delivered first."""
+    """The time of the copy's first delivery."""
     last_asked: int = 0
-    """When the last page that holds it was asked for."""
+    """The time of the last request whose page held the copy."""
     due: float = NEVER
-    """When it was acknowledged, or delivered outside the final readings, whichever came first."""
+    """The time of the copy's acknowledgement or first non-final delivery, whichever is earlier."""
     stored: float = NEVER
-    """When it was acknowledged or delivered, whichever came first."""
+    """The time of the copy's acknowledgement or first delivery, whichever is earlier."""
     is_in_final: bool = False
-    """Whether a final reading holds it."""
+    """Whether a final reading holds the copy."""
 
     @property
     def ended(self) -> float:
-        """Return the time after which no copy of the record was stored."""
+        """The time by which every copy of the record was stored; `NEVER` if it is unknown."""
         return self.stored if self.is_single else NEVER
 
     def precedes(self, other: "Copy") -> bool:
-        """Return whether the produce calls show that it is before every copy of another record."""
+        """Return whether produce calls prove this copy precedes all copies of another record."""
         if self.batch is not None and self.batch is other.batch:
             return self.index < other.index
         return self.ended < other.record.copies[0].begun
 
 
 class Ledger:
-    """All records, by name."""
+    """All records of a history, by topic, key and value."""
 
     def __init__(self, promise: Promise) -> None:
         self._promise = promise
@@ -105,7 +105,10 @@ class Ledger:
         self._attempts: list[Attempt] = []
 
     def record(self, topic: str, key: str | None, value: str) -> Record:
-        """Return the record of this name. One that nobody sent has no attempts."""
+        """Return the record with this topic, key and value, creating it if needed.
+
+        A record that nobody sent has no attempts.
+        """
         name = topic, key, value
         record = self.records.get(name)
         if record is None:
@@ -139,7 +142,7 @@ class Ledger:
             )
 
     def settle(self) -> None:
-        """Work out when each copy was stored, once all deliveries are known."""
+        """Compute the time by which each copy was stored, once all deliveries are known."""
         for record in self.records.values():
             self._acknowledge(record)
             for copy in record.copies:
@@ -155,7 +158,10 @@ class Ledger:
                 link_batch(attempt)
 
     def _acknowledge(self, record: Record) -> None:
-        """An acknowledged attempt adds a copy to those that were delivered before it began."""
+        """Mark the copies of a record that its acknowledged attempts prove to be stored.
+
+        Each such attempt adds one copy to those that were delivered before it began.
+        """
         copies = record.copies[:1] if self._promise.is_repeating else record.copies
         answers = sorted(
             (each.ended, each.begun) for each in record.attempts if each.outcome == "ok"

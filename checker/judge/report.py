@@ -18,7 +18,7 @@ from malachi_model.checker.judge.anomalies import (
 from malachi_model.checker.wording import counted
 
 SHOWN = 10
-"""The text lists so many anomalies of each kind, and so many readers."""
+"""The most anomalies of each kind, and the most readers, that the text report lists."""
 OUTCOMES: dict[Outcome, str] = {"ok": "acknowledged", "fail": "refused", "lost": "unknown"}
 RESULTS = {
     Exit.OK: "no anomaly",
@@ -30,7 +30,7 @@ RESULTS = {
 
 
 def lines(verdict: Verdict) -> Iterator[str]:
-    """Yield the report for people."""
+    """Yield the lines of the human-readable report on a history."""
     counts: Counter[Kind] = Counter()
     readers: defaultdict[Client, Counter[Kind]] = defaultdict(Counter)
     for each in verdict.anomalies:
@@ -56,13 +56,16 @@ def lines(verdict: Verdict) -> Iterator[str]:
 
 
 def reasons(verdict: Verdict) -> list[str]:
-    """Return what is undecided. Beside anomalies, the lack of evidence needs no line."""
+    """Return the reasons why the verdict is undecided.
+
+    If there are anomalies, a mere lack of evidence is not listed.
+    """
     is_told = verdict.unread or verdict.unfinished or not (verdict.anomalies or verdict.is_empty)
     return list(verdict.doubts()) if is_told else []
 
 
 def summary(verdict: Verdict) -> Iterator[str]:
-    """Yield how the calls ended, and how much was judged."""
+    """Yield summary lines: the outcomes of the calls, and how many records were judged."""
     for op in sorted(verdict.calls, key=lambda each: (each != "produce", each != "consume", each)):
         words = OUTCOMES if op in {"produce", "commit"} else OUTCOMES | {"ok": "answered"}
         ended = ", ".join(f"{verdict.calls[op][each]:,} {word}" for each, word in words.items())
@@ -86,12 +89,12 @@ def summary(verdict: Verdict) -> Iterator[str]:
 
 
 def listed(counts: Counter[Kind]) -> str:
-    """Return `2 lost, 1 phantom`."""
+    """Format the counts of anomalies, as in `2 lost, 1 phantom`."""
     return ", ".join(f"{count:,} {kind}" for kind, count in sorted(counts.items()))
 
 
 def content(verdict: Verdict) -> dict[str, object]:
-    """Return the report for programs."""
+    """Return the content of the JSON report on a history."""
     return {
         "result": RESULTS[verdict.exit()],
         "events": verdict.events,
@@ -121,7 +124,7 @@ def content(verdict: Verdict) -> dict[str, object]:
 
 
 def anomaly_content(anomaly: Anomaly) -> dict[str, object]:
-    """Return an anomaly, with the first sighting at the top and all of them in `seen`."""
+    """Return an anomaly as JSON, with the first sighting at the top and all of them in `seen`."""
     seen: Iterable[Sighting] = sorted(anomaly.sightings.values(), key=lambda each: each.spot)
     return {
         "kind": anomaly.kind,
@@ -134,7 +137,7 @@ def anomaly_content(anomaly: Anomaly) -> dict[str, object]:
 
 
 def record_content(record: Subject) -> dict[str, object]:
-    """Return a record with the attempts to produce it."""
+    """Return a record, with the attempts to produce it, as JSON."""
     return {
         "topic": brief(record.topic),
         "key": record.key and brief(record.key),
@@ -154,12 +157,12 @@ def record_content(record: Subject) -> dict[str, object]:
 
 
 def sighting_content(seen: Sighting) -> dict[str, object]:
-    """Return who saw an anomaly, and where."""
+    """Return the reader, stream and line of a sighting as JSON."""
     name, node = seen.reader
     said = {"reader": brief(name), "node": node and brief(node), "stream": brief(seen.stream)}
     return spot_content(seen.spot) | said
 
 
 def spot_content(spot: Spot) -> dict[str, object]:
-    """Return a line, with its file if there are several."""
+    """Return a line number as JSON, with its file if there are several files."""
     return {"line": spot.line, "file": spot.file or None}

@@ -1,4 +1,4 @@
-"""The files of a history: their lines, their text, and their JSON values."""
+"""Reads the files of a history as lines, as text, or as JSON values."""
 
 import json
 import re
@@ -22,15 +22,15 @@ from malachi_model.checker.inputs import (
 from malachi_model.checker.judge.logs.documents import one_a_line
 
 WHOLE_BYTES = 256 << 20
-"""The longest line that is read: a whole history may be on one."""
+"""The greatest length of a line, which is large because a whole history may be on one line."""
 HEAD = 1 << 16
-"""So many bytes are looked at to find out what a file is."""
+"""The number of bytes that are read to detect a file's format."""
 ARRAY = re.compile(rb"\s*\[\s*(\{|$)")
 SPACE = re.compile(r"\s*")
 
 
 class HistoryError(Exception):
-    """The file is no history; the text says where and why."""
+    """The file is not a valid history. The message says where and why."""
 
 
 class Cutoff(HistoryError):  # noqa: N818 # it is one of the errors above
@@ -39,7 +39,7 @@ class Cutoff(HistoryError):  # noqa: N818 # it is one of the errors above
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A file under the name that people know it by."""
+    """An input file, with the name that messages use for it."""
 
     path: Path
     name: str
@@ -92,7 +92,7 @@ class Source:
 
 
 def short(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
-    """Yield the same lines. Raises UnreadableError for one that is too long for one value."""
+    """Yield the lines unchanged. Raises UnreadableError for a line longer than `LINE_BYTES`."""
     for each in lines:
         if len(each[1]) > LINE_BYTES:
             raise UnreadableError(f"longer than {LINE_BYTES >> 20} MiB", each[0])
@@ -141,14 +141,17 @@ def entries(text: str) -> Iterator[tuple[int, Any]]:
 
 
 def after_space(text: str, at: int) -> int:
-    """Return the next place that is no white space."""
+    """Return the index of the next character, from `at` on, that is not whitespace."""
     found = SPACE.match(text, at)
     return found.end() if found else at
 
 
 @contextmanager
 def opened(paths: Sequence[Path]) -> Iterator[list[Source]]:
-    """Yield files that can be read several times; `-` is standard input. Raises HistoryError."""
+    """Open the paths as sources that can be read repeatedly.
+
+    Raises HistoryError. `-` is standard input.
+    """
     for at, path in enumerate(paths):
         if any(path.exists() and path.samefile(each) for each in paths[:at] if each.exists()):
             raise HistoryError(f"{path} is given twice: name each file once")

@@ -1,7 +1,7 @@
-"""Judges each reading by what was sent and by what the other readings got.
+"""Checks each reading of a history against what was sent and what other readings received.
 
-A first pass over all readings collects what they show of each record. A second pass judges them.
-So no reading is the standard for the others, and their order does not change the verdict.
+A first pass over all readings collects what they show of each record. A second pass judges them. So
+no reading is the standard for the others, and their order does not change the verdict.
 """
 
 from bisect import bisect_left
@@ -35,13 +35,13 @@ class Judge:
         self._reading = Reading()
         self._ends = Ends(self._reading, self._effort)
         self._next: dict[Copy | Queue, Delivery] = {}
-        """What the first reading without a gap got after a copy, or first of a key."""
+        """The delivery that followed each copy, or began each key, in the first gapless reading."""
         self._forks: list[tuple[Delivery, Delivery]] = []
-        """Where another such reading got another copy."""
+        """Pairs of deliveries at which two readings without gaps received different copies."""
         self._copies: defaultdict[Page, list[Copy]] = defaultdict(list)
         """The copies in each page of a stream with disputed cursors."""
         self._passed: list[Missing] = []
-        """Copies that one reading got before a cursor, and another did not."""
+        """The copies that one reading received before a cursor, and another did not."""
         self._blamed: set[Queue] = set()
         """The keys with an anomaly."""
         self._earlier: set[Record] = set()
@@ -75,7 +75,7 @@ class Judge:
         verdict.notes += self._advice
 
     def _collect(self, page: Page) -> None:
-        """Note what a page shows of its records: when they were stored, and after which."""
+        """Record what a page shows of its records: by when they were stored, and in which order."""
         reading, known = self._reading, self._ends.known[page.stream]
         is_ordered = not (self._promise.is_repeating and reading.may_go_back)
         for record in page.records:
@@ -101,7 +101,7 @@ class Judge:
                     self._forks.append((first, got))
 
     def _note_order(self, copy: Copy, previous: Delivery) -> None:
-        """Keep one witness for each copy that a reading got directly before another."""
+        """Record that a reading received `previous` directly before `copy`, once for each pair."""
         known = self._reading.followed.get(copy, ())
         self._effort.spend(len(known))
         for each in known:
@@ -142,7 +142,10 @@ class Judge:
         self._add("phantom", record, page, f"is delivered to {page.reader}, and {why}")
 
     def _twice_in(self, page: Page) -> None:
-        """Going back to a commit repeats records in a later page, and never within one."""
+        """Report a record that one page holds more often than it was sent.
+
+        Going back to a commit repeats records in a later page, but never within one page.
+        """
         for record, count in Counter(page.records).items():
             if count > 1 and 0 < bisect_left(record.copies, page.line, key=begun) < count:
                 self._duplicated(record, page, page)
@@ -159,7 +162,7 @@ class Judge:
         self._advise("a reader may be given again what it had", '"delivery": "at-least-once"')
 
     def _look_before(self, copy: Copy, page: Page) -> None:
-        """Check that a copy does not come late, and that all before it in its queue came."""
+        """Check that a copy is not late, and that no earlier copy of its key is missing."""
         reading = self._reading
         last = reading.last.get(copy.record.queue)
         if last is not None:
@@ -184,7 +187,7 @@ class Judge:
                 self._ends.miss(each)
 
     def _skipped_before(self, copy: Copy, page: Page) -> Iterator[Missing]:
-        """Yield what the reading lacks before a copy in its batch, or in another reading."""
+        """Yield the missing copies that precede `copy` in its batch or in another reading."""
         got, missing, searched = self._reading.got, self._reading.missing, self._reading.passed
         found = []
         other = copy.previous
@@ -206,7 +209,7 @@ class Judge:
             yield from reversed(found)
 
     def _check_order(self, copy: Copy, page: Page, last: Delivery) -> None:
-        """Report a copy that comes after one that it should precede."""
+        """Report a copy that is delivered after a copy that it should precede."""
         reading = self._reading
         missing = reading.missing.get(copy)
         if missing is not None:
@@ -237,7 +240,7 @@ class Judge:
         self._add("reordered", *about, *lines, about=other.record)
 
     def _compare_cursor(self, page: Page, others: dict[int, Page]) -> None:
-        """Note what other readings got before the cursor of a page, and this one did not."""
+        """Note the copies that other readings received before a page's cursor, but this did not."""
         reading = self._reading
         self._effort.spend(len(others))
         for digest, last in others.items():
@@ -286,7 +289,7 @@ class Judge:
             self._advise("records without a key go to any stream", '"without_key": "spread"')
 
     def _report_forks(self) -> None:
-        """Report readings that got different copies at one place, if their key has no anomaly."""
+        """Report readings that got different copies at one position, if the key has no anomaly."""
         for fork in self._forks:
             first, second = sorted(fork, key=lambda each: each.page.line)
             if first.copy.record.queue in self._blamed:
@@ -315,12 +318,12 @@ class Judge:
 
 
 def name_of(page: Page) -> str:
-    """Return the stream of a page as a message names it."""
+    """Return the name of a page's stream, for use in a message."""
     return f"stream {brief(page.stream.name)}"
 
 
 def ordinal(copy: Copy) -> str:
-    """Return `second` for the copy with the number 1."""
+    """Return a copy's ordinal for a message, such as `second` for the copy with number 1."""
     return {1: "second", 2: "third"}.get(copy.number, f"{copy.number + 1}th")
 
 

@@ -30,7 +30,7 @@ from malachi_model.checker.judge.streams import Judge
 from malachi_model.checker.search.report import collector_paused
 
 Group = tuple[str, str, str]
-"""A group, and a topic and stream that it reads."""
+"""A consumer group, with a topic and a stream that it reads."""
 
 
 @dataclass(slots=True)
@@ -38,19 +38,19 @@ class Commits:
     """All commits of one position by one group."""
 
     possible: int = 0
-    """Those that were not refused for certain."""
+    """The number of these commits that were not definitely refused."""
     acknowledged: int = 0
     last_acknowledged: float = NEVER
 
     @property
     def ended(self) -> float:
-        """Return the line by which all of them had happened."""
+        """The line by which all these commits had taken effect; `NEVER` if it is unknown."""
         return self.last_acknowledged if self.acknowledged == self.possible else NEVER
 
 
 @dataclass(slots=True)
 class Positions:
-    """What was committed, and through which node."""
+    """Tracks the commits of each group, and checks the positions that nodes report."""
 
     found: Anomalies
     commits: dict[tuple[Group, str], Commits] = field(default_factory=dict)
@@ -75,11 +75,11 @@ class Positions:
                 self.own[place] = max(began, self.own.get(place, 0))
 
     def own_before(self, asked: Committed) -> int:
-        """Return when the last commit through the node that is asked began; 0 without one."""
+        """Return the line where the group's last acknowledged commit at this node began, or 0."""
         return self.own.get((asked.client.node, group_of(asked)), 0)
 
     def answered(self, line: int, own: int, asked: Committed, cursor: str) -> None:
-        """Judge the position that a client is answered."""
+        """Check that a reported position was committed, and not since replaced at the same node."""
         commits = self.commits.get((group_of(asked), cursor))
         is_known = commits is not None and commits.possible > 0
         if commits is not None and is_known and commits.ended >= own:
@@ -95,12 +95,12 @@ class Positions:
 
 
 def group_of(asked: Commit | Committed) -> Group:
-    """Return whose position a call is about."""
+    """Return the group, topic and stream whose position a call is about."""
     return asked.group, asked.topic, asked.stream
 
 
 class History:
-    """A history that is taken event by event."""
+    """Collects the events of a native history one by one, and then judges them."""
 
     def __init__(self) -> None:
         self._verdict = Verdict()
@@ -110,10 +110,10 @@ class History:
         self._streams: dict[tuple[str, str], Stream] = {}
         self._positions = Positions(self._found)
         self._open: dict[int, tuple[Invoked, Attempt | Page | int]] = {}
-        """Each call that has not ended, with what was noted at its beginning."""
+        """The calls that have not ended, by id, each with the data noted when it began."""
 
     def take(self, line: int, event: Event) -> None:
-        """Take the next event."""
+        """Process the next event of the history."""
         if isinstance(event, Promise):
             self._promise, self._ledger = event, Ledger(event)
             return
@@ -157,7 +157,7 @@ class History:
             self._positions.answered(line, noted, asked, got.cursor)
 
     def end(self) -> Verdict:
-        """Judge what was taken."""
+        """Judge the events collected so far, and return the verdict."""
         verdict = self._verdict
         for asked, _ in self._open.values():
             verdict.calls[asked.op]["lost"] += 1

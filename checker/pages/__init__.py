@@ -1,1 +1,1 @@
-"""What people read: explanations, counterexamples, pictures and the site."""
+"""Output for human readers: explanations, counterexamples, pictures and the site."""

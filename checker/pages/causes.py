@@ -1,4 +1,4 @@
-"""The findings by cause, as text for a maintainer who has five minutes."""
+"""A short text overview of the findings, grouped by the hole in the protocol that they show."""
 
 from collections.abc import Iterator
 from textwrap import fill
@@ -19,7 +19,7 @@ WIDTH = 100
 
 
 def assumed() -> dict[str, Assumption]:
-    """By the name of a finding that needs a broken promise, that assumption."""
+    """Map the name of each finding that requires a violated assumption to that assumption."""
     known = {each.name: each for each in ASSUMPTIONS}
     return {finding: known[name] for finding, name in ASSUMED.items()}
 
@@ -61,7 +61,10 @@ def variants_of(hole: Cause) -> dict[str, str]:
 
 
 def overview(*, is_whole: bool) -> Iterator[str]:
-    """The foremost causes in full, the others in short or in full, and what is only assumed."""
+    """Yield the overview of holes: the main ones, the others, then the assumptions.
+
+    The others are described in full only if `is_whole` is set.
+    """
     yield fill(summary(), WIDTH)
     first_closed = next((each for each in HOLES if not status_of(each).is_reachable), None)
     for number, cause in enumerate(HOLES, 1):
@@ -84,7 +87,7 @@ def overview(*, is_whole: bool) -> Iterator[str]:
 
 
 def in_full(cause: Cause) -> Iterator[str]:
-    """What is told of a cause, with a line for each variant."""
+    """Yield the full description of a hole, with a line for each of its findings."""
     yield from (indented(f"{heading:<16}", text) for heading, text in facts_of_hole(cause).items())
     for place, (name, text) in enumerate(variants_of(cause).items()):
         yield indented(f"{'' if place else 'Variants':<16}{name:<5}", text)
@@ -102,7 +105,7 @@ def in_short(cause: Cause) -> Iterator[str]:
 
 
 def indented(heading: str, text: str) -> str:
-    """A paragraph beside its heading."""
+    """Return a wrapped paragraph with its heading in a column on the left."""
     first = f"   {heading}"
     return fill(
         text,

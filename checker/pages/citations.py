@@ -1,4 +1,4 @@
-"""Where clauses are cited: in the code that keeps them, in invariants, and in tests."""
+"""Finds the code, the invariants and the tests that cite each clause."""
 
 import ast
 import re
@@ -11,7 +11,7 @@ from pathlib import Path
 from malachi_model.checker.exits import CommandError
 
 ROOT = Path(__file__).resolve().parents[2]
-"""Where `spec`, `reference` and `checker` lie: a checkout, or the installed package."""
+"""The folder that holds `spec`, `reference` and `checker`: a checkout or the installed package."""
 ID = re.compile(r"\b(?:RNG|PLC|PRD|ROL|RFR|HEA|RDG)-\d+\b")
 KEEPS = re.compile(r"# Keeps ([^:\n]*)")
 CITED = re.compile(r"\[([A-Z]{3}-\d+(?:, [A-Z]{3}-\d+)*)\]")
@@ -24,14 +24,14 @@ APART = frozenset(
         *("goals.py", "judging.py", "moving.py", "progress.py", "scopes.py"),
     )
 )
-"""Modules of worlds that keep no clause, whatever they cite."""
+"""Modules of `checker/world` that never count as implementing a clause, even if they cite one."""
 OVERLAY = "An overlay: "
-"""How the docstring of a function begins that changes the protocol to close a finding."""
+"""The docstring prefix of a function that changes the protocol to fix a finding."""
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A function, a class or a module, and where it stands."""
+    """The source location of a function, a class or a module."""
 
     file: str
     line: int
@@ -40,32 +40,35 @@ class Place:
     """The first paragraph of its docstring."""
 
     def text(self) -> str:
-        """In words."""
+        """Return the location as `file:line: function`."""
         return f"{self.file}:{self.line}: {self.function}"
 
 
 Cited = Mapping[str, tuple[Place, ...]]
-"""For each id the places that cite it, in the order of their modules."""
+"""Maps each clause id to the source locations that cite it, ordered by module."""
 
 
 class NoCheckoutError(CommandError):
-    """The tests are not here: this is an installed package, and no checkout."""
+    """Raised when the tests are needed but this is an installed package, not a checkout."""
 
 
 def is_checkout(root: Path = ROOT) -> bool:
-    """Whether the tests lie beside the packages."""
+    """Return whether `root` is a source checkout, which also contains the tests."""
     return (root / "tests" / "test_house.py").is_file()
 
 
 def needs_checkout(what: str, root: Path = ROOT) -> None:
-    """Raise where there is no checkout, and say what needs one."""
+    """Raise NoCheckoutError, naming `what`, unless `root` is a source checkout."""
     if not is_checkout(root):
         raise NoCheckoutError(f"{what} needs a checkout: there are no tests in {root}")
 
 
 @cache
 def keeping(clause: str) -> tuple[Place, ...]:
-    """The functions of the reference that keep a clause; where it has none, those of the worlds."""
+    """Return the functions that implement a clause.
+
+    These are the functions of the reference or, if there are none, those of `checker/world`.
+    """
     cited = gathered(ROOT, _mentioning(clause, "reference", "checker/world")).get(clause, ())
     places = [place for place in cited if place.line > 1 and is_keeper(place)]
     own = tuple(place for place in places if place.file.startswith("reference/"))
@@ -73,19 +76,19 @@ def keeping(clause: str) -> tuple[Place, ...]:
 
 
 def laws_written() -> tuple[str, ...]:
-    """The names of all invariants of `spec.laws`."""
+    """Return the names of all invariants in `spec.laws`."""
     return tuple(_laws())
 
 
 @cache
 def place_of_law(name: str) -> Place | None:
-    """Where an invariant stands."""
+    """Return the source location of an invariant, or None if it is not in `spec.laws`."""
     cited = gathered(ROOT, _mentioning(f"def {name}(", "spec/laws")).values()
     return next((place for places in cited for place in places if place.function == name), None)
 
 
 def _mentioning(words: str, *folders: str) -> list[Path]:
-    """The modules whose text has some words: the others need not be parsed."""
+    """Return the modules whose source contains `words`, so that only these need parsing."""
     return [page for folder in folders for page, text in _texts(folder) if words in text]
 
 
@@ -102,47 +105,53 @@ def _laws() -> Mapping[str, Place]:
 
 @cache
 def by_code(root: Path = ROOT) -> Cited:
-    """The functions that keep each clause: the reference's first, then those of the worlds."""
+    """Map each clause to the functions that implement it, the reference's first.
+
+    The functions of `checker/world` follow.
+    """
     pages = (*pages_of(root, "reference"), *pages_of(root, "checker/world"))
     return only(is_keeper, gathered(root, pages))
 
 
 def by_laws(root: Path = ROOT) -> Cited:
-    """The invariants that judge each clause."""
+    """Map each clause to the invariants that check it."""
     return gathered(root, pages_of(root, "spec/laws"))
 
 
 def by_tests(root: Path = ROOT) -> Cited:
-    """The tests that show each clause."""
+    """Map each clause to the tests that cite it."""
     pages = pages_of(root, "tests")
     return only(lambda place: place.function.startswith("test_"), gathered(root, pages))
 
 
 def is_keeper(place: Place) -> bool:
-    """Whether a function can keep a clause: it neither judges, nor is wrong on purpose."""
+    """Return whether a function counts as implementing the clauses that it cites.
+
+    Code that only checks, or that departs from the protocol on purpose, does not count.
+    """
     folder, _, page = place.file.rpartition("/")
     is_right = not folder.endswith("/faults") and not place.said.startswith(OVERLAY)
     return is_right and page not in APART
 
 
 def only(wanted: Callable[[Place], bool], cited: Cited) -> Cited:
-    """Some of the places, and the ids that are left."""
+    """Filter the citations by a predicate, and drop the clause ids that have none left."""
     kept = {each: tuple(filter(wanted, places)) for each, places in cited.items()}
     return {each: places for each, places in kept.items() if places}
 
 
 def pages_of(root: Path, folder: str) -> tuple[Path, ...]:
-    """The modules of a folder, by name."""
+    """Return the Python files under a folder, sorted by path."""
     return tuple(sorted((root / folder).rglob("*.py")))
 
 
 def shown(page: Path, root: Path) -> str:
-    """The path of a module as people are shown it."""
+    """Return the path of a module relative to `root`, for display."""
     return page.relative_to(root).as_posix()
 
 
 def gathered(root: Path, pages: Iterable[Path]) -> Cited:
-    """The places of some modules, by the ids that they cite."""
+    """Map each clause id to the source locations in the given modules that cite it."""
     found: defaultdict[str, list[Place]] = defaultdict(list)
     for page in pages:
         for place, ids in citations(page, shown(page, root)):
@@ -153,7 +162,7 @@ def gathered(root: Path, pages: Iterable[Path]) -> Cited:
 
 @cache
 def citations(page: Path, file: str) -> tuple[tuple[Place, tuple[str, ...]], ...]:
-    """Each function, class and module that cites clauses, with their ids."""
+    """Return each function, class and module of a file that cites clauses, with the ids."""
     return tuple((place, ids) for place, ids in _citing(page.read_text("utf-8"), file) if ids)
 
 
@@ -176,13 +185,13 @@ def _ids(text: str) -> tuple[str, ...]:
 
 
 def first_words(doc: str) -> str:
-    """The first paragraph of a docstring, without the clauses that it cites."""
+    """Return the first paragraph of a docstring, without the clause ids that it cites."""
     said = " ".join(doc.split("\n\n", maxsplit=1)[0].split())
     return CITED.sub("", said, count=1).strip()
 
 
 def cited_anywhere(root: Path = ROOT) -> Mapping[str, str]:
-    """Every id that is cited in the project, with a file that does so."""
+    """Map every clause id that is cited in the project to one file that cites it."""
     found: dict[str, str] = {}
     for folder in FOLDERS:
         for page in sorted((root / folder).rglob("*")):

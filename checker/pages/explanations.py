@@ -1,4 +1,4 @@
-"""What there is to know of an invariant, a fault or a finding, gathered from where it stands."""
+"""Collects the facts that explain an invariant, a defect or a finding."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
@@ -27,46 +27,46 @@ from malachi_model.spec.clauses import Clause, clauses, sentence_of
 from malachi_model.spec.premises import in_words, premises
 
 FIRST = 5
-"""So many scopes are named, and the others are counted."""
+"""The number of scopes that are listed by name; the rest are only counted."""
 
 
 @dataclass(frozen=True, slots=True)
 class KnownLaw:
-    """A law that some world is judged by."""
+    """The name, clause and description of an invariant that can be explained."""
 
     name: str
     clause: str
     sentence: str
     at: Place | None = None
-    """Where it stands, where that is beside its worlds and not in `spec.laws`."""
+    """The source location, if the invariant is defined with its scopes and not in `spec.laws`."""
 
     @property
     def scopes(self) -> tuple[str, ...]:
-        """The worlds that it judges."""
+        """The names of the scopes in which this invariant is checked."""
         return tuple(scope for scope, judges in _judges().items() if self.name in judges)
 
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """One law, defect or finding."""
+    """The facts that explain one invariant, defect or finding."""
 
     kind: str
     """`law`, `defect` or `finding`."""
     name: str
     title: str
     words: str
-    """What it is, in a sentence."""
+    """A one-sentence description."""
     law: KnownLaw
     facts: tuple[tuple[str, str], ...] = ()
-    """What else is said of it, by a word each."""
+    """Further facts, as pairs of a short label and a text."""
     changed: tuple[Place, ...] = ()
-    """The functions that the change puts in place of others."""
+    """The defective functions that replace correct ones."""
     shown_by: Defect | Finding | None = None
-    """Whose counterexample tells the story; none where no named one breaks the law."""
+    """The defect or finding whose counterexample is shown; None if none breaks the invariant."""
 
     @property
     def clause(self) -> Clause | None:
-        """The clause that the law keeps."""
+        """The clause that the invariant checks."""
         return next((each for each in clauses() if each.id == self.law.clause), None)
 
     @property
@@ -78,17 +78,17 @@ class Explanation:
 
     @property
     def code(self) -> tuple[Place, ...]:
-        """The functions that keep the clause: the reference's, or else the callers'."""
+        """The functions that implement the clause: in the reference, or else in its callers."""
         return keeping(self.law.clause)
 
     @property
     def law_at(self) -> Place | None:
-        """Where the law stands."""
+        """The source location of the invariant."""
         return place_of_law(self.law.name) or self.law.at
 
 
 def explanation_of(name: str) -> Explanation | None:
-    """What there is to know of a name; none for one that nobody knows."""
+    """Return the explanation of the named invariant, defect or finding; None if unknown."""
     defect, finding = defect_named(name), finding_named(name)
     if defect is not None:
         return of_defect(defect)
@@ -100,7 +100,7 @@ def explanation_of(name: str) -> Explanation | None:
 
 
 def known_names() -> Iterator[str]:
-    """Every name that can be explained."""
+    """Yield every name that `explanation_of` accepts."""
     named: list[Defect | Finding] = [*DEFECTS, *FINDINGS]
     for each in named:
         yield each.name
@@ -110,7 +110,10 @@ def known_names() -> Iterator[str]:
 
 
 def laws_about(name: str) -> tuple[str, ...]:
-    """The laws that judge a clause, or the clauses that a property stands behind."""
+    """Return the invariants that check a clause, given its id.
+
+    Given the name of a property, return those of all clauses that name this property.
+    """
     wanted = name.upper()
     ids = {each.id for each in clauses() if wanted == each.id or wanted in each.properties}
     if not ids:
@@ -121,7 +124,7 @@ def laws_about(name: str) -> tuple[str, ...]:
 
 
 def of_defect(defect: Defect) -> Explanation:
-    """What there is to know of a defect."""
+    """Return the explanation of a defect."""
     return Explanation(
         kind="defect",
         name=defect.name,
@@ -134,7 +137,7 @@ def of_defect(defect: Defect) -> Explanation:
 
 
 def of_finding(finding: Finding) -> Explanation:
-    """What there is to know of a finding."""
+    """Return the explanation of a finding."""
     return Explanation(
         kind="finding",
         name=finding.name,
@@ -147,7 +150,7 @@ def of_finding(finding: Finding) -> Explanation:
 
 
 def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
-    """What is said of a finding, by a word each."""
+    """Yield the facts about a finding, as pairs of a label and a text."""
     yield "mode", finding.mode
     if (status := STATUSES.get(finding.name)) is not None:
         again = f". With its callers: malachi-model check {status.scope}" if status.scope else ""
@@ -167,7 +170,7 @@ def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
 
 
 def grounds_of(finding: Finding) -> Iterator[tuple[str, str]]:
-    """What permits each step of a finding."""
+    """Yield, for each step of a finding, the clauses and assumptions that permit the step."""
     for number, ground in enumerate(finding.grounds(), 1):
         said = [f"{each}: {sentence_of(each)}" for each in ground.clauses]
         said += [f"assumed: {each}" for each in ground.assumed]
@@ -175,7 +178,7 @@ def grounds_of(finding: Finding) -> Iterator[tuple[str, str]]:
 
 
 def closing_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
-    """What closes a finding, and at what price."""
+    """Yield labelled facts about a remedy: its rule, what it changes and what stays broken."""
     yield "closed by", remedy.rule
     for clause in remedy.amends:
         yield "which changes", f"{clause}: {sentence_of(clause)}"
@@ -186,12 +189,15 @@ def closing_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
 
 
 def titled(name: str, title: str) -> str:
-    """`D09 SEAL-KEEPS-MAX`; the title alone of a fault that has no number."""
+    """Return a heading such as `D09 SEAL-KEEPS-MAX`; only the title for an unnumbered defect."""
     return title if name.islower() else f"{name} {title}"
 
 
 def of_law(law: KnownLaw) -> Explanation:
-    """What there is to know of a law: the story is that of the shortest change that breaks it."""
+    """Return the explanation of an invariant.
+
+    Its example is the defect or finding that breaks the invariant in the fewest steps.
+    """
     defects = sorted((d for d in DEFECTS if d.caught_by == law.name), key=lambda d: d.steps)
     if law.name in HARMS and not defects:
         defects = list(witness_for(law.name))
@@ -213,7 +219,7 @@ def of_law(law: KnownLaw) -> Explanation:
 
 
 def of_proved_law(law: KnownLaw) -> Explanation:
-    """What there is to know of a law that judges no world."""
+    """Return the explanation of an invariant that is only proved, and checked in no scope."""
     facts = (("searched in", "no scope: only `malachi-model prove` checks it"),)
     return Explanation(
         kind="law",
@@ -226,13 +232,13 @@ def of_proved_law(law: KnownLaw) -> Explanation:
 
 
 def some_of(scopes: tuple[str, ...]) -> str:
-    """The first scopes of a list, and how many more there are."""
+    """Return the first few scope names as a string, with a count of the rest."""
     more = len(scopes) - FIRST
     return ", ".join(scopes) if more <= 1 else f"{', '.join(scopes[:FIRST])} and {more} more scopes"
 
 
 def speaking_facts(law: KnownLaw) -> Iterator[tuple[str, str]]:
-    """When a law speaks, and in which of its default worlds it never does."""
+    """Yield an invariant's precondition, and the default scopes in which that never holds."""
     premise = premises().get(law.name)
     if premise is not None:
         yield "it applies", f"where {premise.words}" if premise.words else "always"
@@ -245,7 +251,7 @@ def speaking_facts(law: KnownLaw) -> Iterator[tuple[str, str]]:
 
 
 def proof_of(law: str) -> tuple[str, str]:
-    """Whether a law is proved as well as searched, as a fact."""
+    """Return a labelled fact that says whether an invariant is proved or only searched."""
     from malachi_model.checker.prove.obligations import law_names  # noqa: PLC0415 - the solver is slow to import
 
     if law in law_names():
@@ -255,7 +261,10 @@ def proof_of(law: str) -> tuple[str, str]:
 
 @cache
 def laws() -> Mapping[str, KnownLaw]:
-    """Every law that judges a world, by name; those that only look true judge findings alone."""
+    """Return by name every invariant that a search checks.
+
+    This includes plausible but false invariants, which are checked only for a finding.
+    """
     judges = {name: law for each in _judges().values() for name, law in each.items()}
     found = {name: _known(law) for name, law in judges.items()}
     return found | {each.law: _law_of(each, each.law) for each in FINDINGS if each.law not in found}
@@ -263,7 +272,7 @@ def laws() -> Mapping[str, KnownLaw]:
 
 @cache
 def _judges() -> Mapping[str, Mapping[str, Law | StepLaw | ProgressGoal]]:
-    """What judges each scope, by name."""
+    """Map the name of each scope to its invariants and progress goals, by name."""
     return {scope.name: {law.name: law for law in judging(scope.build())} for scope in SCOPES}
 
 
@@ -277,13 +286,13 @@ def _known(law: Law | StepLaw | ProgressGoal) -> KnownLaw:
 
 
 def judge_of(law: Law | StepLaw | ProgressGoal) -> Callable[..., object]:
-    """What answers whether a law holds, or whether a goal is reached."""
+    """Return the predicate of an invariant or of a progress goal."""
     return law.reached if isinstance(law, ProgressGoal) else law.holds
 
 
 @cache
 def proved_alone() -> Mapping[str, KnownLaw]:
-    """The laws that judge no world, by name: those that the prover alone is asked about."""
+    """Return by name the invariants that only the prover checks, and no scope."""
     from malachi_model.checker.prove.obligations import clause_of_law, law_names  # noqa: PLC0415 - slow to import
 
     names = (name for name in laws_written() if name in law_names() and name not in laws())
@@ -291,7 +300,7 @@ def proved_alone() -> Mapping[str, KnownLaw]:
 
 
 def changes_of(defect: Defect) -> Iterator[Place]:
-    """The functions that a defect puts in place of others."""
+    """Yield the source location of each function that a defect substitutes."""
     for function in dict.fromkeys(defect.changes.values()):
         place = place_of(function) if callable(function) else None
         if place is not None:
@@ -299,7 +308,7 @@ def changes_of(defect: Defect) -> Iterator[Place]:
 
 
 def place_of(function: Callable[..., object]) -> Place | None:
-    """Where a function stands; none where it has no page."""
+    """Return the source location of a function, or None if it has no source file."""
     plain = unwrap(function.func if isinstance(function, partial) else function)
     file = getsourcefile(plain) if callable(plain) and hasattr(plain, "__code__") else None
     if file is None:

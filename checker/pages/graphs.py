@@ -33,7 +33,7 @@ FIRST = SegmentId(RangeId(TopicName("t"), Sequence(0)), Sequence(0))
 """The segment that the pictures are about."""
 UNLISTED = "not listed"
 MOST = 2_000
-"""So many states of a world are walked: enough to see the first segment sealed and left behind."""
+"""The most states explored per model: enough to see the first segment sealed and succeeded."""
 CALLS: Mapping[str, str] = {
     "append": "append",
     "append short": "append at a minority",
@@ -55,22 +55,22 @@ CALLS: Mapping[str, str] = {
     "remove copy": "the last copy is deleted",
     "settle": "record_fence",
 }
-"""What the rules that move something in these pictures are calls of."""
+"""The arrow label for each rule in these pictures: usually the call that the rule makes."""
 
 Projection = Callable[[Parts], str]
-"""What a picture shows of a state, in a few words."""
+"""A function that reduces a state to the short label of a node."""
 
 
 @dataclass(frozen=True, slots=True)
 class Life:
-    """What a projection shows of the states, and the calls that lead from one to the next."""
+    """A life-cycle graph: projected states as nodes, and the calls between them as edges."""
 
     start: str
     arrows: Mapping[tuple[str, str], tuple[str, ...]]
 
 
 def life(models: Iterator[Model], projection: Projection, most: int = MOST) -> Life:
-    """Walk the first states of some worlds, nearest first, and answer what the projection sees."""
+    """Explore the first states of the models breadth first, and return the projected graph."""
     arrows: dict[tuple[str, str], set[str]] = {}
     start = ""
     for model in models:
@@ -84,7 +84,7 @@ def life(models: Iterator[Model], projection: Projection, most: int = MOST) -> L
 
 
 def walked(model: Model, most: int) -> Iterator[tuple[str, Parts, Parts]]:
-    """The steps from the first states of a world: a rule, and the states before and after it."""
+    """Yield the transitions of a model's first states, as (rule name, before, after)."""
     initial = dict(model.initial)
     seen: set[Hashable] = {key(initial)}
     waiting = deque([initial])
@@ -98,7 +98,7 @@ def walked(model: Model, most: int) -> Iterator[tuple[str, Parts, Parts]]:
 
 
 def outcomes(model: Model, parts: Parts) -> list[tuple[str, dict[str, Hashable]]]:
-    """Every outcome of every step, with the name of its rule."""
+    """Return every successor of a state, each with the name of the rule that leads to it."""
     found = []
     for step in model.steps:
         for outcome in step.rule(*(parts[name] for name in step.reads)):
@@ -108,12 +108,12 @@ def outcomes(model: Model, parts: Parts) -> list[tuple[str, dict[str, Hashable]]
 
 
 def key(parts: Parts) -> Hashable:
-    """What tells one state from another."""
+    """Return a hashable key that identifies a state."""
     return tuple(parts[name] for name in sorted(parts))
 
 
 def listed(view: View) -> str:
-    """How a view lists the first segment."""
+    """Return the state of the first segment in a view, as a label."""
     for segment_id, segment in segments_of(metadata_of(view, FIRST.range_id.topic), FIRST.range_id):
         if segment_id == FIRST:
             return segment.state.name.lower()
@@ -121,19 +121,19 @@ def listed(view: View) -> str:
 
 
 def plane_of(parts: Parts) -> str:
-    """How the control plane lists the first segment."""
+    """Return the state of the first segment in the control plane, as a label."""
     return next(listed(value) for value in parts.values() if isinstance(value, View))
 
 
 def logs_of(parts: Parts) -> list[Log]:
-    """The logs of the first segment: the primary's alone where a world tells it from the others."""
+    """Return the logs of the first segment; only the primary's if the model distinguishes it."""
     held = [parts[name] for name in sorted(parts) if name == "s0" or name.endswith(".s0")]
     logs = [each.primary if isinstance(each, Copies) else each for each in held]
     return [each for each in logs if isinstance(each, Log)]
 
 
 def of_segment(parts: Parts) -> str:
-    """The first segment, as the control plane lists it, and whether its log has its latch."""
+    """Project a state to the first segment's listed state and whether its log is fenced."""
     state, logs = plane_of(parts), logs_of(parts)
     if not logs:
         return f"{state}\nno log"
@@ -143,14 +143,14 @@ def of_segment(parts: Parts) -> str:
 
 
 def front_of(parts: Parts) -> Frontend:
-    """The frontend that refreshes, or the first one where none does."""
+    """Return the frontend that refreshes its view, or the first frontend if none does."""
     readers = [name.removesuffix(".read") for name in sorted(parts) if name.endswith(".read")]
     names = [*readers, *sorted(parts)]
     return next(v for name in names if isinstance(v := parts.get(name), Frontend))
 
 
 def of_roll(parts: Parts) -> str:
-    """Whether a frontend owes the roll of the first segment, and awaits its fence."""
+    """Project a state to whether the first segment's roll is owed and its fence awaited."""
     front = front_of(parts)
     roll, fencing = front.rolling.get(FIRST.range_id), front.fencing.get(FIRST.range_id)
     owes = "owed" if roll is not None and roll.segment_id == FIRST else "not owed"
@@ -159,7 +159,7 @@ def of_roll(parts: Parts) -> str:
 
 
 def of_view(parts: Parts) -> str:
-    """The first segment, as a frontend that refreshes and the control plane list it."""
+    """Project a state to the first segment's state in a view and in the control plane."""
     front = front_of(parts)
     head = front.heads.get(FIRST.range_id)
     cached = "cached as head" if head is not None and head.id == FIRST else "not cached"
@@ -167,39 +167,39 @@ def of_view(parts: Parts) -> str:
 
 
 FONT = "Courier"
-"""What room is left for a text: as wide as the widest letters that a reader's own may have."""
+"""The font used for layout: wide enough that the text fits in whatever font the reader has."""
 LAYERS = ("spec", "reference", "checker")
 STATES = 9
-"""So many states of FenceCore are drawn, nearest first: more are no picture."""
+"""The number of FenceCore states that are drawn, in breadth-first order; more are unreadable."""
 BITS = 32
-"""The size of the keyspace that the lineage is drawn of."""
+"""The size in bits of the keyspace in the picture of splits and merges."""
 LIVES: tuple[tuple[str, str, Projection, tuple[str, ...]], ...] = (
     ("segment", "The life of a segment", of_segment, ("roll", "retention")),
     ("roll", "The life of a roll and its fence", of_roll, ("roll", "faults")),
     ("view", "A frontend's view and the control plane", of_view, ("roll",)),
 )
-"""What lives, its title, what is seen of it, and in which worlds."""
+"""The life-cycle pictures, each as (name, title, projection, scopes)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Drawing:
-    """A graph with its words."""
+    """A graph in DOT, with its name, title and description."""
 
     name: str
     title: str
     description: str
-    """What stands in place of the picture for those who do not see it."""
+    """The alternative text for readers who cannot see the picture."""
     dot: str
 
     @property
     def mark(self) -> str:
-        """What tells an SVG of this drawing from one of any other."""
+        """A hash of the drawing's content, by which its SVG is recognised."""
         text = f"{self.title}\n{self.description}\n{self.dot}"
         return sha256(text.encode()).hexdigest()[:16]
 
 
 def drawings() -> Iterator[Drawing]:
-    """All of them."""
+    """Yield every generated graph."""
     yield packages()
     yield lineage()
     yield states()
@@ -209,14 +209,14 @@ def drawings() -> Iterator[Drawing]:
 
 
 def world(name: str) -> Model:
-    """The world of a scope."""
+    """Build the model of the named scope."""
     scope = scope_named(name)
     assert scope is not None, f"pictures are taken in the world called {name}"
     return scope.build()
 
 
 def graph(name: str) -> pydot.Dot:
-    """An empty graph, in the manner of all of them."""
+    """Return an empty graph with the style that all drawings share."""
     made = pydot.Dot(name, graph_type="digraph", rankdir="TB", bgcolor="transparent")
     made.set_node_defaults(shape="box", fontname=FONT)
     made.set_edge_defaults(fontname=FONT, fontsize="11")
@@ -224,12 +224,12 @@ def graph(name: str) -> pydot.Dot:
 
 
 def quoted(text: str) -> str:
-    """A text as DOT has it; a new line stays one."""
+    """Quote a string for DOT, preserving its line breaks."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'
 
 
 def drawn(name: str, title: str, arrows: dict[tuple[str, str], str], start: str = "") -> Drawing:
-    """A drawing of arrows with labels; the description tells each of them."""
+    """Return a drawing of labelled arrows, with a description that lists each arrow."""
     made = graph(quoted(name))
     for node in dict.fromkeys(end for ends in sorted(arrows) for end in ends):
         made.add_node(pydot.Node(quoted(node), peripheries="2" if node == start else "1"))
@@ -241,15 +241,15 @@ def drawn(name: str, title: str, arrows: dict[tuple[str, str], str], start: str 
 
 
 def of_life(name: str, title: str, life: Life) -> Drawing:
-    """A life as a drawing."""
+    """Return the drawing of a life-cycle graph."""
     arrows = {ends: "\n".join(rules) for ends, rules in life.arrows.items()}
     return drawn(name, title, arrows, life.start)
 
 
 def packages(root: Path = ROOT) -> Drawing:
-    """Which package imports which: the arrows point down. What others bring along is left out.
+    """Return the drawing of imports between packages, without transitive imports.
 
-    The pages that stand beside the checker's packages are no package.
+    The arrows point down. The modules directly in `checker/` do not count as a package.
     """
     found: nx.DiGraph[str] = nx.DiGraph()
     for floor in LAYERS:
@@ -263,7 +263,7 @@ def packages(root: Path = ROOT) -> Drawing:
 
 
 def reduced(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
-    """The arrows that no way over others stands for; those of a circle all stay."""
+    """Yield the edges of a graph's transitive reduction, and all edges within cycles."""
     circles = nx.condensation(found)
     of, kept = circles.graph["mapping"], nx.transitive_reduction(circles)
     for source, target in found.edges:
@@ -272,7 +272,7 @@ def reduced(found: "nx.DiGraph[str]") -> Iterator[tuple[str, str]]:
 
 
 def imported(root: Path, page: Path) -> Iterator[str]:
-    """The packages of the project that a module imports."""
+    """Yield each package of the project that a module imports."""
     for node in ast.walk(ast.parse(page.read_text("utf-8"))):
         if isinstance(node, ast.ImportFrom) and node.module:
             words = tuple(node.module.removeprefix("malachi_model.").split("."))
@@ -281,13 +281,13 @@ def imported(root: Path, page: Path) -> Iterator[str]:
 
 
 def package(root: Path, words: tuple[str, ...]) -> str:
-    """The package that a module is in, at most two words long."""
+    """Return the dotted name of a module's package, cut to at most two components."""
     first = words[:2]
     return ".".join(first if root.joinpath(*first).is_dir() else first[:1])
 
 
 def lineage() -> Drawing:
-    """What a split and a merge make of the ranges of a topic, told by the control plane."""
+    """Return the drawing of a topic's ranges as the control plane splits and merges them."""
     topic = TopicName("t")
     metadata, arrows = Metadata(), {}
     first = RangeId(topic, Sequence(0))
@@ -303,20 +303,20 @@ def lineage() -> Drawing:
 
 
 def direct(each: Range, known: dict[RangeId, Range]) -> list[RangeId]:
-    """The parents of a range that are no ancestors of another of its parents."""
+    """Return the direct parents of a range: those that are not ancestors of another parent."""
     older = {one for parent in each.parents for one in known[parent].parents}
     return [parent for parent in each.parents if parent not in older]
 
 
 def described(range_id: RangeId, known: dict[RangeId, Range]) -> str:
-    """A range with its block of keys and its state."""
+    """Return the node label of a range: its name, its key interval and its state."""
     each = known[range_id]
     keys = f"keys {each.key_start:#x} to {each.key_end:#x}"
     return f"{range_id.topic}.{range_id.seq}\n{keys}\n{each.state.name.lower()}"
 
 
 def states() -> Drawing:
-    """The first states of the smallest world."""
+    """Return the drawing of the first states of the smallest FenceCore model."""
     found = reachable(fencecore(1, 1, 1), max_states=STATES)
     few = replace(found, name="states of fencecore-1-1-1")
     text = f"{len(few.nodes)} states and {len(few.edges)} steps, from the initial one on."
@@ -328,7 +328,7 @@ def states() -> Drawing:
 
 WHEEL = "graphviz-pure"
 PROGRAMS = (str(Path(sys.executable).parent / WHEEL), WHEEL, "dot")
-"""What lays graphs out: the wheel beside this Python or elsewhere, then Graphviz's program."""
+"""The layout programs to try: the wheel's next to this Python, the wheel's on PATH, then `dot`."""
 STYLE = """<style>
 svg { color: #1a1a1a; }
 @media (prefers-color-scheme: dark) { svg { color: #eee; background: #161616; } }
@@ -338,11 +338,11 @@ text { fill: currentColor; font-family: sans-serif; }
 
 
 class NoRendererError(CommandError):
-    """Nothing here lays graphs out: the message says what is missing."""
+    """Raised when no graph layout program is available; the message says what is missing."""
 
 
 def rendered(drawing: Drawing, programs: tuple[str, ...] = PROGRAMS) -> str:
-    """A drawing as SVG, with its words in it."""
+    """Render a drawing as SVG that includes its title and description."""
     for program in programs:
         try:
             found = run(  # noqa: S603 - a program of the list above
@@ -359,9 +359,10 @@ def rendered(drawing: Drawing, programs: tuple[str, ...] = PROGRAMS) -> str:
 
 
 def dressed(svg: str, drawing: Drawing) -> str:
-    """The SVG in the colours of its reader, as wide as there is room, with a text alternative.
+    """Make an SVG use the page's colours and width, and add its alternative text.
 
-    Its mark says what it was laid out from: programs differ in where they put things.
+    The SVG also gets the hash of the drawing, because layout programs produce different output for
+    the same graph.
     """
     svg = svg[svg.index("<svg") :]
     svg = re.sub(r'(stroke|fill)="black"', r'\1="currentColor"', svg)

@@ -1,8 +1,9 @@
-"""What a name of the specification leads to: a chapter, a clause, a function, a word of a reply.
+"""Looks up a name in the specification: a chapter, a clause, a function or a reply.
 
-Options and other words that are set apart in the clauses lead to these, and a noun to its meaning.
-Any other word leads to the clauses in whose titles and sentences it stands in any form: those that
-have it in the title come first. Several words are looked for together, also in the reasons.
+An option, or another word that clauses set apart, leads to those clauses. A glossary noun leads to
+its definition. Any other word leads to the clauses whose title or sentence contains it in any form,
+with title matches first. Several words are searched for together, and also in the reasons of
+clauses.
 """
 
 import re
@@ -17,7 +18,7 @@ from malachi_model.checker.wording import unknown
 from malachi_model.spec.clauses import CHAPTERS, Clause, clauses, page
 
 PAGES = ("index", *CHAPTERS, "properties")
-"""In reading order."""
+"""The pages of the specification, in reading order."""
 _PROPERTY = re.compile(r"^\| ([SP]\d+) \| (.+?) \|$", re.MULTILINE)
 
 _PLAIN = re.compile(r"[a-z-]{3,}")
@@ -26,36 +27,36 @@ _NOUN = re.compile(r"\*(\w+)\*")
 _ARITY = re.compile(r"/\d+$")
 _WORD = re.compile(r"`([a-z]\w{2,})`")
 SEVERAL = 2
-"""So many words are looked for together."""
+"""The minimum number of words that are treated as one combined search."""
 WEIGHTS = (4, 2, 1)
-"""Of a word in the title, in the sentence and in the reasons."""
+"""The weights of a match in a clause's title, in its sentence and in its reasons."""
 
 
 @cache
 def english() -> Any:  # noqa: ANN401 - it has no types
-    """The stemmer, which is slow to import."""
+    """Return the English stemmer, which is imported on first use because that is slow."""
     return import_module("snowballstemmer").stemmer("english")
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What a name stands for."""
+    """The result of looking up a name in the specification."""
 
     name: str
     kind: str
     """`page`, `clause`, `function`, `command`, `reply`, `property`, `noun`, `word` or `words`."""
     text: str
-    """The page, the sentence of the property, or what the word means; else empty."""
+    """The text of the page, the sentence of the property or the word's definition; else empty."""
     clauses: tuple[Clause, ...]
-    """Those that speak of it, in reading order."""
+    """The clauses that mention the name, in reading order."""
 
 
 class UnknownNameError(CommandError):
-    """Nothing in the specification has that name: the message says what comes near."""
+    """Raised for a name that is not in the specification; the message suggests similar names."""
 
 
 def find(name: str) -> Found:
-    """Answer what a name leads to. A name that nothing has raises `UnknownNameError`."""
+    """Look up a name in the specification. An unknown name raises `UnknownNameError`."""
     wanted = name.removesuffix(".md").strip(":`")
     if wanted.lower() in PAGES:
         return _page(wanted.lower())
@@ -80,9 +81,10 @@ def find(name: str) -> Found:
 
 
 def find_all(wanted: Sequence[str]) -> tuple[Found, ...]:
-    """Answer what some names lead to; where one of them is a mere word, plain ones are one search.
+    """Look up several names in the specification.
 
-    A name that nothing has raises `UnknownNameError`.
+    If one of them is only an ordinary word, all plain words are combined into one search. An
+    unknown name raises `UnknownNameError`.
     """
     parts = [part for each in wanted for part in each.split()]
     plain = [part.lower() for part in parts if _PLAIN.fullmatch(part.lower())]
@@ -93,7 +95,7 @@ def find_all(wanted: Sequence[str]) -> tuple[Found, ...]:
 
 
 def together(plain: Sequence[str]) -> Found:
-    """The clauses that have all of some words, or as many as any has, the nearest first."""
+    """Return the clauses that contain the most of the given words, best match first."""
     found = {word: dict(weighed(word, with_reasons=True)) for word in plain}
     for word, where in found.items():
         if not where:
@@ -109,7 +111,7 @@ def together(plain: Sequence[str]) -> Found:
 
 
 def _is_mere(word: str) -> bool:
-    """Whether a word is no name of its own."""
+    """Return whether a word is an ordinary word, and not the name of a function or the like."""
     try:
         return find(word).kind in {"noun", "word"}
     except UnknownNameError:
@@ -117,7 +119,7 @@ def _is_mere(word: str) -> bool:
 
 
 def names() -> tuple[str, ...]:
-    """Every name that leads somewhere, each once."""
+    """Return every name that can be looked up, without duplicates."""
     found = [*PAGES, *properties()]
     for clause in clauses():
         found += [clause.id, *clause.functions, *clause.commands, *clause.replies]
@@ -125,13 +127,13 @@ def names() -> tuple[str, ...]:
 
 
 def nouns() -> dict[str, str]:
-    """What the nouns of the first page mean."""
+    """Map each noun that the specification's first page defines to its definition."""
     told = (line.removeprefix("- ") for line in page("index").splitlines() if _NOUN.search(line))
     return {noun: line for line in told for noun in _NOUN.findall(line)}
 
 
 def words() -> dict[str, tuple[Clause, ...]]:
-    """The words that are set apart in clauses, in the order in which they come, with these."""
+    """Map each word that clauses set apart to those clauses, in order of appearance."""
     found: dict[str, dict[str, Clause]] = {}
     for clause in clauses():
         for word in _WORD.findall(f"{clause.sentence} {clause.why}"):
@@ -140,14 +142,14 @@ def words() -> dict[str, tuple[Clause, ...]]:
 
 
 def saying(word: str) -> tuple[Clause, ...]:
-    """The clauses in whose titles or sentences a plain word stands in any form, titles first."""
+    """Return the clauses whose title or sentence contains any form of a word, titles first."""
     weights = dict(weighed(word))
     said = (each for each in clauses() if each.id in weights)
     return tuple(sorted(said, key=lambda each: -weights[each.id]))
 
 
 def weighed(word: str, *, with_reasons: bool = False) -> Iterator[tuple[str, int]]:
-    """Each clause in which a plain word stands in any form, with how much it is about it."""
+    """Yield the id of each clause that contains any form of a word, with a relevance score."""
     stem = stem_of(word)
     for clause in clauses() if _PLAIN.fullmatch(word) else ():
         weights = [
@@ -161,25 +163,25 @@ def weighed(word: str, *, with_reasons: bool = False) -> Iterator[tuple[str, int
 
 @cache
 def stems_in(clause: Clause) -> tuple[frozenset[str], ...]:
-    """The stems of the words of a clause: of its title, its sentence and its reasons."""
+    """Return the word stems of a clause as three sets: title, sentence and reasons."""
     texts = (clause.title, clause.sentence, clause.why)
     return tuple(frozenset(map(stem_of, re.findall(r"[a-z-]+", text.lower()))) for text in texts)
 
 
 @cache
 def stem_of(word: str) -> str:
-    """What the forms of an English word share: `seal` for seals, sealed and sealing."""
+    """Return the stem of an English word: `seal` for seals, sealed and sealing."""
     stem: str = english().stemWord(word)
     return stem
 
 
 def properties() -> dict[str, str]:
-    """The properties by number: S and P."""
+    """Map the id of each property, S or P with a number, to its sentence."""
     return dict(_PROPERTY.findall(page("properties")))
 
 
 def spellings(name: str) -> Iterator[str]:
-    """The spellings under which a name may stand: the source's `awaiting_fence?/5` is an `is_`."""
+    """Yield the Python spellings of a name: `awaiting_fence?/5` may be `is_awaiting_fence`."""
     plain = _ARITY.sub("", name.lower()).removesuffix("()").removesuffix("?")
     yield plain
     if not plain.startswith("is_"):

@@ -1,4 +1,4 @@
-"""Faults, findings and assumptions: each searched, and compared with the outcome on record."""
+"""Searches defects, findings and assumptions, and compares each result with the recorded one."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -23,53 +23,53 @@ from malachi_model.checker.world.seeding import Defect
 
 
 class Titled(Protocol):
-    """What has a name and a title."""
+    """Any object that has a name and a title."""
 
     @property
     def name(self) -> str:
-        """`D09`, `F5`."""
+        """The short id, such as `D09` or `F5`."""
 
     @property
     def title(self) -> str:
-        """The same in words."""
+        """The descriptive title."""
 
 
 Named = TypeVar("Named", bound=Titled)
 FEW_STEPS = 5
-"""A counterexample of so many steps is mostly found among some hundred states."""
+"""A counterexample of at most this many steps is usually found within a few hundred states."""
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """What is searched, and the outcome on record."""
+    """A defect, finding or assumption to search, with the result that is recorded for it."""
 
     kind: str
     """`defect`, `finding` or `assumption`."""
     name: str
     title: str
     words: str
-    """What it is, in a sentence or some."""
+    """A description in one or a few sentences."""
     law: str | None
-    """The invariant that has to break; none where all hold without an assumption."""
+    """The invariant that must break; None if all invariants hold even without the assumption."""
     steps: int | None
-    """The length of the shortest run that breaks it."""
+    """The length of the shortest counterexample."""
     scope: str
     build: Callable[[], Model]
     more: tuple[str, ...] = ()
-    """What else is told of it, a line each."""
+    """Further lines of description."""
     states: int | None = None
-    """How many states there are, where no invariant breaks."""
+    """The number of reachable states, if no invariant breaks."""
     options: str = ""
-    """What follows its name in the command that shows this outcome."""
+    """The options that follow the name in the command that reproduces this result."""
 
     @property
     def job(self) -> Job:
-        """Its search."""
+        """The search job for this record."""
         return Job(self.build, f"in {self.scope}", 0 < (self.steps or 0) <= FEW_STEPS)
 
 
 def record_of(each: Defect | Finding | Assumption) -> Record:
-    """What is on record of a fault, a finding or an assumption."""
+    """Return the `Record` of a defect, a finding or an assumption."""
     match each:
         case Defect():
             words, kind, law = f"The change: {each.change}", "defect", each.caught_by
@@ -92,7 +92,7 @@ def record_of(each: Defect | Finding | Assumption) -> Record:
 
 @dataclass(frozen=True, slots=True)
 class Caught:
-    """What a search of one of them came to."""
+    """The result of searching one defect, finding or assumption."""
 
     record: Record
     trace: Trace | None
@@ -105,19 +105,19 @@ class Caught:
 
     @property
     def steps(self) -> int | None:
-        """The length of the shortest run to where it broke."""
+        """The length of the shortest counterexample, or None if there is none."""
         return None if self.trace is None else len(self.trace.moves)
 
     @property
     def result(self) -> str:
-        """The invariant that broke and how soon, or that none did."""
+        """A line that names the broken invariant and the number of steps, or says none broke."""
         if self.trace is not None:
             return f"{self.steps:>2} steps  {self.caught_by}"
         return "NOT CAUGHT" if self.record.law else f"no law falls in {self.states:,} states"
 
     @property
     def problem(self) -> str | None:
-        """What is not as it is on record."""
+        """How the result differs from the recorded one, or None if they agree."""
         record = self.record
         if record.law is None:
             is_kept = self.trace is None and self.states == record.states
@@ -133,7 +133,7 @@ class Caught:
         )
 
     def as_json(self) -> dict[str, object]:
-        """What every JSON report says of it."""
+        """Return the fields that all JSON reports have for this result."""
         record, trace = self.record, self.trace
         return {
             "name": record.name,
@@ -147,25 +147,25 @@ class Caught:
 
 @dataclass(frozen=True, slots=True)
 class Searched:
-    """What came of those that were searched, and which were not before an interrupt."""
+    """The results of several searches, and the names left unsearched after an interrupt."""
 
     caught: tuple[Caught, ...]
     unsearched: tuple[str, ...]
 
     @property
     def missed(self) -> list[str]:
-        """The names of those that no invariant caught."""
+        """The names of the records for which the search found no counterexample."""
         return [each.record.name for each in self.caught if each.trace is None]
 
     @property
     def exit(self) -> Exit:
-        """What it means for the exit code."""
+        """The exit code for these results."""
         if any(each.problem for each in self.caught):
             return Exit.BROKEN
         return Exit.UNFINISHED if self.unsearched else Exit.OK
 
     def rows(self) -> list[dict[str, object]]:
-        """Defects and findings in a JSON report."""
+        """Return the rows of a JSON report on defects or findings."""
         return [
             {"words": each.record.words, "caught_by": each.caught_by, **each.as_json()}
             for each in self.caught
@@ -173,7 +173,7 @@ class Searched:
 
 
 def search_recorded(records: Sequence[Record]) -> Searched:
-    """Search each of them, on all cores, until somebody interrupts."""
+    """Search all records on all cores, and return partial results if interrupted."""
     jobs = [record.job for record in records]
     is_quick = len(jobs) == 1 and jobs[0].is_small  # quicker than a look at the cache
     with REQUEST, Searches(is_cached=not is_quick) as searches:
@@ -182,7 +182,7 @@ def search_recorded(records: Sequence[Record]) -> Searched:
 
 
 def _searched(records: Mapping[int, Record], ends: Mapping[int, Report]) -> Searched:
-    """What came of some records, given the reports of those that were searched, by index."""
+    """Combine records with their search reports, both keyed by index, into one result."""
     caught = (
         Caught(each, ends[at].trace, ends[at].states) for at, each in records.items() if at in ends
     )
@@ -193,7 +193,7 @@ def _searched(records: Mapping[int, Record], ends: Mapping[int, Report]) -> Sear
 
 
 def scope_of(record: Record | Assumption) -> Scope:
-    """The scope in whose world it is searched."""
+    """Return the scope in which a record is searched."""
     scope = scope_named(record.scope)
     if scope is None:
         raise LookupError(f"{record.name} is searched in {record.scope}, which is no scope")
@@ -203,7 +203,10 @@ def scope_of(record: Record | Assumption) -> Scope:
 def named(
     kind: str, names: Sequence[str], known: Sequence[Named], find: Callable[[str], Named | None]
 ) -> tuple[Named, ...]:
-    """Those of the known ones that are named by name or title, each once; all for no names."""
+    """Return the items that `names` select by name or title, without duplicates.
+
+    If `names` is empty, return all known items.
+    """
     chosen: dict[str, Named] = {}
     for name in names:
         found = find(name)
@@ -215,7 +218,7 @@ def named(
 
 
 def write_text(caught: Sequence[Caught], *, is_told: bool) -> None:
-    """A row for each; where they are told, what it is and its counterexample too."""
+    """Print a row for each result; with `is_told`, also its description and counterexample."""
     width = max((len(each.record.title) for each in caught), default=0)
     for each in caught:
         record = each.record
@@ -237,7 +240,7 @@ def write_text(caught: Sequence[Caught], *, is_told: bool) -> None:
 
 
 def keep_all(caught: Sequence[Caught], folder: Path | None) -> None:
-    """Write what was caught into a folder, if one is named."""
+    """Write the counterexamples that were found to a folder, if one is given."""
     from malachi_model.checker.cases.kinds import World  # noqa: PLC0415 - slow to import
 
     for each in caught:
@@ -253,25 +256,25 @@ def keep_all(caught: Sequence[Caught], folder: Path | None) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Expected:
-    """What a whole check also searches: every fault and every finding."""
+    """The results for all defects and all findings, which a full check also searches."""
 
     defects: Searched
     findings: Searched
 
     @property
     def exits(self) -> tuple[Exit, Exit]:
-        """What they mean for the exit code."""
+        """The exit codes for the defects and for the findings."""
         return self.defects.exit, self.findings.exit
 
     def as_json(self) -> dict[str, object]:
-        """What they add to the report of a check."""
+        """Return the fields that defects and findings add to the JSON report of a check."""
         return {
             kind: [row | {"trace": None} for row in searched.rows()]
             for kind, searched in (("defects", self.defects), ("findings", self.findings))
         }
 
     def lines(self) -> Iterator[str]:
-        """A line for each kind, and one for whatever is not as it is on record."""
+        """Yield a summary line each for defects and findings, and a line per unexpected result."""
         for kind, searched, good, one, more in (
             ("defect", self.defects, "caught", "a survivor", "survivors"),
             ("finding", self.findings, "still there", "gone", "gone"),
@@ -288,12 +291,12 @@ class Expected:
 
 
 def expected_records() -> list[Record]:
-    """Every finding and every fault; findings take longer, so they come first."""
+    """Return the records of all findings and defects; the slower findings come first."""
     return [*map(record_of, FINDINGS), *map(record_of, DEFECTS)]
 
 
 def expected_of(records: Sequence[Record], ends: Mapping[int, Report]) -> Expected:
-    """What came of them, given the reports of those that were searched, by index."""
+    """Split the search reports, keyed by record index, into those of defects and findings."""
     defects, findings = (
         _searched({at: each for at, each in enumerate(records) if each.kind == kind}, ends)
         for kind in ("defect", "finding")

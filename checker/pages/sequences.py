@@ -1,4 +1,4 @@
-"""Who says what to whom in a trace, as a sequence diagram in Mermaid and in SVG."""
+"""Draws the messages of a trace as a sequence diagram, in Mermaid and in SVG."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,39 +19,42 @@ from malachi_model.spec.vocabulary import Dispatch, SegmentId
 CLIENT = "client"
 COORDINATOR = "coordinator"
 SOME_STORE = "store"
-"""Where a message was bound for that never came to a store."""
+"""The placeholder destination of a message that never reached a store."""
 SHOWN: Mapping[str, str] = {"control": "control plane", "logs": "stores"}
-"""How parts are called where they take part, if not by their names."""
+"""The participant names of the parts that are not shown under their own names."""
 
 LOSS = re.compile(r"\b(lose|lost|unheard|unanswered|no answer)\b")
-"""What the name of a rule or its label says where something is lost."""
+"""Matches the words in a rule's name or label that mean that a message is lost."""
 
 Kind = Literal["says", "answers", "loses", "does"]
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One thing that happens between participants, or at one of them."""
+    """One event of a sequence diagram: a message between participants, or a local action."""
 
     kind: Kind
     sender: str
     receiver: str
-    """The sender once more, where it happens at one participant."""
+    """The receiving participant; the same as the sender for a local action."""
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """A trace as what happens between participants."""
+    """A trace converted to the participants and events of a sequence diagram."""
 
     participants: tuple[str, ...]
-    """Only those that something happens to, in the order of their columns."""
+    """The participants that have at least one event, in column order."""
     events: tuple[tuple[Event, ...], ...]
-    """For each step what happens in it."""
+    """The events of each step."""
 
 
 def scene_of(model: Model, trace: Trace, roles: Mapping[str, str] | None = None) -> Scene:
-    """What happens in a trace. Roles are given to parts whose values do not tell them."""
+    """Convert a trace to the participants and events of a sequence diagram.
+
+    `roles` gives the role of any part whose values do not reveal it.
+    """
     actors = Participants(model, trace, roles or {})
     states = [trace.initial, *(move.parts for move in trace.moves)]
     events = [
@@ -64,7 +67,7 @@ def scene_of(model: Model, trace: Trace, roles: Mapping[str, str] | None = None)
 
 
 class Participants:
-    """Knows who takes part, and where each message is."""
+    """Tracks the participants of a trace and the location of each message."""
 
     def __init__(self, model: Model, trace: Trace, roles: Mapping[str, str]) -> None:
         self.model, self.trace = model, trace
@@ -82,16 +85,16 @@ class Participants:
             if role == "" and name.startswith((f"{front}.", f"{front}/"))
         }
         self.at: dict[str, str] = {}
-        """Where a message was brought, until its answer came back."""
+        """The participant that each message was delivered to, until its reply has returned."""
 
     def columns(self) -> list[str]:
-        """Everybody who can take part."""
+        """Return the names of all possible participants, in column order."""
         order = ("frontend", "plane", COORDINATOR, "store")
         parts = [name for role in order for name, own in self.roles.items() if own == role]
         return [shown(name) for name in parts]
 
     def events(self, number: int, before: Parts, after: Parts) -> Iterator[Event]:
-        """What happens in one step."""
+        """Yield the diagram events of the step with this number."""
         move = self.trace.moves[number - 1]
         step, text = self.steps[move.step], f"{number}. {move.label}"
         moved = [name for name in step.writes if before[name] != after[name]]
@@ -110,7 +113,10 @@ class Participants:
             yield from self.told(message, after)
 
     def scripted(self, task: Task, text: str, moved: list[str]) -> Event:
-        """A step of a script reads all parts, so its task says who acts."""
+        """Return the diagram event for a step of a script.
+
+        Such a step reads all parts, so the actor is taken from its task.
+        """
         if task.words and task.front not in task.words:
             return Event("does", self.model.name, self.model.name, text)
         for name in reversed(moved):
@@ -127,7 +133,7 @@ class Participants:
         before: Parts,
         after: Parts,
     ) -> Iterator[Event]:
-        """What the step itself does."""
+        """Yield the events of the step itself, without the client's request and reply."""
         actor, target = self.actor(step, message, moved), self.target(step, moved)
         is_lost = self.is_lost(step, text, moved, before, after)
         if actor is None:
@@ -154,7 +160,11 @@ class Participants:
             yield Event("does", actor, actor, text)
 
     def actor(self, step: Step, message: str | None, moved: list[str]) -> str | None:
-        """Who takes a step: whose message it moves, else the coordinator or frontend in it."""
+        """Return the participant that takes a step, or None.
+
+        This is the owner of the message that it moves, or else the coordinator or frontend
+        involved.
+        """
         if message is not None:
             return self.owners[message]
         if any(self.roles[name] == COORDINATOR for name in moved):
@@ -163,7 +173,7 @@ class Participants:
         return roles.get("frontend") or roles.get(COORDINATOR)
 
     def target(self, step: Step, moved: list[str]) -> str | None:
-        """Whom a step reaches: what it changes, or what alone it asks."""
+        """Return the store or control plane that a step changes, or else only queries."""
         for role in ("store", "plane"):
             changed = [name for name in moved if self.roles[name] == role]
             if changed:
@@ -175,23 +185,26 @@ class Participants:
         return stores[0] if len(stores) == 1 and not self.is_of_a_frontend(step) else None
 
     def is_of_a_frontend(self, step: Step) -> bool:
-        """Whether a frontend takes part in a step itself, and not only its message."""
+        """Return whether a step reads a frontend's own state, and not only its message."""
         return any(self.roles[name] == "frontend" for name in step.reads)
 
     def at_rest(self, step: Step, moved: list[str], text: str) -> Iterator[Event]:
-        """What happens where nobody acts: at what it changes, or in the world as a whole."""
+        """Yield the event of a step that has no actor.
+
+        It is drawn at the part that the step changes, or else at the model as a whole.
+        """
         there = [name for name in (*moved, *step.reads) if self.roles[name] in {"plane", "store"}]
         there = there or [store for name in moved for store in self.stores_at(name)]
         ends = (shown(there[0]), shown(there[-1])) if there else (self.model.name,) * 2
         yield Event("does", *ends, text)
 
     def stores_at(self, broker: str) -> list[str]:
-        """The stores of a broker: their names begin with its."""
+        """Return the stores of a broker: the parts whose names begin with the broker's name."""
         stores = [name for name, role in self.roles.items() if role == "store"]
         return [name for name in stores if name.startswith(f"{broker}.")]
 
     def unheard(self, actor: str, target: str, text: str, *, is_applied: bool) -> Iterator[Event]:
-        """A command that is lost, or applied and its answer lost."""
+        """Yield the events of a command that is lost, or that is applied but loses its reply."""
         if not is_applied:
             yield Event("loses", actor, shown(target), text)
             return
@@ -199,14 +212,14 @@ class Participants:
         yield Event("loses", shown(target), actor, "the answer is lost")
 
     def asked_for(self, message: str, before: Parts, after: Parts) -> Iterator[Event]:
-        """A client asks for a batch when it is first sent."""
+        """Yield the client's produce request if this step sends a batch for the first time."""
         if before[message] is None and any(
             isinstance(each, Dispatch) for each in inside(after[message])
         ):
             yield Event("says", CLIENT, self.owners[message], f"produce {message}")
 
     def told(self, message: str, after: Parts) -> Iterator[Event]:
-        """A client is told what became of its batch."""
+        """Yield the reply to the client if its batch is now acknowledged or has failed."""
         word = {"Acknowledged": "acknowledged", "Failed": "failed"}.get(
             type(after[message]).__name__
         )
@@ -215,14 +228,14 @@ class Participants:
             yield Event("answers", self.owners[message], CLIENT, f"{message} {word}")
 
     def is_lost(self, step: Step, text: str, moved: list[str], before: Parts, after: Parts) -> bool:
-        """Whether a step takes something that is lost out of a budget of faults."""
+        """Return whether a step loses a message and spends from a fault budget to do so."""
         is_spent = any(
             self.roles[name] == "budget" and str(after[name]) < str(before[name]) for name in moved
         )
         return is_spent and LOSS.search(f"{step.rule_name}: {text}") is not None
 
     def bound_for(self, message: str, before: Parts) -> str | None:
-        """The store that a message is on its way to."""
+        """Return the store that a message is addressed to, or None."""
         for each in inside(before[message]):
             if isinstance(each, SegmentId):
                 named = (name for name, role in self.roles.items() if role == "store")
@@ -231,7 +244,10 @@ class Participants:
 
 
 def role_of(name: str, values: list[object]) -> str:
-    """What a part is in a scene: `frontend`, `plane`, `store`, `coordinator`, `budget`, or none."""
+    """Return the role of a part in a sequence diagram.
+
+    It is `frontend`, `plane`, `store`, `coordinator`, `budget`, or the empty string.
+    """
     if any(isinstance(each, Frontend) for each in values):
         return "frontend"
     if any(isinstance(each, View) for each in values):
@@ -245,7 +261,7 @@ def role_of(name: str, values: list[object]) -> str:
 
 
 def inside(value: object) -> Iterator[object]:
-    """What a value consists of, itself first."""
+    """Yield a value and then, recursively, the values that it contains."""
     yield value
     if isinstance(value, Frontend | View | SegmentId):
         return
@@ -255,7 +271,7 @@ def inside(value: object) -> Iterator[object]:
 
 
 def shown(name: str) -> str:
-    """What a part is called where it takes part."""
+    """Return the participant name under which a part is shown."""
     return SHOWN.get(name, name)
 
 
@@ -264,7 +280,7 @@ END = re.compile(r"\bend\b", re.IGNORECASE)
 
 
 def sequence_diagram(scene: Scene, notes: Sequence[str]) -> str:
-    """The diagram: a column for each participant, and at last the notes over all of them."""
+    """Return a Mermaid sequence diagram of a scene, with the notes across its bottom."""
     return "\n".join(_lines(scene, notes)) + "\n"
 
 
@@ -290,16 +306,19 @@ def _line(event: Event, ids: dict[str, str]) -> str:
 
 
 def safe(text: str) -> str:
-    """A text in which no character and no word has a meaning of its own."""
+    """Escape the characters and keywords in a string that Mermaid would interpret."""
     plain = text.replace("#", "#35;").replace(";", "#59;").replace("#35#59;", "#35;")
     return END.sub(lambda word: f'"{word[0]}"', " ".join(plain.split()))
 
 
 COLUMN, MARGIN, LINE, TOP = 170, 90, 15, 46
 LEAST = 544
-"""Narrower than this a picture is moved about: made smaller, it could not be read."""
+"""The minimum width of a picture.
+
+In less space it scrolls, because shrinking makes it unreadable.
+"""
 LETTERS = 27
-"""So many letters of a message stand in a line between two columns."""
+"""The number of characters per line in the label of an arrow between two columns."""
 STYLE = """
 svg { color: #1a1a1a; background: #fff; }
 @media (prefers-color-scheme: dark) { svg { color: #eee; background: #161616; } }
@@ -315,7 +334,7 @@ line, rect, path { stroke: currentColor; fill: none; }
 
 
 def sequence_svg(scene: Scene, title: str, notes: Sequence[str]) -> str:
-    """The picture of a scene. Its description tells each step in words."""
+    """Return an SVG sequence diagram of a scene, with a text description of each step."""
     places = {name: MARGIN + COLUMN * at for at, name in enumerate(scene.participants)}
     body: list[str] = []
     y = TOP + 24
@@ -344,14 +363,14 @@ def sequence_svg(scene: Scene, title: str, notes: Sequence[str]) -> str:
 
 
 def said(event: Event) -> str:
-    """An event in words."""
+    """Describe a diagram event in one sentence."""
     to = "" if event.sender == event.receiver else f" to {event.receiver}"
     lost = " (lost)" if event.kind == "loses" else ""
     return f"{event.sender}{to}: {event.text}{lost}."
 
 
 def heading(name: str, x: int, bottom: int) -> str:
-    """The head of a column, and its line."""
+    """Return the SVG for a participant's heading and lifeline."""
     return (
         f'<text x="{x}" y="{TOP - 18}" text-anchor="middle" font-weight="bold">{escape(name)}'
         f'</text><line class="life" x1="{x}" y1="{TOP - 8}" x2="{x}" y2="{bottom - 30}"/>'
@@ -359,7 +378,7 @@ def heading(name: str, x: int, bottom: int) -> str:
 
 
 def row(event: Event, places: dict[str, int], y: int) -> tuple[list[str], int]:
-    """An event, and where the next one begins."""
+    """Return the SVG elements for an event, and the y coordinate of the next event."""
     start, end = places[event.sender], places[event.receiver]
     is_here = start == end
     letters = LETTERS * max(1, abs(end - start) // COLUMN)
@@ -382,13 +401,13 @@ def row(event: Event, places: dict[str, int], y: int) -> tuple[list[str], int]:
 
 
 def text_lines(lines: Sequence[str], x: int, y: int) -> Iterator[str]:
-    """Lines below one another."""
+    """Yield an SVG text element for each line, one below the other."""
     for at, line in enumerate(lines):
         yield f'<text x="{x}" y="{y + at * LINE}" text-anchor="middle">{escape(line)}</text>'
 
 
 def ending(notes: Sequence[str], places: dict[str, int], y: int) -> tuple[list[str], int]:
-    """What the law says, over all the columns."""
+    """Return the SVG box of notes that spans all columns, and the y coordinate below it."""
     width = max(COLUMN * max(0, len(places) - 1) + MARGIN, 2 * MARGIN)
     left = MARGIN // 2
     lines = [line for note in notes for line in wrap(note, max(24, width // 7))]

@@ -1,4 +1,4 @@
-"""How bad it is when a clause is broken."""
+"""Ranks clauses by the harm that a violation can do."""
 
 from collections.abc import Mapping
 from enum import IntEnum
@@ -19,7 +19,7 @@ class Harm(IntEnum):
 
     @property
     def sentence(self) -> str:
-        """What can happen, for people."""
+        """A description of the harm, for display."""
         return SENTENCES[self]
 
 
@@ -41,12 +41,15 @@ PROPERTIES: Mapping[Harm, tuple[str, ...]] = MappingProxyType(
         Harm.STANDSTILL: ("P1", "P2", "P3", "P4", "P5", "P6", "P7", "P8", "P9", "P10", "S28"),
     }
 )
-"""The properties of `spec/properties.md` whose loss does that harm; the others do none alone."""
+"""For each harm, the properties of `spec/properties.md` whose violation causes it.
+
+Violating another property alone does no harm.
+"""
 
 
 @cache
 def harm_of(clause_id: str) -> Harm:
-    """The worst harm among the properties that follow from a clause."""
+    """Return the worst harm among the properties that depend on a clause."""
     try:
         named = clause_of(clause_id).properties
     except KeyError:

@@ -34,7 +34,7 @@ from malachi_model.spec.clauses import clauses, page
 
 @dataclass(frozen=True, slots=True)
 class TableRow:
-    """A row with a heading that may lead somewhere."""
+    """A row of a table on the site, whose title may be a link."""
 
     title: str
     cells: tuple[tuple[str, ...], ...]
@@ -43,7 +43,7 @@ class TableRow:
 
 
 def traces(table: Sequence[Row]) -> Iterator[TableRow]:
-    """The code, tests, invariants and faults of each clause."""
+    """Yield a table row for each clause, with its code, tests, invariants and defects."""
     for row in table:
         title, *columns = cells(row)
         link = f"{row.clause.chapter}.html#{row.clause.id}"
@@ -51,7 +51,10 @@ def traces(table: Sequence[Row]) -> Iterator[TableRow]:
 
 
 def scopes() -> Iterator[TableRow]:
-    """The worlds with their sizes. A size is pinned only where a whole search found every law."""
+    """Yield a table row for each scope, with its size and verdict.
+
+    A size is recorded only if a complete search found that every invariant holds.
+    """
     for scope in SCOPES:
         size = scope.size
         numbers = ("-",) * 3 if size is None else (size.states, size.transitions, size.depth)
@@ -64,14 +67,14 @@ def scopes() -> Iterator[TableRow]:
 
 
 def deviations() -> Iterator[TableRow]:
-    """What is known of the recorded broker."""
+    """Yield a table row for each known deviation of the recorded broker."""
     text = files("malachi_model.checker.cases").joinpath("deviations.json").read_text("utf-8")
     for each in json.loads(text)["deviations"]:
         yield TableRow(each["name"], ((each["clause"],), (each["reason"],), (each["call"],)))
 
 
 def listed_names() -> Iterator[TableRow]:
-    """Every name, with the clauses that speak of it."""
+    """Yield a table row for each name in the specification, with the clauses that mention it."""
     for name in names():
         found = find(name)
         if found.kind == "page":
@@ -85,11 +88,14 @@ def listed_names() -> Iterator[TableRow]:
 
 
 FEW = 3
-"""So many scenarios are named in a cell."""
+"""The most scenarios that a table cell lists by name."""
 
 
 def streams(files: Sequence[Path]) -> dict[str, events.Stream]:
-    """The runs by implementation; a name that comes again is told apart by its file."""
+    """Read conformance runs from event files, keyed by the name of the implementation.
+
+    A repeated name gets its file name appended.
+    """
     found: dict[str, events.Stream] = {}
     for file in files:
         stream = events.read(file)
@@ -99,7 +105,7 @@ def streams(files: Sequence[Path]) -> dict[str, events.Stream]:
 
 
 def table(runs: Sequence[events.Stream]) -> Iterator[TableRow]:
-    """A row for each clause that some scenario is about, with a cell for each run."""
+    """Yield a table row for each clause that a scenario tests, with a cell for each run."""
     about: dict[str, set[str]] = {}
     for scenario in shipped():
         for name in scenario.clauses:
@@ -112,7 +118,10 @@ def table(runs: Sequence[events.Stream]) -> Iterator[TableRow]:
 
 
 def _cell(run: events.Stream, clause: str, scenarios: set[str]) -> Iterator[str]:
-    """What a run says of a clause: what fails names it, and what passes is about it."""
+    """Yield the lines of the table cell for one clause in one conformance run.
+
+    Failures count if they name the clause, and passes if their scenario tests it.
+    """
     failed = [each for each in run.results.values() if each.get("clause") == clause]
     passed = [
         each
@@ -134,7 +143,10 @@ WORD = re.compile(r"[a-z-]+")
 
 
 def script(titles: dict[str, str], manual: dict[str, str]) -> str:
-    """The index, as a script: `titles` are those of counterexamples, `manual` those of pages."""
+    """Return the site's search index as JavaScript.
+
+    `titles` holds the titles of the counterexamples, and `manual` those of the manual's pages.
+    """
     content = {
         "NAMES": list(_names(titles, manual)),
         "CLAUSES": [
@@ -151,14 +163,14 @@ def script(titles: dict[str, str], manual: dict[str, str]) -> str:
 
 
 def _stems() -> Iterator[tuple[str, str]]:
-    """The words of the clauses whose stem is not how they begin; others need no entry."""
+    """Yield each word of the clauses with its stem, for the search index."""
     for clause in clauses():
         for word in WORD.findall(f"{clause.title} {clause.sentence} {clause.why}".lower()):
             yield word, stem_of(word)
 
 
 def _names(titles: dict[str, str], manual: dict[str, str]) -> Iterator[tuple[str, str, str]]:
-    """What can be named: a name, words, and where it leads."""
+    """Yield each entry of the search index as (name, description, URL)."""
     for name in names():
         found = find(name)
         if found.kind == "page":
@@ -190,34 +202,34 @@ EVIDENCE = (
 )
 TITLE = re.compile(r"#{1,3} ")
 FENCE = "```"
-"""Between two of these stands code, whose comments are no headings."""
+"""The Markdown code fence. A `#` line between two fences is a comment, not a heading."""
 HEADING = re.compile(r"### ([A-Z]{3}-\d+) .*\n")
 PART = re.compile(r"## (.*)\n")
 SECTION = re.compile(r"### (.*)\n")
 BREAKS = re.compile(r"(?<=\w_)(?=\w)|(?<=[/,:=])(?=[^\W\d])")
-"""Where long names may go on in the next line."""
+"""Matches the positions at which a long name may wrap to the next line."""
 LINK = re.compile(r"(?<!!)\[([^\]]+)\]\((?!\w+:)([^)#\s]*)(#[^)\s]+)?\)")
 """A link in Markdown to another file of the project, or to a place on the same page."""
 PICTURE = re.compile(r"\]\((?:\.\./)?diagrams/([\w-]+\.svg)\)")
 """A generated picture on a page of the manual."""
 ROW_OF_MANUAL = re.compile(r"^\| \[([^\]]+)\]\(docs/([\w-]+)\.md\)", re.MULTILINE)
-"""How the README lists a page of the manual."""
+"""Matches a row of the README's table that links to a page of the manual."""
 TAKEN = {
     "index": "life-of-segment",
     "ranges": "lineage",
     "rolling": "life-of-roll",
     "refreshing": "life-of-view",
 }
-"""The picture that a chapter begins with."""
+"""The picture at the top of each chapter."""
 EMPTY = Markup()
 STATIC = ("style.css", "script.js")
 RENAMED = {"index": "protocol", "README": "index", "CONTRIBUTING": "contributing"}
-"""What a page in Markdown is called on the site, where it has another name."""
+"""The site's name for each Markdown page that is renamed there."""
 
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """A stretch of a page; of a clause its sentence, its reason, and what it is tied to."""
+    """A section of a page as HTML; for a clause, also its reason and its cross-references."""
 
     html: Markup
     row: Row | None = None
@@ -229,7 +241,7 @@ class Piece:
 
     @property
     def anchor(self) -> str:
-        """Where a heading is linked to."""
+        """The URL anchor of the heading."""
         return re.sub(r"[^\w\- ]", "", (self.part or self.section).lower()).replace(" ", "-")
 
     @property
@@ -242,7 +254,7 @@ class Piece:
 
     @property
     def names(self) -> Iterator[tuple[str, tuple[str, ...]]]:
-        """What a clause speaks of, by kind."""
+        """The names that the clause refers to, grouped by kind, such as functions."""
         if self.row is not None:
             clause = self.row.clause
             for kind in ("functions", "commands", "replies", "properties"):
@@ -285,26 +297,26 @@ class Site:
         )
 
     def write(self, frame: str, name: str, title: str, **content: object) -> None:
-        """Write one page."""
+        """Render a template and write it as one page of the site."""
         made = self.frames.get_template(frame).render(
             title=title, here=name, menu=self.menu, **content
         )
         (self.folder / f"{name}.html").write_text(made, "utf-8")
 
     def html(self, text: str) -> Markup:
-        """Markdown as HTML, in which each id leads to its clause."""
+        """Render Markdown as HTML, with each clause id linked to its clause."""
         made = self.markdown.render(LINK.sub(self.target, PICTURE.sub(self.taken, text)))
         return links(Markup(made))  # noqa: S704 - the library escapes what it renders
 
     def taken(self, found: re.Match[str]) -> str:
-        """A picture of `diagrams` where the site has it."""
+        """Copy a picture from `diagrams` to the site, and return the rewritten link target."""
         folder = self.folder / "pictures"
         folder.mkdir(exist_ok=True)
         copyfile(ROOT / "diagrams" / found[1], folder / found[1])
         return f"](pictures/{found[1]})"
 
     def target(self, found: re.Match[str]) -> str:
-        """A link as the site has it; the words alone where it leads to no page of the site."""
+        """Rewrite a Markdown link for the site; keep only its text if the site lacks the page."""
         words, file, anchor = found[1], found[2], found[3] or ""
         name = Path(file).stem
         name = RENAMED.get(name, name)
@@ -315,7 +327,7 @@ class Site:
         return f"[{words}]({name}.html{anchor})" if is_page else words
 
     def write_manual(self) -> None:
-        """The start, and the pages of the manual."""
+        """Write the home page and the pages of the manual."""
         files = {name: ROOT / "docs" / f"{name}.md" for name in self.manual}
         files |= {"index": ROOT / "README.md", "contributing": ROOT / "CONTRIBUTING.md"}
         for name, file in files.items():
@@ -324,7 +336,7 @@ class Site:
             self.write("chapter.html", name, title, pieces=content, told={}, picture=None)
 
     def pieces(self, text: str, table: dict[str, Row]) -> Iterator[Piece]:
-        """The stretches of a page."""
+        """Yield the sections of a Markdown page, each rendered as a `Piece`."""
         for section in sections(text):
             heading, part = HEADING.match(section), PART.match(section)
             if heading is not None and heading[1] in table:
@@ -338,7 +350,7 @@ class Site:
 
 
 def sections(text: str) -> Iterator[str]:
-    """A page in Markdown, cut before each heading."""
+    """Split a Markdown page before each heading, and yield the sections."""
     section, is_code = "", False
     for line in text.splitlines(keepends=True):
         is_code ^= line.startswith(FENCE)
@@ -350,23 +362,23 @@ def sections(text: str) -> Iterator[str]:
 
 
 def manual() -> dict[str, str]:
-    """The titles of the manual's pages by their names, in the order of the README."""
+    """Map the name of each page of the manual to its title, in the order of the README."""
     readme = (ROOT / "README.md").read_text("utf-8")
     return {name: title for title, name in ROW_OF_MANUAL.findall(readme)}
 
 
 def broken(text: str) -> Markup:
-    """A text whose long names may be broken where their words end."""
+    """Escape a string as HTML, and allow line breaks between the words of long names."""
     return Markup(BREAKS.sub("<wbr>", str(escape(text))))  # noqa: S704 - what is not markup is escaped
 
 
 def links(text: str) -> Markup:
-    """A text in which each id leads to its clause."""
+    """Escape a string as HTML, and link each clause id to its clause."""
     return Markup(ID.sub(link, str(escape(text))))  # noqa: S704 - what is not markup is escaped
 
 
 def link(found: re.Match[str]) -> str:
-    """A link to a clause; an id that stands in an example only leads nowhere."""
+    """Return the HTML link for a matched clause id, or the bare id if no such clause exists."""
     chapter = chapters().get(found[0])
     if chapter is None:
         return found[0]
@@ -375,7 +387,7 @@ def link(found: re.Match[str]) -> str:
 
 @cache
 def chapters() -> dict[str, str]:
-    """Where each clause stands."""
+    """Map each clause id to the name of its chapter."""
     return {clause.id: clause.chapter for clause in clauses()}
 
 
@@ -386,9 +398,9 @@ def build(
     results: Sequence[Path] = (),
     pyodide: Mapping[str, bytes] | None = None,
 ) -> int:
-    """Write the whole site, and answer how many pages it has.
+    """Write the whole site to a folder and return the number of pages.
 
-    Without the files of Pyodide, the explorer's page only says how to run it on one's own machine.
+    Without the files of Pyodide, the explorer's page only says how to run the explorer locally.
     """
     folder.mkdir(parents=True, exist_ok=True)
 
@@ -433,18 +445,18 @@ def build(
 
 
 def taken() -> Iterator[Picture]:
-    """The graphs."""
+    """Yield each generated graph as a `Picture` with rendered SVG."""
     for each in drawings():
         svg = Markup(rendered(each))  # noqa: S704 - made here, from escaped words
         yield Picture(each.name, each.title, svg, each.description)
 
 
 def quiet(_words: str) -> None:
-    """Tell nobody how far it is."""
+    """Ignore a progress message."""
 
 
 def write_story(site: Site, story: Story) -> None:
-    """The page of a counterexample."""
+    """Write the page of one counterexample."""
     svg = Markup(story.svg)  # noqa: S704 - made here, from escaped words
     title = f"{story.record.name} {story.record.title}"
     clause = story.found.clause
@@ -452,7 +464,7 @@ def write_story(site: Site, story: Story) -> None:
 
 
 def write_findings(site: Site, titles: dict[str, str]) -> None:
-    """The findings by cause, each with a link to its counterexample where that has a page."""
+    """Write the page of findings, grouped by hole, with links to their counterexamples."""
     site.write(
         "findings.html",
         "findings",
@@ -468,7 +480,7 @@ def write_findings(site: Site, titles: dict[str, str]) -> None:
 
 
 def write_tables(site: Site, all_rows: Sequence[Row], titles: dict[str, str]) -> None:
-    """The pages that list things."""
+    """Write the site's pages that consist of a table."""
 
     def write(
         name: str, title: str, words: str, head: Sequence[str], body: Iterator[TableRow]

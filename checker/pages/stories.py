@@ -1,4 +1,4 @@
-"""The shortest run that breaks an invariant: told in text, in Markdown and in tables, and drawn."""
+"""Presents the shortest counterexample of an invariant as text, Markdown, tables and a diagram."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -25,11 +25,11 @@ FOREVER = "And for ever:"
 DIAGRAM = "The same run as a sequence diagram, for Mermaid:"
 
 WIDTH = 110
-"""Where the lines of facts end, in characters."""
+"""The line width for the facts of an explanation, in characters."""
 
 
 class Row(NamedTuple):
-    """A place that a step changed."""
+    """A field of the state that a step changed, with its old and new value."""
 
     place: str
     before: str
@@ -38,27 +38,27 @@ class Row(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """A counterexample, told in two ways."""
+    """A counterexample prepared for display, as a list of steps and as a diagram."""
 
     words: str = ""
-    """Whose it is, and where."""
+    """A caption that names the defect or finding and its scope."""
     steps: tuple[tuple[str, tuple[Row, ...]], ...] = ()
     loop: int | None = None
-    """How many steps lead to where the others go round for ever."""
+    """The number of steps before the cycle, if the counterexample ends in an endless loop."""
     remark: str = ""
-    """How it goes on, where the law alone does not say it."""
+    """A remark on how the run continues, if the invariant alone does not explain it."""
     diagram: str = ""
     again: str = ""
     trace: Mapping[str, object] | None = None
 
 
 def heading(found: Explanation) -> str:
-    """What is explained."""
+    """Return the heading of an explanation: its name and its title."""
     return f"{found.name} {found.title}".strip()
 
 
 def facts(found: Explanation) -> Iterator[tuple[str, str]]:
-    """All but the story: by a word each, in the order in which it is read."""
+    """Yield the facts of an explanation as (label, text) pairs, in reading order."""
     law, clause = found.law, found.clause
     where = "" if found.law_at is None else f"{found.law_at.file}:{found.law_at.line}"
     if found.kind == "law":
@@ -83,7 +83,7 @@ def facts(found: Explanation) -> Iterator[tuple[str, str]]:
 
 
 def plain(found: Explanation, told: Told) -> Iterator[str]:
-    """Lines with columns made of blanks."""
+    """Yield an explanation as lines of plain text, with columns aligned by spaces."""
     said = list(facts(found))
     yield heading(found)
     width = max(len(what) for what, _ in said)
@@ -111,12 +111,12 @@ def plain(found: Explanation, told: Told) -> Iterator[str]:
 
 
 def wrapped(text: str, width: int) -> list[str]:
-    """A text in lines that break between words alone."""
+    """Wrap a string to `width` columns, breaking only at whitespace."""
     return wrap(text, width, break_long_words=False, break_on_hyphens=False) or [""]
 
 
 def columns(rows: tuple[Row, ...]) -> Iterator[str]:
-    """A table of what a step changed."""
+    """Yield the aligned lines of a table of the fields that a step changed."""
     if not rows:
         yield "     nothing changes"
         return
@@ -126,7 +126,7 @@ def columns(rows: tuple[Row, ...]) -> Iterator[str]:
 
 
 def markdown(found: Explanation, told: Told) -> str:
-    """A page."""
+    """Return an explanation and its counterexample as a Markdown page."""
     return "\n".join(_page(found, told)) + "\n"
 
 
@@ -168,13 +168,13 @@ def _page(found: Explanation, told: Told) -> Iterator[str]:
 
 
 def cell(text: str) -> str:
-    """A text in which no character means a table, a tag or emphasis."""
+    """Escape a string for a Markdown table cell."""
     plain_text = text.replace("\\", "\\\\").replace("|", "\\|").replace("<", "&lt;")
     return plain_text.replace("*", "\\*").replace("_", "\\_")
 
 
 def told_of(found: Explanation, record: Record, trace: Trace) -> Told:
-    """The story and the diagram of a counterexample."""
+    """Prepare a counterexample for display: its steps and its sequence diagram."""
     scope, law = scope_of(record), trace.law
     scene = scene_of(record.build(), trace, scope.roles)
     notes = [f"breaks {law.name} [{law.clause}]"]
@@ -195,7 +195,7 @@ def told_of(found: Explanation, record: Record, trace: Trace) -> Told:
 
 
 def as_json(found: Explanation, told: Told) -> dict[str, object]:
-    """An explanation as one object."""
+    """Return an explanation and its counterexample as one JSON object."""
     clause, law_at = found.clause, found.law_at
     return {
         "kind": found.kind,
@@ -223,7 +223,7 @@ def as_json(found: Explanation, told: Told) -> dict[str, object]:
 
 
 def rows(trace: Trace) -> Iterator[tuple[str, tuple[Row, ...]]]:
-    """For each step its phrase, and a row for each place that it changed."""
+    """Yield the label of each step of a trace, with a row for each field that it changed."""
     states = [trace.initial, *(move.parts for move in trace.moves)]
     for move, (before, after) in zip(trace.moves, pairwise(states), strict=True):
         changed = (each for name in before for each in differences(before[name], after[name], name))
@@ -238,7 +238,7 @@ if TYPE_CHECKING:
 
 
 def drawn(found: Explanation, told: Told) -> Iterator["RenderableType"]:
-    """The pieces of an explanation for a terminal, with tables."""
+    """Yield an explanation as Rich renderables, with tables, for a terminal."""
     # Only here: a pipe needs none of it, and it is slow to import.
     from rich.padding import Padding  # noqa: PLC0415
     from rich.table import Table  # noqa: PLC0415
@@ -274,26 +274,29 @@ def drawn(found: Explanation, told: Told) -> Iterator["RenderableType"]:
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A place of a state."""
+    """One row of a state table: a field and its value."""
 
     place: str
     now: str
     before: str | None = None
-    """What stood there before the step; none where the step left it alone."""
+    """The value before the step; None if the step did not change it."""
 
 
 @dataclass(frozen=True, slots=True)
 class StateTables:
-    """All the states of a trace."""
+    """All states of a trace, as tables of fields and values."""
 
     states: tuple[tuple[Line, ...], ...]
-    """The initial one first. In each of them the places that some step changes, in one order."""
+    """One table per state, the initial one first.
+
+    All have the same rows: the fields that some step changes.
+    """
     still: tuple[Line, ...]
-    """The places that no step changes."""
+    """The fields that no step changes."""
 
 
 def state_tables(trace: Trace) -> StateTables:
-    """The states of a trace as tables, for one whose states are as its scope shows them."""
+    """Return the states of a trace as tables. The trace must come from `shown_by`."""
     states = [texts(parts) for parts in (trace.initial, *(move.parts for move in trace.moves))]
     # In some worlds a place is there only for a while.
     places = list(dict.fromkeys(place for state in states for place in state))
@@ -305,12 +308,12 @@ def state_tables(trace: Trace) -> StateTables:
 
 
 def texts(parts: Parts) -> dict[str, str]:
-    """A state in words, place by place."""
+    """Return each field of a state as a string."""
     return {name: shown(value) for name, value in parts.items()}
 
 
 def lines(places: list[str], before: dict[str, str], after: dict[str, str]) -> Iterator[Line]:
-    """The places of a state, with what a step has put in the place of what."""
+    """Yield a table row for each field, with its new value and its old one if it changed."""
     for place in places:
         old, new = before.get(place, ""), after.get(place, "")
         yield Line(place, new, None if old == new else old)
@@ -318,7 +321,7 @@ def lines(places: list[str], before: dict[str, str], after: dict[str, str]) -> I
 
 @dataclass(frozen=True, slots=True)
 class Story:
-    """One of them."""
+    """An explanation with its counterexample, ready for a page of the site."""
 
     found: Explanation
     told: Told
@@ -328,17 +331,17 @@ class Story:
 
     @property
     def record(self) -> Record:
-        """What was searched."""
+        """The record of the defect or finding that was searched."""
         return record_behind(self.found)
 
 
 def everything() -> tuple[Explanation, ...]:
-    """All that has a story."""
+    """Return the explanations of all defects and all findings."""
     return (*map(of_defect, DEFECTS), *map(of_finding, FINDINGS))
 
 
 def stories(chosen: Sequence[Explanation], workers: int = 2) -> Iterator[Story]:
-    """Search each of them, on two cores, and tell what was found, in the order in which it came."""
+    """Search for the counterexamples in parallel, and yield each `Story` when it is ready."""
     for index, made in side_by_side(_searched, chosen, workers):
         yield Story(chosen[index], *made)
 
@@ -351,7 +354,7 @@ def _searched(found: Explanation) -> tuple[Told, str, StateTables, Trace]:
 
 
 def story_of(found: Explanation, trace: Trace) -> Story:
-    """The story of a trace that is known."""
+    """Return the `Story` for an explanation whose counterexample is already known."""
     record = record_behind(found)
     notes = [f"Breaks {trace.law.name} [{trace.law.clause}]: {trace.law.sentence}"]
     notes += [] if trace.loop is None else [f"From step {trace.loop + 1} on it goes round."]
@@ -364,6 +367,6 @@ def story_of(found: Explanation, trace: Trace) -> Story:
 
 
 def record_behind(found: Explanation) -> Record:
-    """What is searched for a story."""
+    """Return the record to search for the counterexample of an explanation."""
     assert found.shown_by is not None, f"{found.name} shows itself"
     return record_of(found.shown_by)

@@ -1,4 +1,4 @@
-"""A counterexample as text, as JSON, and as files: a case, states, and calls for a broker."""
+"""Outputs a counterexample as text, as JSON, or as files: a case, states and calls for a broker."""
 
 import re
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def story(trace: Trace, command: str | None = None) -> str:
-    """Answer a trace as text that ends with the law, its clause and the way to see it again."""
+    """Format a trace as text that ends with the invariant, its clause and a rerun command."""
     return "\n".join(_lines(trace, command))
 
 
@@ -44,20 +44,20 @@ def _lines(trace: Trace, command: str | None) -> Iterator[str]:
 
 
 def shown_by(scope: Scope, trace: Trace) -> Trace:
-    """A trace whose states are as the scope shows them."""
+    """Return a trace with each state converted to the scope's display form."""
     moves = tuple(replace(move, parts=scope.show(move.parts)) for move in trace.moves)
     return replace(trace, initial=scope.show(trace.initial), moves=moves)
 
 
 def told(scope: Scope, trace: Trace, command: str) -> str:
-    """A counterexample as a story, with the words of the clause that its law keeps."""
+    """Format a counterexample as text, with the clause of its invariant and a rerun command."""
     clause = next((each for each in clauses() if each.id == trace.law.clause), None)
     said = "" if clause is None else f"\n{clause.id}: {clause.sentence}"
     return f"{story(shown_by(scope, trace))}{said}\nSee it again: {command}"
 
 
 def trace_json(trace: Trace) -> dict[str, object]:
-    """A counterexample: its steps with what each changed, and the law that it breaks."""
+    """Return a counterexample as JSON: its steps, their changes and the broken invariant."""
     before = trace.initial
     steps: list[dict[str, object]] = []
     for move in trace.moves:
@@ -79,10 +79,10 @@ UNSAFE = re.compile(r"[^A-Za-z0-9.+-]+")
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A counterexample, and where it was found."""
+    """A counterexample to be saved, with the model and the scope in which it was found."""
 
     name: str
-    """Its first word becomes the name of the files."""
+    """The counterexample's name; its first word becomes the stem of the file names."""
     about: str
     world: "World"
     model: Model
@@ -91,7 +91,7 @@ class Kept:
 
 
 def keep(folder: Path, kept: Kept) -> None:
-    """Write one counterexample in each form that it has."""
+    """Write a counterexample to a folder in each file format that applies to it."""
     from malachi_model.checker.cases.exporting import export_trace  # noqa: PLC0415 - slow to import
     from malachi_model.checker.cases.files import written  # noqa: PLC0415 - slow to import
     from malachi_model.checker.cases.worlds import case_of  # noqa: PLC0415 - slow to import
@@ -104,9 +104,9 @@ def keep(folder: Path, kept: Kept) -> None:
 
 
 def keep_exported(folder: Path, stem: str, exported: "Exported", *, has_defect: bool) -> None:
-    """Write the states, and the calls; one line says what the calls do not tell.
+    """Write the states and the calls of an exported trace, and warn if the calls diverge.
 
-    A defect is not in the calls: they say what a broker without it answers.
+    The calls do not include a defect: they show the replies of a broker without it.
     """
     write_file(folder / f"{stem}.itf.json", exported.states, parents=True)
     if exported.case is not None:
@@ -120,5 +120,5 @@ def keep_exported(folder: Path, stem: str, exported: "Exported", *, has_defect: 
 
 
 def stem_of(name: str) -> str:
-    """A name that any disk takes."""
+    """Return a name as a file stem that is valid on any file system."""
     return UNSAFE.sub("-", name).strip("-.") or "case"

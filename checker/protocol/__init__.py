@@ -1,1 +1,1 @@
-"""Every call of a frontend, described once, what follows from that, and what a call reaches."""
+"""Describes each call of a frontend once, with its codecs, its schemas and its environment."""

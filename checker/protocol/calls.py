@@ -1,8 +1,8 @@
-"""The calls of a frontend, each of which is a function of the reference.
+"""The table of a frontend's calls, each of which is a function of the reference.
 
-What a call takes, which effects it has and what it answers stands in the signature of its function.
-The messages of protocol 1 are derived from it: an argument that a function takes is an argument of
-the message, under the same name, unless `SHORT` gives it a shorter one.
+The function's signature defines the call's arguments, effects and reply. The messages of protocol 1
+are derived from it: each argument of the function is an argument of the message, under the same
+name, unless `SHORT` gives it a shorter one.
 """
 
 from collections.abc import Callable, Mapping
@@ -53,10 +53,10 @@ Answered = tuple[Frontend, object]
 
 
 class Effects(Protocol):
-    """What a frontend reaches the world through."""
+    """The interface through which a frontend reaches the control plane, stores and policies."""
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
-        """Tell the control plane."""
+        """Send a command to the control plane, and return the new view and the reply."""
 
     def replicate(self, dispatch: Dispatch) -> ReplicateReply:
         """Send a batch to its primary."""
@@ -64,38 +64,38 @@ class Effects(Protocol):
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Read from a log."""
+        """Read records from a broker's log of a segment."""
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
         """Look up a storage policy."""
 
 
 class Passing:
-    """Effects that are passed on; those of some kinds go through other functions."""
+    """A wrapper that forwards effects, except for the kinds that have an overriding function."""
 
     def __init__(self, effects: Effects, **functions: Callable[..., Any]) -> None:
         self.effects = effects
         self._functions = functions
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
-        """Tell the control plane."""
+        """Send a command to the control plane, and return the new view and the reply."""
         found: tuple[View, CommandReply] = self._of("command")(view, command)
         return found
 
     def replicate(self, dispatch: Dispatch) -> ReplicateReply:
-        """Send a batch."""
+        """Send a batch to its primary."""
         found: ReplicateReply = self._of("replicate")(dispatch)
         return found
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Read from a log."""
+        """Read records from a broker's log of a segment."""
         found: ReadReply = self._of("read")(broker, segment_id, offset, max_records)
         return found
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
-        """Look up a policy."""
+        """Look up a storage policy."""
         return self.effects.policy(name)
 
     def _of(self, kind: Kind) -> Callable[..., Any]:
@@ -112,27 +112,27 @@ EFFECTS: Mapping[str, Kind] = {
     "read_fun": "read",
     "policy_fun": "policy",
 }
-"""Parameters that are effects, and their kinds."""
+"""Maps the name of each parameter that is an effect function to its kind of effect."""
 
 
 @dataclass(frozen=True)
 class Call:
-    """One call: a function whose first parameter is the frontend."""
+    """A call of a frontend, described by a reference function that takes the frontend first."""
 
     function: Callable[..., Any]
     profile: Profile
     recorded: Mapping[str, str] = field(default_factory=dict)
-    """Arguments that recordings call otherwise than messages."""
+    """Maps an argument's name in a message to its name in a recording, where they differ."""
     later: Mapping[str, object] = field(default_factory=dict)
-    """Arguments that the first release does not have, each with what it is where it is left out.
+    """The arguments that were added after the first release, each with its default value.
 
-    Adapters, cases and recordings that were written before go on working: a message leaves such an
-    argument out where it has this value.
+    Older adapters, cases and recordings keep working, because a message omits such an argument when
+    it has the default value.
     """
 
     @cached_property
     def name(self) -> str:
-        """The name of the function in the source, which asks a question without `is_`."""
+        """The call's name in Malachi's source, where predicates have no `is_` prefix."""
         return self.function.__name__.removeprefix("is_").removesuffix("_")
 
     @cached_property
@@ -151,7 +151,7 @@ class Call:
 
     @cached_property
     def reply(self) -> Any:  # noqa: ANN401 # the type that an annotation names
-        """The type of the reply: what the function answers beside a frontend."""
+        """The type of the reply: the function's return type without the frontend."""
         answered = self._types["return"]
         parts = get_args(answered)
         if answered is Frontend:
@@ -163,16 +163,16 @@ class Call:
 
     @cached_property
     def is_query(self) -> bool:
-        """Whether the call changes nothing, so that the frontend stays the one it was."""
+        """Whether the call leaves the frontend unchanged."""
         answered = self._types["return"]
         return answered is not Frontend and Frontend not in get_args(answered)
 
     def run(self, front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        """Make the call."""
+        """Make the call, and return the new frontend and the reply."""
         return self.sort(front, self.answer(front, args, effects))
 
     def answer(self, front: Frontend, args: Arguments, effects: Effects) -> Any:  # noqa: ANN401
-        """What the function itself answers."""
+        """Call the reference function, and return its raw result."""
         known, given = {**self.later, **args} if self.later else args, {}
         for name, told in self._told:
             given[name] = known[told]
@@ -183,11 +183,11 @@ class Call:
     def run_with(
         self, other: Callable[..., Any], front: Frontend, args: Arguments, effects: Effects
     ) -> Answered:
-        """Make the call with a fault, or a remedy, in the place of its function.
+        """Make the call with `other`, a defect or a remedy, replacing the reference function.
 
-        That is called with the function first, and then as it is, but for effects: it is given
-        those of the first kind, and the others happen as they do. So does what a call has gained
-        later.
+        `other` receives the original function, the frontend, the arguments, and the effect function
+        of the first kind only. The remaining effects, and the arguments added after the first
+        release, go straight to the original function.
         """
         reached = {name: getattr(effects, kind) for name, kind in self.reached}
         rest = {
@@ -216,7 +216,7 @@ class Call:
 
     @cached_property
     def _told(self) -> tuple[tuple[str, str], ...]:
-        """The parameters that are arguments, with their names in a message."""
+        """The parameters that are not effects, each paired with its name in a message."""
         return tuple(
             (each, SHORT.get(each, each)) for each in self._parameters if each not in EFFECTS
         )
@@ -228,7 +228,7 @@ class Call:
 
     @cached_property
     def sort(self) -> Callable[[Frontend, Any], Answered]:
-        """Sorts what the function answered into the frontend and the reply."""
+        """A function that splits the call's raw result into the new frontend and the reply."""
         answered = self._types["return"]
         if self.is_query:
             return lambda front, found: (front, found)
@@ -243,7 +243,7 @@ class Call:
 
     @cached_property
     def unsort(self) -> Callable[[Frontend, Any], Any]:
-        """The inverse of `sort`: returns the frontend and the reply as the function does."""
+        """The inverse of `sort`: combines a frontend and a reply into the call's raw result."""
         answered = self._types["return"]
         if self.is_query:
             return lambda _, reply: reply
@@ -255,11 +255,11 @@ class Call:
 
 
 OPTIONS = tuple(each.name for each in fields(Options) if not each.name.endswith("_fun"))
-"""What a frontend is opened with, but for the functions, which nobody writes down."""
+"""The names of a frontend's options, except the functions, which are never serialized."""
 
 
 def opened_with(options: Options) -> dict[str, Any]:
-    """What a frontend was opened with, by name."""
+    """Return a frontend's options as a dictionary, without those that are functions."""
     return {name: getattr(options, name) for name in OPTIONS}
 
 
@@ -274,7 +274,7 @@ def open_(  # the parameters are the arguments of the message
     placement_policy: Literal["hard", "soft"],
     view: View,
 ) -> Frontend | InvalidArgument:
-    """Open an empty frontend, which hashes and ranks as `front` does."""
+    """Open an empty frontend that uses the same hash and ranking functions as `front`."""
     try:
         opened = frontend.open(
             brokers=brokers,
@@ -294,12 +294,12 @@ def open_(  # the parameters are the arguments of the message
 
 
 def domain_violations(front: Frontend) -> Map[TopicName, Count]:
-    """How many segments are placed too thinly, by the frontend's own view."""
+    """Count each topic's segments that span too few failure domains, in the frontend's view."""
     return placing.domain_violations(front)
 
 
 def domain_violations_over(front: Frontend, view: View) -> Map[TopicName, Count]:
-    """How many segments are placed too thinly, by a view that was computed already."""
+    """Count each topic's segments that span too few failure domains, in the given view."""
     return placing.domain_violations(front, merged(view))
 
 

@@ -1,7 +1,7 @@
-"""How values stand in a message: the shapes of the Informal Trace Format, and bytes.
+"""Codecs for the values in a message: the shapes of the Informal Trace Format, and bytes.
 
-A codec writes a value, reads one strictly, and says in JSON Schema what it takes. What a term means
-is settled by the codec that reads it, never guessed from the term.
+A codec encodes a value, decodes one strictly, and describes its input in JSON Schema. The meaning
+of a JSON term is decided by the codec that reads it, never guessed from the term.
 """
 
 import base64
@@ -27,23 +27,23 @@ from malachi_model.spec.maps import Map
 
 
 def object_of(fields: Iterable[tuple[str, str]]) -> str:
-    """The source of an object: names, each with the source of what stands under it."""
+    """Return the Python source of a dict literal, from pairs of key and value expression."""
     return "{" + ", ".join(f"{name!r}: {source}" for name, source in fields) + "}"
 
 
 def construction(make: str, fields: Iterable[tuple[str, str]]) -> str:
-    """The source of a call that is given fields by their names."""
+    """Return the Python source of a call to `make` with the fields as keyword arguments."""
     return f"{make}({', '.join(f'{name}={source}' for name, source in fields)})"
 
 
 @cache
 def _compiled(source: str) -> CodeType:
-    """Every faulty broker and every remedy asks for the same sources again."""
+    """Compile an expression, cached: every faulty broker and remedy needs the same sources."""
     return compile(source, "<string>", "eval")
 
 
 def function(takes: str, source: str, names: Mapping[str, object]) -> Callable[..., Any]:
-    """The function whose source is an expression over what it takes, and over these names."""
+    """Build a lambda with the parameters `takes`, the body `source` and the globals `names`."""
     made: Callable[..., Any] = eval(_compiled(f"lambda {takes}: {source}"), dict(names))  # noqa: S307 # our own
     return made
 
@@ -54,41 +54,44 @@ Key = TypeVar("Key")
 Entry = TypeVar("Entry")
 Schema = Mapping[str, object]
 Reader = Callable[[Term, str], Value]
-"""Takes a term and its path; raises MalformedError with that path."""
+"""A decoder: takes a JSON term and its path, and raises MalformedError naming that path."""
 
 KEPT = 4096
-"""So many values or terms of one kind are known again; then all are worked out anew."""
+"""The most values or terms that one cache holds. A full cache is cleared."""
 SMALL = 2**53
-"""Whole numbers from here on stand as text: some readers keep no more digits."""
+"""Integers of this size or more are written as strings: some JSON readers would lose digits."""
 UNIT: dict[str, Term] = {"#tup": []}
-"""The value of a variant that carries nothing."""
+"""The payload of a variant that has no data: the empty tuple."""
 
 
 @dataclass(frozen=True, slots=True)
 class Codec(Generic[Value]):
-    """One kind of value on the wire."""
+    """The encoder, decoder and JSON Schema of one type of value."""
 
     encode: Callable[[Value], Term]
     decode: Reader[Value]
     schema: Schema
     name: str = ""
-    """The name of its definition in the published schema; none where it is written out."""
+    """The name of the codec's definition in the published schema; empty if it is inlined."""
     inline: str = ""
-    """What `encode` does, as an expression over `{}`; none where it has to be called."""
+    """A source template equal to `encode`, with `{}` for the value; empty if there is none."""
 
     def used(self) -> Schema:
-        """How another schema speaks of this one."""
+        """Return the schema to embed elsewhere: a `$ref` if it has a name, else the schema."""
         return {"$ref": f"#/$defs/{self.name}"} if self.name else self.schema
 
 
 def named(name: str, codec: Codec[Value], book: dict[str, Schema]) -> Codec[Value]:
-    """The codec under a name of its own in a book of definitions."""
+    """Register a codec's schema in `book` under `name`, and return the codec with that name."""
     book[name] = codec.schema
     return Codec(codec.encode, codec.decode, codec.schema, name)
 
 
 def once(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Value], Form]:
-    """The function, run once for each object. The object is kept, so its identity stays its own."""
+    """Wrap a function so that its result is cached by the identity of its argument.
+
+    The cache keeps the argument alive, so that its id cannot be reused.
+    """
     found: dict[int, tuple[Value, Form]] = {}
 
     def recalling(value: Value) -> Form:
@@ -105,10 +108,10 @@ def once(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Value
 
 
 def kept(codec: Codec[Value]) -> Codec[Value]:
-    """The codec, which writes a value that is still the same object only once.
+    """Wrap a codec so that its encodings are cached by the identity of the value.
 
-    A term that was written in this process is known again as well, while it is the same object:
-    nobody changes a term, so it stands for the value that it was written from.
+    Decoding a term object that this codec produced returns the original value at once. That is safe
+    because terms are never mutated.
     """
     write = codec.encode
     terms: dict[int, tuple[Value, Term]] = {}
@@ -129,7 +132,7 @@ def kept(codec: Codec[Value]) -> Codec[Value]:
 
 
 def hashed(codec: Codec[Value]) -> Codec[Value]:
-    """The codec, which writes equal values only once: for ids, the same few of which come back."""
+    """Wrap a codec so that equal values are encoded only once; meant for recurring ids."""
     write = codec.encode
     values: dict[int, tuple[Value, Term]] = {}
 
@@ -145,7 +148,7 @@ def hashed(codec: Codec[Value]) -> Codec[Value]:
 
 
 def knowing(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value]) -> Reader[Value]:
-    """Reads a term, unless it is the very object that a value was written as."""
+    """Wrap a decoder so that a term object cached in `values` gives its value without decoding."""
 
     def read(term: Term, path: str) -> Value:
         known = values.get(id(term))
@@ -155,7 +158,7 @@ def knowing(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value]) -> 
 
 
 def whole_number(make: Callable[[int], Value]) -> Codec[Value]:
-    """A whole number; a large one as `{"#bigint": "..."}`."""
+    """Return the codec of an integer. A large integer is written as `{"#bigint": "..."}`."""
 
     def encode(value: Value) -> Term:
         number = cast("int", value)
@@ -171,12 +174,12 @@ def whole_number(make: Callable[[int], Value]) -> Codec[Value]:
 
 
 def large(number: int) -> Term:
-    """A whole number as text."""
+    """Encode an integer as a `#bigint` object that holds its digits as a string."""
     return {"#bigint": str(number)}
 
 
 def big_number(term: Term, path: str) -> int:
-    """A whole number that is written as text."""
+    """Decode an integer from a `#bigint` object."""
     if not isinstance(term, dict) or term.keys() != {"#bigint"}:
         raise wrong(path, f"a whole number below 2^53 or a {'#bigint'}", term)
     digits = text(term["#bigint"], path)
@@ -200,7 +203,7 @@ INTEGER_SCHEMA: Schema = {
 
 
 def string(make: Callable[[str], Value]) -> Codec[Value]:
-    """A string."""
+    """Return the codec of a string."""
 
     def decode(term: Term, path: str) -> Value:
         return make(text(term, path))
@@ -209,7 +212,7 @@ def string(make: Callable[[str], Value]) -> Codec[Value]:
 
 
 def one_of(*values: Any) -> Codec[Any]:  # noqa: ANN401 # members of any one enumeration
-    """A word: one member of an enumeration."""
+    """Return the codec of an enumeration, which writes each member as its string value."""
     words = {each.value: each for each in values}
 
     def decode(term: Term, path: str) -> object:
@@ -255,7 +258,7 @@ blob: Codec[bytes] = Codec(
 
 
 def many(codec: Codec[Value]) -> Codec[tuple[Value, ...]]:
-    """A list, in order."""
+    """Return the codec that writes a tuple of any length as a JSON list, in order."""
     encode, decode = codec.encode, codec.decode
 
     def encode_all(values: tuple[Value, ...]) -> Term:
@@ -271,14 +274,14 @@ def many(codec: Codec[Value]) -> Codec[tuple[Value, ...]]:
 
 
 def wrapped(term: Term, key: str, path: str) -> list[Term]:
-    """What stands under the one key of an object: `#tup`, `#map` or `#set`."""
+    """Return the list under an object's only key, which is `#tup`, `#map` or `#set`."""
     if not isinstance(term, dict) or term.keys() != {key}:
         raise wrong(path, f'an object with the one key "{key}"', term)
     return items(term[key], path)
 
 
 def wrapping(key: str, inside: Schema) -> Schema:
-    """The schema of an object with one such key."""
+    """Return the schema of an object whose only key is `key`, with a value that fits `inside`."""
     return {
         "type": "object",
         "properties": {key: inside},
@@ -288,7 +291,7 @@ def wrapping(key: str, inside: Schema) -> Schema:
 
 
 def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
-    """A tuple of fixed length: `{"#tup": [...]}`."""
+    """Return the codec of a tuple of fixed length, written as `{"#tup": [...]}`."""
     encodes = [each.encode for each in codecs]
     decodes = [each.decode for each in codecs]
 
@@ -312,7 +315,10 @@ def tuple_of(make: Callable[..., Value], *codecs: Codec[Any]) -> Codec[Value]:
 
 
 def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
-    """A map: `{"#map": [[key, value], ...]}`, in any order; written in ascending order."""
+    """Return the codec of a map, written as `{"#map": [[key, value], ...]}`.
+
+    Pairs are read in any order, and written in ascending order.
+    """
     encode_key, decode_key = keys.encode, keys.decode
     encode_value, decode_value = values.encode, values.decode
 
@@ -341,14 +347,17 @@ def map_of(keys: Codec[Key], values: Codec[Entry]) -> Codec[Map[Key, Entry]]:
 
 
 def key_text(key: object) -> str:
-    """A key as it stands in a path."""
+    """Format a map key for use in a path, joining the parts of a tuple with dots."""
     if isinstance(key, tuple):
         return ".".join(key_text(each) for each in key)
     return str(key)
 
 
 def set_of(codec: Codec[Value]) -> Codec[frozenset[Value]]:
-    """A set: `{"#set": [...]}`, in any order; written in ascending order."""
+    """Return the codec of a set, written as `{"#set": [...]}`.
+
+    Elements are read in any order, and written in ascending order.
+    """
     encode, decode = codec.encode, codec.decode
 
     def decode_set(term: Term, path: str) -> frozenset[Value]:
@@ -366,13 +375,17 @@ def set_of(codec: Codec[Value]) -> Codec[frozenset[Value]]:
 
 
 def record_of(make: Callable[..., Value], **codecs: Codec[Any]) -> Codec[Value]:
-    """A record: an object with exactly these fields."""
+    """Return the codec of a record, written as an object with exactly the given fields."""
     read = fields_reader(codecs, make)
     return Codec(fields_writer(codecs, "it.{}"), read, record_schema(codecs))
 
 
 def fields_writer(codecs: Mapping[str, Codec[Any]], place: str) -> Callable[[Any], dict[str, Term]]:
-    """Writes an object of parts, each of which stands in a value, `it`, at a place by its name."""
+    """Generate a function that encodes the fields of a value as a JSON object.
+
+    `place` is the source template that fetches a field by name from the value `it`, such as
+    `it.{}`.
+    """
     names = {f"write_{name}": each.encode for name, each in codecs.items()}
     parts = object_of(
         (name, (each.inline or f"write_{name}({{}})").format(place.format(name)))
@@ -382,7 +395,7 @@ def fields_writer(codecs: Mapping[str, Codec[Any]], place: str) -> Callable[[Any
 
 
 def fields_reader(codecs: Mapping[str, Codec[Any]], make: Callable[..., Value]) -> Reader[Value]:
-    """Reads an object of just these parts, and makes something of them."""
+    """Generate a decoder that reads an object with exactly these fields, and calls `make`."""
     names = {f"read_{name}": each.decode for name, each in codecs.items()}
     parts = [(name, f"read_{name}(it[{name!r}], path + {'.' + name!r})") for name in codecs]
     read = function("it, path", construction("make", parts), {**names, "make": make})
@@ -409,7 +422,7 @@ def record_schema(codecs: Mapping[str, Codec[Any]]) -> Schema:
 
 
 def unlike(found: dict[str, Term], names: frozenset[str], path: str) -> MalformedError:
-    """The complaint about a missing or an unknown field."""
+    """Return the error for an object that lacks a field or has an unknown one."""
     missing, unknown = names - found.keys(), found.keys() - names
     if missing:
         return MalformedError(f"{path}.{min(missing)} is missing")
@@ -418,43 +431,43 @@ def unlike(found: dict[str, Term], names: frozenset[str], path: str) -> Malforme
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One alternative of a variant."""
+    """One alternative of a tagged union."""
 
     tag: str
     is_mine: Callable[[Any], bool]
     codec: Codec[Any] | None
-    """Of the value that the tag carries; none where it carries nothing."""
+    """The codec of the alternative's payload; None if it has no payload."""
     body: Callable[[Any], Any] | None
-    """From the whole value to what the tag carries; none where it carries the whole."""
+    """Extracts the payload from a value; None if the whole value is the payload."""
     make: Callable[[Any], Any]
-    """And back."""
+    """Builds the value from its decoded payload."""
     kind: type | None = None
-    """The class of all its values; none where they have several."""
+    """The class of all values of this alternative; None if they have different classes."""
 
 
 def bare(tag: str, value: object) -> Case:
-    """An alternative that carries nothing and stands for one value."""
+    """Return a union alternative without a payload, which represents one constant value."""
     return Case(tag, lambda other: other == value, None, None, lambda _: value, type(value))
 
 
 def single(tag: str, kind: type, name: str, codec: Codec[Any]) -> Case:
-    """An alternative of a class with one field, and carries that field's value."""
+    """Return the union alternative for a class with one field, whose value is the payload."""
     return Case(tag, lambda _: True, codec, attrgetter(name), kind, kind)
 
 
 def whole_record(tag: str, kind: type, **codecs: Codec[Any]) -> Case:
-    """An alternative of a class, and carries its fields."""
+    """Return the union alternative for a class, whose payload is an object of its fields."""
     codec: Codec[Any] = record_of(kind, **codecs)
     return Case(tag, lambda _: True, codec, None, lambda value: value, kind)
 
 
 def direct(tag: str, is_mine: Callable[[Any], bool], codec: Codec[Any]) -> Case:
-    """An alternative that carries the value itself."""
+    """Return a union alternative whose payload is the value itself."""
     return Case(tag, is_mine, codec, None, lambda value: value)
 
 
 def variant(*cases: Case) -> Codec[Any]:
-    """One of several alternatives: `{"tag": ..., "value": ...}`."""
+    """Return the codec of a tagged union, written as `{"tag": ..., "value": ...}`."""
     by_tag = {case.tag: case for case in cases}
 
     def decode(term: Term, path: str) -> object:
@@ -476,7 +489,7 @@ def variant(*cases: Case) -> Codec[Any]:
 
 
 def writer_of(cases: tuple[Case, ...]) -> Callable[[object], Term]:
-    """What writes the alternative that a value is."""
+    """Return a function that encodes a value with the first alternative that matches it."""
     by_kind: dict[type, list[tuple[Callable[[Any], bool], Callable[[Any], Term]]]] = {}
     for case in cases:
         if case.kind is not None:
@@ -493,7 +506,7 @@ def writer_of(cases: tuple[Case, ...]) -> Callable[[object], Term]:
 
 
 def case_writer(case: Case) -> Callable[[Any], Term]:
-    """What writes one alternative."""
+    """Return a function that encodes a value as the given alternative of a tagged union."""
     tag = case.tag
     if case.codec is None:
         alone: Term = {"tag": tag, "value": UNIT}
@@ -505,7 +518,7 @@ def case_writer(case: Case) -> Callable[[Any], Term]:
 
 
 def case_schema(case: Case) -> Schema:
-    """The schema of one alternative."""
+    """Return the schema of one alternative of a tagged union."""
     value: Schema = {"const": UNIT} if case.codec is None else case.codec.used()
     return {
         "type": "object",
@@ -516,7 +529,10 @@ def case_schema(case: Case) -> Schema:
 
 
 def option(codec: Codec[Value]) -> Codec[Value | None]:
-    """A value or none: `{"tag": "some", "value": x}`, `{"tag": "none", "value": {"#tup": []}}`."""
+    """Return the codec of an optional value.
+
+    It writes `{"tag": "some", "value": x}` or `{"tag": "none", "value": {"#tup": []}}`.
+    """
     either = variant(bare("none", None), direct("some", lambda value: value is not None, codec))
     write, nothing = codec.encode, either.encode(None)
 
@@ -530,14 +546,14 @@ Result = TypeVar("Result")
 
 
 RECALLED = 8192
-"""So many results of one function are kept; then all of them are worked out anew."""
+"""The most results that are cached for one function. A full cache is cleared."""
 
 
 class Memoized(Generic[Result]):
-    """A function that is run once for the same objects.
+    """A function whose results are cached by the identities of its arguments.
 
-    Hashing values takes longer than most functions that are kept so. Objects are told apart by
-    their identities, and kept, so that an identity stays its object's own.
+    Hashing the values would take longer than most of these functions do. The cache keeps the
+    arguments alive, so that their ids cannot be reused.
     """
 
     def __init__(self, function: Callable[..., Result], most: int = RECALLED) -> None:
@@ -546,7 +562,7 @@ class Memoized(Generic[Result]):
         self._found: dict[tuple[int, ...], tuple[tuple[Any, ...], Result]] = {}
 
     def __call__(self, *args: Any) -> Result:  # noqa: ANN401 # those of the function
-        """The result, of now or of before."""
+        """Return the cached result for these arguments, computing it if needed."""
         key = tuple(map(id, args))
         found = self._found.get(key)
         if found is not None:
@@ -558,5 +574,5 @@ class Memoized(Generic[Result]):
         return result
 
     def forget(self) -> None:
-        """Work everything out anew."""
+        """Clear the cache."""
         self._found.clear()

@@ -1,7 +1,8 @@
 """The environment of a call: the control plane, the stores and the policies, and their faults.
 
-What a call asks of it is an effect, which has a message of its own. A world is a value: a call runs
-in an environment, which takes the world on with each effect and keeps what was exchanged.
+Each request that a call makes to them is an effect, which has its own message type. Their state is
+an immutable `World`. A call runs in an `Environment`, which advances the world with each effect and
+records each request and answer.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -76,7 +77,7 @@ class ReadEffect:
 
 @dataclass(frozen=True, slots=True)
 class PolicyEffect:
-    """A look at the policy store. It changes nothing, and may come at any time."""
+    """A lookup in the policy store. It changes nothing, and may happen at any time."""
 
     name: PolicyName
 
@@ -98,19 +99,19 @@ EFFECTS: Mapping[Kind, Codec[Any]] = MappingProxyType(
 
 @dataclass(frozen=True, slots=True)
 class Installed:
-    """The view that comes with an answer, to be held in place of the own one."""
+    """A view that comes with the reply to a command, and replaces the caller's own view."""
 
     view: Any
-    """A view, or the log that leads to it."""
+    """The view, given as a value or as the log of commands that builds it."""
 
 
 Coming = Installed | Literal["keep", "apply"]
-"""What becomes of the caller's view: as it was; the command is applied to it; replaced."""
+"""How the caller's view changes: it is kept, has the command applied, or is replaced."""
 
 
 @dataclass(frozen=True, slots=True)
 class CommandAnswer:
-    """What the control plane answered, and what becomes of the caller's view."""
+    """The control plane's reply to a command, and how the caller's view changes."""
 
     reply: CommandReply
     view: Coming
@@ -137,7 +138,7 @@ Answer = CommandAnswer | ReplicateReply | ReadReply | TopicPolicy | None
 
 
 def replicating(dispatch: Dispatch) -> ReplicateEffect:
-    """What of a dispatch travels to the primary."""
+    """Return the effect that sends a dispatched batch to its primary."""
     return ReplicateEffect(
         dispatch.primary,
         dispatch.segment_id,
@@ -151,42 +152,45 @@ Mode = Literal["memory", "authoritative", "raft"]
 MODES: tuple[Mode, ...] = get_args(Mode)
 """How a command reaches the control plane (RNG-41, RNG-42, RNG-43)."""
 Held = Map[Broker, Log]
-"""What each replica of a segment holds."""
+"""The log of each replica of one segment, by broker."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """An effect of a call that is answered otherwise than the world would."""
+    """An injected fault: it overrides the answer to an effect of a call."""
 
     kind: Kind
     at: int | None
-    """Which effect of its kind within the call, from 0; none for all of them."""
+    """The index, from 0, of the affected effect among those of its kind; None for all."""
     answer: CommandReply | ReplicateReply | ReadReply
     is_applied: bool = False
-    """Whether it happened all the same, and only its answer was another."""
+    """Whether the effect still takes place, so that only its answer is replaced."""
     tag: str | None = None
-    """Only commands of this word."""
+    """If set, the fault applies only to commands with this tag."""
     view: Coming = "keep"
-    """What becomes of the view of who sent a command."""
+    """How the view of the command's sender changes."""
     followers: frozenset[Broker] | None = None
-    """The followers that a batch reaches. Its answer is then the quorum's, and not the fault's."""
+    """The followers that a batch reaches.
+
+    If set, the quorum decides the answer, and `answer` is ignored.
+    """
     authority: View | None = None
     """The control plane after a command, where somebody has seen it."""
 
     def hits(self, number: int, tag: str) -> bool:
-        """Whether the effect of this number is meant."""
+        """Return whether the fault applies to the effect with this index and command tag."""
         return self.at in {None, number} and self.tag in {None, tag}
 
 
 class Script:
-    """The faults of one call, handed out as effects come."""
+    """Matches the faults of one call to its effects, in the order in which they occur."""
 
     def __init__(self, faults: Collection[Fault]) -> None:
         self._faults = faults
         self._counts: dict[Kind, int] = {}
 
     def next(self, kind: Kind, effect: Effect) -> Fault | None:
-        """The fault that hits the next effect of a kind."""
+        """Return the fault that applies to the next effect of a kind, or None."""
         if not self._faults:
             return None
         number = self._counts.get(kind, 0)
@@ -197,7 +201,7 @@ class Script:
 
 
 class Told(NamedTuple):
-    """A command that changed the control plane, behind those before it."""
+    """A node in the linked list of the commands that changed the control plane."""
 
     before: "Told | None"
     command: Command
@@ -206,23 +210,23 @@ class Told(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """All that the frontends share, as a value."""
+    """The immutable state that all frontends share: control plane, stores and policies."""
 
     mode: Mode
     authority: View
     told: Told | None = None
-    """What the control plane was told and changed by, the latest first."""
+    """The commands that changed the control plane, latest first."""
     logs: Map[SegmentId, Log] = Map()
-    """One log a segment: that of its primary, and of all replicas where they hold the same."""
+    """The primary's log of each segment, which also represents replicas that are identical."""
     policies: Map[PolicyName, TopicPolicy] = Map()
     copies: Map[SegmentId, Held] = Map()
-    """The replicas of each segment where they do not hold the same."""
+    """The log of each replica, for the segments whose replicas may differ."""
     repairs: frozenset[str] = frozenset()
     """The repairs with which commands are applied, in the control plane and in each view."""
 
     @property
     def logged(self) -> LoggedView:
-        """The control plane as the commands that led to it."""
+        """The control plane's state, given as the log of commands that builds it."""
         found, told = [], self.told
         while told is not None:
             found.append((told.command, told.now))
@@ -235,13 +239,13 @@ def world_of(
     tokens: Iterable[tuple[VnodeId, int]] | None = None,
     policies: Map[PolicyName, TopicPolicy] = Map(),
 ) -> World:
-    """A world in which nothing happened yet. One vnode owns everything unless some are named."""
+    """Return an empty world. A single vnode owns everything, unless `tokens` lists vnodes."""
     view = vnodes.single() if tokens is None else vnodes.sharded(tokens)
     return World(mode, view, policies=policies)
 
 
 def world_at(world: World, view: View, commands: Iterable[tuple[Command, Millis | None]]) -> World:
-    """A world whose control plane is a view, which these commands have led to."""
+    """Return the world with `view` as its control plane and `commands` as that view's history."""
     told = None
     for command, now in commands:
         told = Told(told, command, now)
@@ -249,18 +253,18 @@ def world_at(world: World, view: View, commands: Iterable[tuple[Command, Millis 
 
 
 class Settled(NamedTuple):
-    """What came of an effect."""
+    """The result of an effect: the new world, the answer and the caller's new view."""
 
     world: World
     answer: Answer
     view: View | None = None
-    """The caller's view from then on; none where the effect is no command."""
+    """The caller's new view; None if the effect is not a command."""
 
 
 def settle(
     world: World, effect: Effect, fault: Fault | None, view: View, now: Millis | None
 ) -> Settled:
-    """Answer an effect of a frontend that holds a view."""
+    """Apply a frontend's effect to the world, with an optional fault, and return the result."""
     match effect:
         case CommandEffect(command):
             if fault is None:
@@ -282,14 +286,14 @@ def settle(
 
 
 def told_by(fault: Fault) -> Any:  # noqa: ANN401 # a reply to an effect of its kind
-    """What a fault answers."""
+    """Return the answer that a fault injects."""
     return fault.answer
 
 
 def came(
     coming: Coming, view: View, command: Command, now: Millis | None, repairs: Collection[str] = ()
 ) -> View:
-    """The view of who sent a command, once its answer is there."""
+    """Return the view of a command's sender after the reply has arrived."""
     match coming:
         case Installed(newest):
             found: View = newest
@@ -336,13 +340,16 @@ def _decided(
 
 
 def _unanswered(world: World, command: Command, now: Millis | None) -> World:
-    """The world after a command whose answer nobody hears, also where each view is its own."""
+    """Return the world after the control plane applies a command whose reply is lost.
+
+    The command is applied even in the mode `memory`, where each frontend has its own view.
+    """
     authority, _ = _decided(world, world.authority, command, now)
     return commanded(world, authority, command, now)
 
 
 def commanded(world: World, authority: View, command: Command, now: Millis | None) -> World:
-    """The world after its control plane was told a command."""
+    """Return the world with the control plane's new state, logging the command if it changed."""
     if authority is world.authority:
         return world
     told = Told(world.told, command, now)
@@ -352,7 +359,10 @@ def commanded(world: World, authority: View, command: Command, now: Millis | Non
 
 
 def tell(world: World, command: Command, now: Millis | None = None) -> tuple[World, CommandReply]:
-    """Somebody else's command. A migration mark goes to the vnode that has the topic."""
+    """Apply a third party's command to the control plane, and return the world and the reply.
+
+    A migration mark goes to the vnode that owns the topic.
+    """
     if not isinstance(command, BeginMigration | EndMigration):
         send = partial(vnodes.command, now=now)
         authority, reply = decided(world.repairs, send, world.authority, command)
@@ -379,10 +389,10 @@ def _replicate(world: World, effect: ReplicateEffect, fault: Fault | None) -> Se
 
 
 def with_log(world: World, segment_id: SegmentId, log: Log) -> World:
-    """A world in which the log of a segment is another.
+    """Return the world with a segment's log replaced.
 
-    Where its replicas do not hold the same it is the primary's, and followers that are open and
-    hold nothing else catch up.
+    If the replicas are tracked separately, this is the primary's log, and unfenced followers that
+    hold a prefix of it catch up.
     """
     logs, copies = world.logs.set(segment_id, log), world.copies
     if segment_id in copies:
@@ -408,7 +418,10 @@ def append_at(
     *,
     is_forced: bool = False,
 ) -> tuple[World, ReplicateReply]:
-    """A batch at a store, if its latch lets it in, or is passed by."""
+    """Append a batch to a segment's log, and return the new world and the store's reply.
+
+    A fenced log refuses the batch, unless `is_forced` is set.
+    """
     log = world.logs.get(segment_id) or Log(base)
     if is_forced:
         longer = store.append_past_latch(log, records)
@@ -418,20 +431,20 @@ def append_at(
 
 
 def fence_at(world: World, segment_id: SegmentId, base: Offset) -> tuple[World, Offset, ByteSize]:
-    """Close a log; its end and its bytes."""
+    """Fence a segment's log, and return the new world, the end offset and the size in bytes."""
     log, end, size = store.fence(world.logs.get(segment_id) or Log(base))
     return with_log(world, segment_id, log), end, size
 
 
 def drop_at(world: World, segment_id: SegmentId) -> World:
-    """A log that is gone, with its latch."""
+    """Return the world without a segment's logs and their fence latches."""
     return replace(
         world, logs=without(world.logs, segment_id), copies=without(world.copies, segment_id)
     )
 
 
 def log_at(world: World, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
-    """What a broker holds of a segment, or its primary; none where it holds no copy."""
+    """Return a broker's log of a segment (by default the primary's), or None if it has none."""
     held = world.copies.get(segment_id)
     if held is None or broker is None:
         return world.logs.get(segment_id)
@@ -446,9 +459,10 @@ def append_to_replicas(
     records: tuple[Record, ...],
     reached: frozenset[Broker] | None,
 ) -> tuple[World, ReplicateReply]:
-    """Bring a batch to the primary, and from there to the followers that it reaches.
+    """Append a batch at the primary, and replicate it to the followers in `reached`.
 
-    It reaches all that are there unless some are named, and is acknowledged by a majority.
+    If `reached` is None, the batch reaches all followers. It is acknowledged if a majority stores
+    it.
     """
     strange = sorted((reached or frozenset()) - set(replica_set))
     if strange:
@@ -463,7 +477,7 @@ def append_to_replicas(
 def fence_replica(
     world: World, segment_id: SegmentId, broker: Broker, start: Offset
 ) -> tuple[World, Offset, ByteSize]:
-    """Close the copy of one broker; the others stay as they are."""
+    """Fence one broker's copy only, and return the new world, its end offset and its size."""
     held = copies_of(world, segment_id, (broker,), start)
     log, end, size = store.fence(held.get(broker, Log(start)))
     primary = primary_of(world, segment_id, broker)
@@ -473,7 +487,7 @@ def fence_replica(
 def change_replica(
     world: World, segment_id: SegmentId, broker: Broker, records: Count | tuple[Record, ...]
 ) -> World:
-    """Leave one broker with the first so many of its records, or with others."""
+    """Truncate one broker's copy to a number of records, or replace its records."""
     start = start_of(world, segment_id)
     held = copies_of(world, segment_id, (broker,), start)
     log = held.get(broker, Log(start))
@@ -490,7 +504,7 @@ def change_replica(
 def copies_of(
     world: World, segment_id: SegmentId, brokers: tuple[Broker, ...], start: Offset
 ) -> Held:
-    """The copies of a segment, each of which holds the same as the others at first."""
+    """Return each replica's log of a segment. Replicas not yet tracked share the one log."""
     if segment_id in world.copies:
         return world.copies[segment_id]
     segment = listed(world, segment_id)
@@ -499,19 +513,19 @@ def copies_of(
 
 
 def with_copies(world: World, segment_id: SegmentId, held: Held, primary: Broker) -> World:
-    """A world in which the replicas of a segment hold this."""
+    """Return the world with the replicas' logs of a segment replaced by `held`."""
     logs = world.logs.set(segment_id, held[primary]) if primary in held else world.logs
     return replace(world, logs=logs, copies=world.copies.set(segment_id, held))
 
 
 def primary_of(world: World, segment_id: SegmentId, broker: Broker) -> Broker:
-    """The primary of a segment, as it is listed; the broker itself where none is."""
+    """Return the primary that the control plane lists for a segment, or else `broker`."""
     segment = listed(world, segment_id)
     return segment.replica_set[0] if segment is not None and segment.replica_set else broker
 
 
 def start_of(world: World, segment_id: SegmentId) -> Offset:
-    """Where a segment begins: as its log does, or as it is listed."""
+    """Return a segment's start offset, from its log or else from the control plane."""
     segment, log = listed(world, segment_id), world.logs.get(segment_id)
     if log is not None:
         return log.start
@@ -519,7 +533,7 @@ def start_of(world: World, segment_id: SegmentId) -> Offset:
 
 
 def listed(world: World, segment_id: SegmentId) -> Segment | None:
-    """A segment as the control plane lists it."""
+    """Return the control plane's entry for a segment, or None."""
     return vnodes.merged(world.authority).segments.get(segment_id)
 
 
@@ -530,35 +544,35 @@ class Exchange(NamedTuple):
     answer: Answer
     world: World
     is_true: bool = True
-    """Whether the world gave the answer, and not a fault."""
+    """Whether the answer is the world's real one, and was not injected by a fault."""
 
     @property
     def reply(self) -> CommandReply | ReplicateReply | ReadReply | TopicPolicy | None:
-        """What the caller was answered, without the view that may come with it."""
+        """The reply to the caller, without the view that may come with it."""
         return self.answer.reply if isinstance(self.answer, CommandAnswer) else self.answer
 
 
 class Environment:
-    """What one call reaches."""
+    """Serves the effects of one call from a world, injects faults, and records each exchange."""
 
     def __init__(
         self, world: World, faults: Collection[Fault] = (), now: Millis | None = None
     ) -> None:
         self.exchanges: list[Exchange] = []
         self.world = world
-        """As it is after the last effect."""
+        """The world after the latest effect."""
         self._script = Script(faults)
         self.now = now
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
-        """Tell the control plane."""
+        """Send a command to the control plane, and return the new view and the reply."""
         settled = self.settled("command", CommandEffect(command), view)
         assert isinstance(settled.answer, CommandAnswer)
         assert settled.view is not None
         return settled.view, settled.answer.reply
 
     def replicate(self, dispatch: Dispatch) -> ReplicateReply:
-        """Send a batch."""
+        """Send a batch to its primary."""
         effect = replicating(dispatch)
         answer = self.settled("replicate", effect, self.world.authority).answer
         assert isinstance(answer, ReplicateReply)
@@ -567,18 +581,18 @@ class Environment:
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """Read from a log."""
+        """Read records from a broker's log of a segment."""
         effect = ReadEffect(broker, segment_id, offset, max_records)
         answer = self.settled("read", effect, self.world.authority).answer
         assert isinstance(answer, ReadReply)
         return answer
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
-        """Look up a policy. Nobody counts how often."""
+        """Look up a storage policy. Lookups are not recorded as exchanges."""
         return self.world.policies.get(name)
 
     def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
-        """Let an effect happen, for a caller that holds a view."""
+        """Apply an effect with the fault scripted for it, and record the exchange."""
         fault = self._script.next(kind, effect)
         settled = settle(self.world, effect, fault, view, self.now)
         self.world = settled.world
@@ -588,6 +602,6 @@ class Environment:
         return settled if answer is settled.answer else settled._replace(answer=answer)
 
     def heard(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
-        """What the caller hears. Others may know better."""
+        """Return the answer that the caller receives. A subclass may substitute another."""
         del kind, effect
         return answer

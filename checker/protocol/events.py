@@ -26,7 +26,7 @@ RULE_OF: Mapping[str, str] = {
     for call in CALLS.values()
     if call.function.__name__ in {each.name for each in fields(Rules)}
 }
-"""By the name of a call, its field in `Rules`. `open` is made by `Rules.reopen`."""
+"""Maps a call's name to its field in `Rules`. `open` is made by `Rules.reopen`."""
 
 
 class Effected(NamedTuple):
@@ -36,11 +36,11 @@ class Effected(NamedTuple):
     asked: tuple[Any, ...]
     """The arguments of the effect's function in `Effects`."""
     answer: Any
-    """What that function returned: for a command, the view and the reply."""
+    """The result of the effect's function: for a command, the view and the reply."""
 
 
 class Event(NamedTuple):
-    """One call of a frontend."""
+    """The record of one call: arguments, effects, reply, and the frontend before and after."""
 
     frontend: str
     call: str
@@ -52,14 +52,14 @@ class Event(NamedTuple):
 
 
 class Functions:
-    """Effects that are served by one function for each kind, and are written down."""
+    """Serves effects with one function for each kind, and records each effect in `made`."""
 
     def __init__(self, functions: Mapping[Kind, Function]) -> None:
         self._functions = functions
         self.made: list[Effected] = []
 
     def has(self, kind: Kind) -> bool:
-        """Whether a function serves effects of a kind."""
+        """Return whether a function was given for this kind of effect."""
         return kind in self._functions
 
     def command(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
@@ -86,11 +86,11 @@ class Functions:
 
 
 Make = Callable[[Call, Frontend, Arguments, Functions], Answered]
-"""Makes one call, and returns the frontend after it and the reply."""
+"""A function that makes one call, and returns the new frontend and the reply."""
 
 
 def run(rules: Rules, made: Call, front: Frontend, args: Arguments, effects: Effects) -> Answered:
-    """Make a call with the function that the rules have for it."""
+    """Make a call using its function in `rules`, and return the new frontend and the reply."""
     if made.name not in RULE_OF:
         return made.run(front, args, effects)
     given = [args[name] for name in made.arguments if name in args]
@@ -118,7 +118,10 @@ def routed(rules: Rules, make: Make) -> Rules:
 
 
 def observed(rules: Rules, listener: Callable[[Event], None]) -> Rules:
-    """Return rules that do the same, and pass each event, without a name, to a listener."""
+    """Wrap rules so that each call also passes its event to a listener.
+
+    The events have no frontend name.
+    """
 
     def plain(made: Call, front: Frontend, args: Arguments, effects: Functions) -> Answered:
         return run(rules, made, front, args, effects)
@@ -132,7 +135,7 @@ def observed(rules: Rules, listener: Callable[[Event], None]) -> Rules:
 
 
 def _effects_of(made: Call) -> list[Kind]:
-    """The kinds of a call's effects, in the order of its function's parameters."""
+    """Return the kinds of a call's effects, in the order of its function's parameters."""
     return [kind for _, kind in made.reached]
 
 

@@ -1,7 +1,7 @@
-"""How values stand in a recording (`malachi-trace/1`).
+"""Codecs for the values in a recording (`malachi-trace/1`).
 
-An id is a list, a command is its word and its fields, any other value is an object of its fields.
-What follows from the classes of `spec` is not written down here.
+An id is a list, a command is a list of its tag and its fields, and any other value is an object of
+its fields. Codecs are derived from the classes of `spec`; only the exceptions are written out here.
 """
 
 import json
@@ -92,7 +92,7 @@ DEFINED: Mapping[Any, tuple[str, str]] = {
     Frontend: ("state", ""),
     Map[SegmentId, Log]: ("store", "The log of each segment."),
 }
-"""Types that are published under a name, with what they are."""
+"""The types that the published schema defines by name, each with its name and description."""
 FROM_0 = {
     vocabulary.Offset,
     vocabulary.Sequence,
@@ -100,17 +100,20 @@ FROM_0 = {
     (vocabulary.Head, "bytes"),
     (vocabulary.Topic, "keyspace_size"),
 }
-"""Types and fields whose numbers begin at 0 inside a value. As arguments they may be anything."""
+"""The types and fields that must be non-negative inside a value.
+
+As arguments of a call they may be any integer.
+"""
 LISTS = {tuple, Collection, Iterable, Sequence}
 IDS = 4096
-"""Ids whose terms are kept: the same few come back all the time."""
+"""The number of encoded ids to cache: the same few ids recur all the time."""
 KEPT = 20_000
-"""Values of one kind whose terms are kept, while they are still the same objects."""
+"""The number of encoded values of one type to cache by object identity."""
 
 
 @cache
 def form_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
-    """How values of a type are written, read and described."""
+    """Return the codec that recordings use for a type."""
     codec = OWN[kind]() if kind in OWN else _form_of(kind)
     if kind not in DEFINED:
         return codec
@@ -148,7 +151,7 @@ def _form_of(kind: Any) -> Codec[Any]:  # noqa: ANN401, PLR0911 # one case for e
 
 
 def parts_of(kind: type, *names: str) -> dict[str, Codec[Any]]:
-    """The form of each of these fields of a class."""
+    """Return the recording codec of each named field of a class."""
     types = get_type_hints(kind)
     return {
         name: NATURAL if {types[name], (kind, name)} & FROM_0 else form_of(types[name])
@@ -159,7 +162,10 @@ def parts_of(kind: type, *names: str) -> dict[str, Codec[Any]]:
 def object_form(
     kind: type, *names: str, make: Callable[..., Any] | None = None, is_open: bool = False
 ) -> Codec[Any]:
-    """An object of these fields of a class; an open one may have others, which nobody reads."""
+    """Return the codec that writes the named fields of a class as a JSON object.
+
+    With `is_open`, decoding ignores other fields.
+    """
     parts, maker = parts_of(kind, *names), make or kind
     known = frozenset(parts)
 
@@ -179,23 +185,25 @@ def object_form(
 
 
 def part(kind: type, *names: str, **unshown: object) -> Codec[Any]:
-    """An object inside a state. Fields that a recording does not show get the values given here.
+    """Return the codec of an object that is nested in a recorded state.
 
-    Fields that only the recording has are passed over.
+    Fields that recordings omit get the values in `unshown`. Fields that only the recording has are
+    ignored.
     """
     shown = names or tuple(name for name in field_names(kind) if name not in unshown)
     return kept(object_form(kind, *shown, make=partial(kind, **unshown), is_open=True))
 
 
 def kept(form: Codec[Any]) -> Codec[Any]:
-    """The same form, which writes a value again only where it is another object."""
+    """Wrap a codec so that its encodings are cached by the identity of the value."""
     return replace(form, encode=once(form.encode, KEPT))
 
 
 def _renamed(kind: type, told: Mapping[str, tuple[str, str]]) -> Codec[Any]:
-    """An object whose fields have other names than those of its class, each with a description.
+    """Return the codec of an object whose JSON keys differ from its class's field names.
 
-    It is read as the fields by their own names: what is not shown has to be carried over.
+    `told` maps each key to a field name and a description. Decoding gives a dictionary by field
+    name, because the caller has to add the fields that recordings omit.
     """
     types = get_type_hints(kind)
     forms = {word: kept(form_of(types[name])) for word, (name, _) in told.items()}
@@ -237,7 +245,7 @@ def _list(form: Codec[Any]) -> Codec[Any]:
 
 
 def _row(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any]:
-    """A list with one item of each kind."""
+    """Return the codec of a list of fixed length, with one item for each codec in `parts`."""
     writes, reads = [part.encode for part in parts], [part.decode for part in parts]
 
     def encode(value: Iterable[object]) -> Term:
@@ -251,7 +259,10 @@ def _row(make: Callable[..., Any], *parts: Codec[Any]) -> Codec[Any]:
 
 
 def _pairs(keys: Codec[Any], values: Codec[Any]) -> Codec[Any]:
-    """A map by id as pairs, ascending. Of a key that is named twice the last counts."""
+    """Return the codec that writes a map keyed by ids as a sorted list of pairs.
+
+    If a key occurs twice, the last pair wins.
+    """
 
     def decode(term: Term, name: str) -> object:
         pairs = [items(pair, name, 2) for pair in items(term, name)]
@@ -265,7 +276,7 @@ def _pairs(keys: Codec[Any], values: Codec[Any]) -> Codec[Any]:
 
 
 def _by_name(values: Codec[Any]) -> Codec[Any]:
-    """A map by name as an object."""
+    """Return the codec that writes a map keyed by strings as a JSON object."""
     return Codec(
         lambda some: {key: values.encode(some[key]) for key in sorted(some)},
         lambda term, name: Map(
@@ -277,7 +288,7 @@ def _by_name(values: Codec[Any]) -> Codec[Any]:
 
 
 def _record() -> Codec[Record]:
-    """A record. Headers are written where there are any, and need not be there."""
+    """Return the codec of a record. Its headers are optional, and written only if it has any."""
     headers = form_of(tuple[tuple[bytes, bytes], ...])
     known = frozenset({"offset", "key", "value", "headers"})
     key, value, offset = form_of(bytes | None), form_of(bytes), form_of(vocabulary.Offset | None)
@@ -309,7 +320,7 @@ def _record() -> Codec[Record]:
 
 
 def _cursor(term: Term, name: str) -> HistoryCursor:
-    """`"start"`, `"done"` or `[source, offset]`."""
+    """Decode a history cursor: `"start"`, `"done"` or `[source, offset]`."""
     if term == START:
         return START
     if term == DONE:
@@ -319,7 +330,7 @@ def _cursor(term: Term, name: str) -> HistoryCursor:
 
 
 def _position(term: Term, name: str) -> ConsumeCursor:
-    """A cursor of a consumer: every one but `"done"`."""
+    """Decode a consumer's cursor, which is any history cursor except `"done"`."""
     found = _cursor(term, name)
     if found == DONE:
         raise wrong(name, "a position", term)
@@ -338,7 +349,7 @@ def _state(term: Term, name: str) -> State:
 
 
 def _listed() -> Codec[tuple[SegmentId, Segment]]:
-    """A segment with its id inside, as a sweep hands it over."""
+    """Return the codec of a segment together with its id, as a sweep passes it."""
     one = form_of(SegmentId)
     rest = object_form(Segment, "range_id", "replica_set", "start_offset", "state")
 
@@ -359,13 +370,13 @@ def _listed() -> Codec[tuple[SegmentId, Segment]]:
 COMMANDS: Mapping[str, type] = {
     each.tag: each for each in get_args(Command) if each is not OtherCommand
 }
-"""The commands of the protocol by their words."""
+"""The command classes of the protocol, by tag."""
 MOVES = (commands.ExtractTopic, commands.InsertTopic)
-"""Commands that no recording shows: how an exported topic is written, the format does not say."""
+"""The commands that never occur in recordings, as the format cannot encode an exported topic."""
 
 
 def _command() -> Codec[Command]:
-    """A command as an array: its word, then its arguments."""
+    """Return the codec that writes a command as an array: its tag, then its arguments."""
     shown = {tag: kind for tag, kind in COMMANDS.items() if kind not in MOVES}
     parts = {tag: parts_of(kind, *field_names(kind)) for tag, kind in shown.items()}
 
@@ -407,7 +418,7 @@ def _command() -> Codec[Command]:
 
 
 def _policy() -> Codec[RetentionPolicy]:
-    """What is too old, and what is too much. Either may be left out."""
+    """Return the codec of a retention policy, whose age and size limits are both optional."""
     limits = dict.fromkeys(field_names(RetentionPolicy), _or_none(NATURAL))
 
     def decode(term: Term, name: str) -> RetentionPolicy:
@@ -422,7 +433,7 @@ def _policy() -> Codec[RetentionPolicy]:
 
 
 def _answer_of_fence() -> Codec[FenceAnswer]:
-    """What a replica answered, as a list."""
+    """Return the codec that writes a replica's answer to a fence as a list."""
     form = _row(FenceAnswer, *map(form_of, get_type_hints(FenceAnswer).values()))
     return replace(form, encode=lambda one: [one.broker, one.end_offset, one.byte_size])
 
@@ -434,13 +445,13 @@ def _over(term: Term, name: str) -> Term:
 
 
 def same(value: Any) -> Term:  # noqa: ANN401 # a number, a word or a flag
-    """A value that is written as it is."""
+    """Return the value unchanged: the encoder for integers, strings and booleans."""
     found: Term = value
     return found
 
 
 def shown_only(encode: Callable[[Any], Term]) -> Codec[Any]:
-    """What a recording shows and nobody reads back."""
+    """Return a write-only codec, whose decoder always raises MalformedError."""
 
     def decode(term: Term, name: str) -> object:
         raise wrong(name, "read from a recording", term)
@@ -449,7 +460,7 @@ def shown_only(encode: Callable[[Any], Term]) -> Codec[Any]:
 
 
 def _skip(one: Skip) -> Term:
-    """A stretch that a page passed, and how exactly its size is known."""
+    """Encode the offsets that a page skipped, and how exactly their number is known."""
     known = "exact" if one.source is Source.SELF else "upper_bound"
     return {
         "range_id": RANGE.encode(one.range_id),
@@ -463,11 +474,11 @@ def _skip(one: Skip) -> Term:
 
 
 AUTHORITY: Literal["authority"] = "authority"
-"""Stands for the control plane where a call may be given it."""
+"""The placeholder for an argument that is the control plane's own state."""
 
 
 def _committed() -> Codec[Map[tuple[Group, TopicName], Positions]]:
-    """A row for each group and topic."""
+    """Return the codec of committed offsets, written as one row for each group and topic."""
     one = _row(lambda *parts: parts, *map(form_of, (Group, TopicName, Positions)))
 
     def decode(term: Term, name: str) -> Map[tuple[Group, TopicName], Positions]:
@@ -482,7 +493,7 @@ def _committed() -> Codec[Map[tuple[Group, TopicName], Positions]]:
 
 
 def _log() -> Codec[Log]:
-    """A log. Its keys stand for its records."""
+    """Return the codec of a log, which writes only the key of each record."""
     keys, ends = form_of(tuple[bytes | None, ...]), _or_none(_row(Latch, NATURAL, NATURAL))
 
     def encode(one: Log) -> Term:
@@ -512,7 +523,7 @@ def _log() -> Codec[Log]:
 
 
 def _view() -> Codec[Any]:
-    """All vnodes as one."""
+    """Return the codec that writes a view with the metadata of all vnodes merged."""
     whole_view, merged = form_of(Metadata), once(vnodes.merged)
     return replace(whole_view, encode=lambda view: whole_view.encode(merged(view)))
 
@@ -530,14 +541,14 @@ HELD = {
     ),
     "metadata": ("view", ""),
 }
-"""What is shown of a frontend: by word its field, and what it is."""
+"""The recorded parts of a frontend: maps each JSON key to a field name and a description."""
 LISTED = {
     "topics": ("topics", ""),
     "ranges": ("ranges", ""),
     "segments": ("segments", ""),
     "committed_offsets": ("committed", "Group, topic, and what the group committed."),
 }
-"""What is shown of the control plane."""
+"""The recorded parts of the control plane: maps each JSON key to a field and a description."""
 NATURAL: Codec[Any] = Codec(same, count, COUNT, inline="{}")
 OWN: dict[Any, Callable[[], Codec[Any]]] = {
     int: lambda: Codec(same, whole, WHOLE, inline="{}"),
@@ -576,7 +587,7 @@ OWN: dict[Any, Callable[[], Codec[Any]]] = {
     Placement: lambda: shown_only(lambda one: [RANGE.encode(one.range_id), [one.first, one.last]]),
     Skip: lambda: shown_only(_skip),
 }
-"""Types whose form does not follow from what they consist of."""
+"""Custom codecs, for the types whose codec cannot be derived from their annotations."""
 RANGE: Codec[RangeId] = form_of(RangeId)
 SEGMENT: Codec[SegmentId] = form_of(SegmentId)
 STATE: Codec[Any] = form_of(Frontend)

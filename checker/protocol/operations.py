@@ -44,24 +44,24 @@ GroupsRun = Callable[[Frontend, Any, Effects], Answered]
 
 @dataclass(frozen=True, slots=True)
 class Grouped:
-    """How a call that handles independent things one by one is run in another order."""
+    """Describes how to run a call's independent groups of work in a different order."""
 
     route: Callable[[Frontend, Arguments], Sequence[Any] | Refusal]
-    """Parts the arguments into groups that do not depend on each other."""
+    """Splits the arguments into groups that do not depend on each other."""
     run: GroupsRun
     others: tuple[GroupsRun, ...] = ()
-    """The same with the effects of several groups among each other."""
+    """Alternatives to `run` that interleave the effects of several groups."""
     is_hashed: bool = True
-    """Whether keys decide on the groups, so that an implementation may have to be asked."""
+    """Whether key hashes decide the groups, so that the implementation may have to be asked."""
 
 
 def route(front: Frontend, args: Arguments) -> Groups | Refusal:
-    """The records by range."""
+    """Group the records of a produce call by the range that their keys belong to."""
     return producing.route(front, args["topic"], args["records"])
 
 
 def produce_groups(front: Frontend, groups: Groups, effects: Effects) -> Answered:
-    """Replicate group after group."""
+    """Produce the groups of records, replicating one group after the other."""
     front, reply = producing.produce_groups(
         front, groups, effects.replicate, effects.command, effects.policy
     )
@@ -69,7 +69,7 @@ def produce_groups(front: Frontend, groups: Groups, effects: Effects) -> Answere
 
 
 def produce_opened(front: Frontend, groups: Groups, effects: Effects) -> Answered:
-    """Open the heads of all groups, and then replicate them."""
+    """Produce the groups of records, opening all their head segments before replicating any."""
     answers: dict[Command, tuple[View, CommandReply]] = {}
 
     def first(view: View, command: Command) -> tuple[View, CommandReply]:
@@ -86,13 +86,13 @@ def produce_opened(front: Frontend, groups: Groups, effects: Effects) -> Answere
 
 
 def plan_groups(front: Frontend, groups: Groups, effects: Effects) -> Answered:
-    """Reserve group after group."""
+    """Plan the groups of records, reserving offsets for one group after the other."""
     front, reply = producing.plan_groups(front, groups, effects.command, effects.policy)
     return front, in_range_order(reply)
 
 
 def in_range_order(reply: object) -> object:
-    """Placements and dispatches by range: the order in which a reply lists them says nothing."""
+    """Return a reply with its placements and dispatches sorted by range: order is irrelevant."""
     match reply:
         case Produced((_,)) | Planned((_,), (_,)):
             return reply
@@ -109,7 +109,7 @@ def in_range_order(reply: object) -> object:
 
 
 def by_segment(_front: Frontend, args: Arguments) -> list[tuple[Command, ...]]:
-    """The commands by the segment that they repair; all in one group where some repair none."""
+    """Group heal commands by segment. If any command is not about a segment, return one group."""
     groups: dict[SegmentId, tuple[Command, ...]] = {}
     for each in args["commands"]:
         if not isinstance(each, SetSegmentReplicas | SealSegment | DeleteSegment):
@@ -119,7 +119,7 @@ def by_segment(_front: Frontend, args: Arguments) -> list[tuple[Command, ...]]:
 
 
 def heal_in_order(name: str) -> GroupsRun:
-    """A heal whose commands are sent group by group."""
+    """Return a function that runs the named heal call with its commands ordered by group."""
 
     def run(front: Frontend, groups: Iterable[tuple[Command, ...]], effects: Effects) -> Answered:
         commands = tuple(each for group in groups for each in group)
@@ -136,12 +136,12 @@ GROUPED: Mapping[str, Grouped] = {
         for name in ("apply_heal", "apply_heal_reply")
     },
 }
-"""By the name of a call, how its groups are found and run."""
+"""Maps a call's name to the functions that find and run its independent groups."""
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One call."""
+    """A call of protocol 1: the function that runs it, and its argument and reply codecs."""
 
     name: str
     profile: Profile
@@ -152,18 +152,18 @@ class Operation:
     """The kinds of effects that the call may have."""
     grouped: Grouped | None = None
     is_query: bool = False
-    """Whether it changes nothing, so that the frontend stays the one it was."""
+    """Whether the call leaves the frontend unchanged."""
     later: Mapping[str, object] = field(default_factory=dict)
-    """Arguments that may be left out, each with what it is then."""
+    """The optional arguments, each with its default value."""
     settle: Callable[[object], object] = in_range_order
-    """A reply without what it says by chance, as the order of a list that has none."""
+    """Normalizes irrelevant details of a reply, such as the order of an unordered list."""
     encode: Callable[[Arguments], dict[str, Term]] = field(init=False, compare=False)
-    """Arguments as they stand in a call."""
+    """Encodes the arguments for a call message."""
     read: Reader[dict[str, Any]] = field(init=False, compare=False)
-    """Arguments of a call, all of them and no others."""
+    """Decodes the arguments of a call message, and rejects missing or unknown ones."""
 
     def __post_init__(self) -> None:
-        """Put together what writes the arguments and what reads them."""
+        """Build the encoder and the decoder of the arguments."""
         write = fields_writer(self.arguments, "it[{!r}]")
         read: Reader[dict[str, Any]] = fields_reader(self.arguments, dict)
         unsaid = {name: self.arguments[name].encode(value) for name, value in self.later.items()}
@@ -184,17 +184,17 @@ class Operation:
 
     @property
     def schema(self) -> Schema:
-        """What its arguments are."""
+        """The JSON Schema of the call's arguments."""
         whole = record_schema(self.arguments)
         return {**whole, "required": [name for name in self.arguments if name not in self.later]}
 
     def decode(self, term: Term) -> dict[str, Any]:
-        """The arguments of a call."""
+        """Decode the arguments of a call message."""
         return self.read(term, "args")
 
 
 def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operation:
-    """A call as protocol 1 has it, with its own function or a fault in the place of that."""
+    """Return the protocol 1 operation for a call. A defect `other` may replace its function."""
     views = [name for name, kind in call.arguments.items() if kind is View]
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
@@ -220,14 +220,14 @@ def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operati
 
 
 ALIKE: Mapping[str, str] = {"apply_heal": "apply_heal_reply"}
-"""Calls that leave a frontend as another does, and answer nothing (HEA-6)."""
+"""Maps a call without a reply to the call that changes the frontend in the same way (HEA-6)."""
 OPERATIONS: Mapping[str, Operation] = MappingProxyType(
     {name: operation_of(call) for name, call in CALLS.items()}
 )
 
 
 def operation_with(name: str, other: Callable[..., Any]) -> Operation:
-    """A call with a fault, or a remedy, in the place of its function."""
+    """Return the named operation with a defect or a remedy in place of its function."""
     made = operation_of(CALLS[ALIKE.get(name, name)], other).run
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
@@ -238,7 +238,7 @@ def operation_with(name: str, other: Callable[..., Any]) -> Operation:
 
 
 def operations_of(rules: Rules) -> Mapping[str, Operation]:
-    """Return every call, made by the function that some rules have for it."""
+    """Return all operations by name, each running its function from `rules`."""
 
     def make(call: Call, front: Frontend, args: Arguments, effects: Effects) -> Answered:
         viewed = {**args, "view": as_view(args["view"])} if "view" in args else args

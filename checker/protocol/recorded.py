@@ -1,9 +1,8 @@
-"""What a recording shows of a call: arguments, effects, reply, and the state after it.
+"""Encodes and decodes a recorded call: arguments, effects, reply, and the state after it.
 
-What a call takes and answers follows from its function. A recording does not show everything of a
-state. What it leaves out (marks of migration, the keyspace size of a range, when a segment was
-opened, the frontend's options, the records behind the keys of a log) is carried over from the
-values that were running.
+The arguments and the reply type are derived from the call's function. A recording omits parts of
+the state: migration marks, the keyspace size of a range, when a segment was opened, the frontend's
+options, and the record contents of a log. These are copied from the state of the running reference.
 """
 
 import json
@@ -61,12 +60,12 @@ from malachi_model.spec.vocabulary import (
 
 
 def as_text(term: Term) -> str:
-    """A word as it is, and anything else as JSON."""
+    """Return a string unchanged, and any other term as JSON."""
     return term if isinstance(term, str) else json.dumps(term, sort_keys=True)
 
 
 def as_term(said: str) -> Term:
-    """The way back."""
+    """Invert `as_text`: parse a JSON list or object, and return any other string unchanged."""
     try:
         found: Term = json.loads(said) if said[:1] in {"[", "{"} else said
     except ValueError:
@@ -76,12 +75,12 @@ def as_term(said: str) -> Term:
 
 @cache
 def facts_of(kind: Any) -> Mapping[str, Codec[Any]]:  # noqa: ANN401 # a class
-    """The facts that a reply of a class carries."""
+    """Return the codec of each field of a reply class."""
     return parts_of(kind, *field_names(kind))
 
 
 def answer(one: object) -> Term:  # noqa: PLR0911 # one case for each kind of reply
-    """A reply, of a call or of an effect: what came, or the refusal with its facts."""
+    """Encode the reply to a call or an effect: the result, or the refusal with its fields."""
     match one:
         case replies.Ok():
             return "ok"
@@ -108,7 +107,7 @@ def answer(one: object) -> Term:  # noqa: PLR0911 # one case for each kind of re
 
 
 def reply_writer(kind: Any) -> Callable[[Any], Term]:  # noqa: ANN401 # the type of a reply
-    """What writes the replies of a call, which are of this type."""
+    """Return the function that encodes a call's replies of the given type."""
     if kind == Roll | None:
         return lambda roll: "none" if roll is None else form_of(Roll).encode(roll)
     kinds = get_args(kind) if get_origin(kind) in {Union, UnionType} else (kind,)
@@ -121,11 +120,11 @@ REFUSALS: Mapping[str, Callable[..., Refusal]] = {
     for each in vars(replies).values()
     if is_refusal_type(each) and each not in {Refusal, replies.Failed, replies.InvalidArgument}
 }
-"""The refusals by their words; of the two that are called `sealed`, the one with its end."""
+"""The refusal classes by name. Of the two named `sealed`, this has the one with an end offset."""
 
 
 def refusal(term: Term, name: str) -> Refusal:
-    """A refusal with its facts; a reason of an effect's own is kept as it is written."""
+    """Decode a refusal with its fields. An unknown reason becomes `Failed`, with its text."""
     match term:
         case replies.RangeSealed.name:
             return replies.RangeSealed()
@@ -141,7 +140,7 @@ def refusal(term: Term, name: str) -> Refusal:
 
 
 def _command_reply(term: Term, name: str) -> replies.CommandReply:
-    """Anything outside the protocol is kept as it is written."""
+    """Decode the reply to a command. A reply outside the protocol is kept as `Unexpected`."""
     match term:
         case "ok":
             return replies.Ok()
@@ -182,7 +181,7 @@ ANSWERS: Mapping[Kind, Reader[Any]] = {
     "replicate": _replicate_reply,
     "read": _read_reply,
 }
-"""By kind of effect, what reads its answer."""
+"""The decoder of the answer to each kind of effect."""
 REQUESTS: Mapping[type, Callable[[Any], Term]] = {
     CommandEffect: lambda effect: form_of(Command).encode(effect.command),
     **{
@@ -192,29 +191,29 @@ REQUESTS: Mapping[type, Callable[[Any], Term]] = {
         for kind in (ReplicateEffect, ReadEffect)
     },
 }
-"""By effect, what writes its request."""
+"""The encoder of the request of each class of effect."""
 
 
 def written_effect(kind: Kind, effect: Effect, reply: object) -> dict[str, Term]:
-    """An effect with its answer."""
+    """Encode an effect and its answer for a recording."""
     return {"kind": kind, "request": REQUESTS[type(effect)](effect), "reply": answer(reply)}
 
 
 class Argument(NamedTuple):
-    """An argument of a call, as a recording has it."""
+    """The name, codec and default of a call's argument in a recording."""
 
     said_as: str
     form: Codec[Any]
     is_needed: bool = True
     default: object = None
-    """What it is where it is left out."""
+    """The value of the argument if it is omitted."""
 
 
 Arguments = Mapping[str, Argument]
 
 
 def arguments_of(function: Callable[..., Any], first: int = 1) -> Arguments:
-    """The arguments of a function, less the first ones: those with a default may be left out."""
+    """Describe a function's parameters from index `first` on. Those with a default are optional."""
     types, taken = get_type_hints(function), list(signature(function).parameters.values())[first:]
     return {
         each.name: Argument(
@@ -240,14 +239,14 @@ ARGUMENTS: Mapping[str, Arguments] = {
     }
     for call in CALLS.values()
 }
-"""By call, its arguments by their names in a message.
+"""The recorded arguments of each call, keyed by their names in a message.
 
-Views are left out: a recording shows the control plane, and not who was handed it.
+Views are left out: a recording shows the control plane's state, but not the views passed to calls.
 """
 
 
 def read_args(arguments: Arguments, terms: dict[str, Term]) -> dict[str, Any]:
-    """The arguments of a recorded call as values."""
+    """Decode the arguments of a recorded call."""
     return {
         name: form.decode(field(terms, said_as, "args"), f"args.{said_as}")
         if is_needed or said_as in terms
@@ -257,7 +256,7 @@ def read_args(arguments: Arguments, terms: dict[str, Term]) -> dict[str, Any]:
 
 
 def write_args(arguments: Arguments, args: Mapping[str, Any]) -> dict[str, Term]:
-    """The arguments of a call as a recording writes them."""
+    """Encode the arguments of a call for a recording, omitting those that have their default."""
     return {
         said_as: form.encode(args[name])
         for name, (said_as, form, is_needed, default) in arguments.items()
@@ -266,19 +265,19 @@ def write_args(arguments: Arguments, args: Mapping[str, Any]) -> dict[str, Term]
 
 
 def frontend(term: Term, running: Frontend, name: str = "state") -> Frontend:
-    """A frontend with the running one's options."""
+    """Decode a recorded frontend, taking its options and unrecorded fields from `running`."""
     held = STATE.decode(term, name)
     held["view"] = carried(Metadata(**held["view"]), running.view)
     return Frontend(running.options, **held)
 
 
 def view(term: Term, running: View, name: str) -> View:
-    """All topics, each on the vnode that owns it."""
+    """Decode a recorded control plane into a view, with each topic on the vnode that owns it."""
     return carried(Metadata(**PLANE.decode(term, name)), running)
 
 
 def carried(whole: Metadata, running: View) -> View:
-    """The control plane with all that is not shown of it."""
+    """Build a view from recorded metadata, taking the unrecorded fields from `running`."""
     ranges = {key: one for vnode in running.vnodes.values() for key, one in vnode.ranges.items()}
     segments = {
         key: one for vnode in running.vnodes.values() for key, one in vnode.segments.items()
@@ -301,7 +300,7 @@ def carried(whole: Metadata, running: View) -> View:
 
 
 def size_of(one: RangeId, running: Range | None, topics: Map[TopicName, Topic]) -> int:
-    """The keyspace size of a range: as it was, or that of its topic."""
+    """Return a range's keyspace size: that of `running`, or else that of its topic."""
     if running is not None:
         return running.keyspace_size
     if one.topic not in topics:
@@ -310,7 +309,7 @@ def size_of(one: RangeId, running: Range | None, topics: Map[TopicName, Topic]) 
 
 
 def listed(one: SegmentId, shown: Segment, running: Segment | None) -> Segment:
-    """A segment of the range that it was of, and opened when it was."""
+    """Complete a recorded segment with the range id and opening time of `running`, if given."""
     if running is None:
         return replace(shown, range_id=one.range_id)
     return replace(shown, range_id=running.range_id, opened_at=running.opened_at)
@@ -319,7 +318,7 @@ def listed(one: SegmentId, shown: Segment, running: Segment | None) -> Segment:
 def owned(
     whole_view: Metadata, vnode: VnodeId, running: View, migrating: frozenset[TopicName]
 ) -> Metadata:
-    """The part of a merged view that one vnode owns, with the marks it had."""
+    """Return the part of merged metadata that one vnode owns, with the given migration marks."""
 
     def is_owned(topic: TopicName) -> bool:
         return route(running, topic) == vnode
@@ -336,12 +335,15 @@ def owned(
 
 
 def store(term: Term, running: Map[SegmentId, Log], name: str = "store") -> Map[SegmentId, Log]:
-    """Every log of the store. Records whose key and place are as before keep their content."""
+    """Decode all recorded logs.
+
+    A record with the same key and offset as in `running` keeps its content.
+    """
     logs = STORE.decode(term, name)
     return Map((one, filled(log, running.get(one, log))) for one, log in logs.items())
 
 
 def filled(log: Log, running: Log) -> Log:
-    """A log with the content of the records that were there."""
+    """Return a decoded log, with each record's content taken from its match in `running`."""
     known = {(one.offset, one.key): one for one in running.records}
     return replace(log, records=tuple(known.get((one.offset, one.key), one) for one in log.records))

@@ -1,7 +1,7 @@
 """`Recorder` makes the calls of one step through `Rules`, and keeps an event of each.
 
-A decision that makes several calls leaves one event, under the name that a case of calls has for
-it: `install` leaves `refresh`. So the event also shows a defect in the decision itself.
+A caller's decision that makes several calls leaves a single event, under the name that case files
+use for it: `install` leaves `refresh`. So the event also shows a defect in the decision itself.
 """
 
 from collections.abc import Callable
@@ -43,7 +43,7 @@ class OuterEvent(NamedTuple):
     args: Arguments
     reply: Any = OK
     frontend: str = ""
-    """The frontend whose message it is, if any."""
+    """The frontend that sent the message, if any."""
 
 
 AnyEvent = Event | OuterEvent
@@ -56,7 +56,7 @@ else:
 
 
 class Recorder(_Base):
-    """The calls of `Rules` for one frontend. Each adds its event to `events`."""
+    """Wraps `Rules` for one frontend, and appends an event to `events` for each call."""
 
     __slots__ = ("events", "name", "rules")
 
@@ -64,20 +64,20 @@ class Recorder(_Base):
         self.rules, self.name, self.events = rules, name, [*earlier]
 
     def add(self, call: str, args: Arguments, before: Frontend, after: Frontend) -> Frontend:
-        """Add the event of something that changes a frontend and has no effect. Returns `after`."""
+        """Record an event for a change of the frontend that has no effects, and return `after`."""
         self.events.append(Event(self.name, call, args, (), OK, before, after))
         return after
 
     def operate(self, call: str, reply: object = OK, **args: object) -> None:
-        """Add an outer event."""
+        """Record an `OuterEvent`: an action of a store, the control plane or a coordinator."""
         self.events.append(OuterEvent(call, args, reply, self.name))
 
     def annotate(self, **known: object) -> None:
-        """Add to the last event's arguments what only the caller knows, such as a batch's fate."""
+        """Add facts that only the caller knows, such as a batch's outcome, to the last event."""
         self.events[-1].args.update(known)  # type: ignore[attr-defined] # this class made the dict
 
     def install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
-        """[RFR-3] Install a read of the control plane."""
+        """[RFR-3] Install a snapshot that was read from the control plane into the frontend."""
         effects = Functions({"command": tell[0]} if tell else {})
         after = self.rules.install(front, read, *([effects.command] if tell else []))
         args = {"read": PendingRead(read) if isinstance(read, View) else read}
@@ -85,13 +85,13 @@ class Recorder(_Base):
         return after
 
     def adopt_answer(self, front: Frontend, sent: Dispatch, last: Offset) -> tuple[Frontend, bool]:
-        """[PRD-31] Hand a primary's offsets to the frontend."""
+        """[PRD-31] Let the frontend adopt the offsets that a primary assigned to a batch."""
         after, is_acknowledged = self.rules.adopt_answer(front, sent, last)
         args = {"range": sent.range_id, "segment": sent.segment_id, "last": last}
         return self.add("adopt_offsets", args, front, after), is_acknowledged
 
     def reshape(self, front: Frontend, parents: RangeIds, tell: CommandFun) -> Commanded:
-        """[RNG-14] Split one parent, or merge two."""
+        """[RNG-14] Split one parent range, or merge two."""
         effects = Functions({"command": tell})
         after, reply = self.rules.reshape(front, parents, effects.command)
         call = CALLS["split_range" if len(parents) == 1 else "merge_ranges"]
@@ -104,7 +104,7 @@ class Recorder(_Base):
         return self.add("restart", {}, front, self.rules.restart(front, view))
 
     def recover(self, front: Frontend, ends: Ends) -> Frontend:
-        """[RFR-29] Seed each range with what its primary answered."""
+        """[RFR-29] Initialize each range's state from the end offset that its primary reported."""
         for each in ends:
             (range_id, seq), end = each
             args: dict[str, object] = {"range": range_id, "min_seq": seq + 1}

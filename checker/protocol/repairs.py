@@ -22,23 +22,23 @@ COMMAND_FUNS = {
     "split_range": 1,
     "merge_ranges": 2,
 }
-"""The calls that drop the view of a reply when they fail, with the place of `command_fun`."""
+"""The calls that discard a reply's view when they fail, with the index of `command_fun`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Repair:
-    """One change of the protocol."""
+    """A named change to the protocol that fixes a flaw."""
 
     name: str
     clause: str
     changes: Changes
-    """By the name of a rule, the function that is called with it and in its place."""
+    """Maps a rule's name to its replacement, which receives the original function first."""
     needs: tuple[str, ...] = ()
-    """The repairs without which it is not safe, or has no effect."""
+    """The other repairs that this repair needs in order to be safe or to have an effect."""
 
 
 def instead(function: Function) -> Function:
-    """Return a change that replaces a rule, and does not call it."""
+    """Return a change that runs `function` in place of a rule, ignoring the original rule."""
 
     @wraps(function)
     def change(_documented: object, *given: object) -> object:
@@ -53,7 +53,7 @@ def _at(place: int, function: Function) -> Function:
 
 
 def _install(install: Function, front: Frontend, read: View | PendingRead, *tell: object) -> object:
-    """Let `install_keeping_newer` take what the rule takes: also a bare view."""
+    """Call `install_keeping_newer`, also accepting a bare view as the `install` rule does."""
     pending = PendingRead(read) if isinstance(read, View) else read
     return repairs.install_keeping_newer(lambda *given: install(*given, *tell), front, pending)
 
@@ -183,7 +183,7 @@ def decided(
 
 
 def repaired(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
-    """Return rules with exactly these repairs added."""
+    """Return the rules with the named repairs added, but not the repairs that those need."""
     for repair in REPAIRS.values():
         if repair.name in names and repair.name not in rules.repairs:
             rules = exchanged(rules, repair.changes)
@@ -191,7 +191,10 @@ def repaired(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
 
 
 def with_needs(names: Iterable[str]) -> tuple[str, ...]:
-    """Return repairs with all that they need, in order. Raises MistakeError for an unknown name."""
+    """Return the named repairs and all that they depend on, in the order of `REPAIRS`.
+
+    Raises MistakeError for an unknown name.
+    """
     found, left = set[str](), list(names)
     while left:
         name = left.pop()

@@ -1,7 +1,7 @@
 """`Rules`: every function that a model runs, as one value.
 
-By default they are the reference's own. A seeded defect, a remedy or a repair puts another function
-in the place of one, and then reaches every model that runs these rules.
+By default they are the reference's own. A seeded defect, a remedy or a repair replaces one of the
+functions, and so affects every model that runs these rules.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -71,13 +71,13 @@ from malachi_model.spec.vocabulary import (
 )
 
 NOW = Millis(0)
-"""The time in the deep scopes, where all other times are relative to it."""
+"""The fixed current time in the deep scopes. All other times are relative to it."""
 WINDOW = Millis(1)
-"""How long a fence is awaited, and not sent again."""
+"""How long a frontend waits for the answer to a fence before it may send it again."""
 
 Function = Callable[..., Any]
 Changes = Mapping[str, object]
-"""By the name of a rule, what replaces it. A function is called with the replaced one first."""
+"""Maps a rule's name to its replacement. A function receives the original as first argument."""
 RangeIds = tuple[RangeId, ...]
 Copies = Map[Broker, Log]
 Appending = tuple[Copies, Appended | Sealed | Failed]
@@ -85,7 +85,10 @@ Recording = Callable[
     [Frontend, Roll, Offset, ByteSize, Millis, CommandFun], tuple[Frontend, Ok | Refusal]
 ]
 COMPOSITE = frozenset({"install", "adopt_answer", "reshape", "restart", "recover"})
-"""The decisions that make several calls. They are methods, so that they call these very rules."""
+"""The caller's decisions that make several calls.
+
+They are methods of `Rules`, so that their calls use the same instance's functions.
+"""
 
 
 def command(view: View, request: Command) -> tuple[View, CommandReply]:
@@ -116,12 +119,12 @@ def serve(
 
 
 def is_not_looked_at(_replica_set: tuple[Broker, ...], _held: Copies) -> bool:
-    """[HEA-14] Whether a fenced follower starts a failover: no, nobody looks at followers."""
+    """[HEA-14] Return False: by default a fenced follower does not start a failover."""
     return False
 
 
 def expire_anything(_front: Frontend, _segment_id: SegmentId) -> bool:
-    """[HEA-20] Whether retention may remove a segment that has expired: always."""
+    """[HEA-20] Return True: by default retention may remove any segment that has expired."""
     return True
 
 
@@ -131,21 +134,21 @@ def expirable(sealed: tuple[SegmentId, ...]) -> tuple[SegmentId, ...]:
 
 
 def forget_the_latch(_copies: object) -> None:
-    """[HEA-22] Return what is left when all copies of a segment are deleted: nothing."""
+    """[HEA-22] Return None: by default nothing is left after a segment's copies are deleted."""
 
 
 def as_listed_here(front: Frontend, _newest: View) -> Metadata:
-    """Return where the coordinator reads sealed edges: in the view of its frontend."""
+    """Return the metadata in which the coordinator looks up sealed ends: its frontend's view."""
     return ranges.metadata(front)
 
 
 def visible(log: Log, _acknowledged: Offset) -> Log:
-    """[RDG-35] Return what a store shows of a log: all of it, acknowledged or not."""
+    """[RDG-35] Return the readable part of a log: all of it, acknowledged or not."""
     return log
 
 
 def remake(view: View, bits: int) -> View:
-    """[RNG-8] Delete the one topic and create it again: its range ids start anew."""
+    """[RNG-8] Delete the only topic and create it again, so that its range ids restart."""
     (topic,) = vnodes.merged(view).topics
     gone, _ = vnodes.command(view, DeleteTopic(topic), NOW)
     return vnodes.command(gone, CreateTopic(topic, bits), NOW)[0]
@@ -229,13 +232,13 @@ class Rules(Calls):
         calling.still_to_install
     )
     is_told_again: bool = False
-    """Whether a replay sends its commands to the control plane."""
+    """Whether replaying the journal sends its commands to the control plane again."""
     is_recovering: Callable[[Frontend], bool] = calling.is_recovering
     recovered_end: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = (
         calling.recovered_end
     )
     after_page: Callable[[Frontend, RangeId, Page | Refusal], Frontend] | None = None
-    """How serving a page changes a frontend: not at all (RDG-34)."""
+    """How serving a page changes a frontend. None, the default, means no change (RDG-34)."""
 
     # What coordinators decide
     failover_candidates: Callable[
@@ -278,7 +281,7 @@ class Rules(Calls):
     bring: Callable[[View, View, Command, CommandReply], View] = bring
     remake: Callable[[View, int], View] = remake
     is_raft: bool = False
-    """Whether the mode is `raft`, also where `bring` was replaced."""
+    """Whether the mode is `raft`. It stays true even if `bring` is replaced."""
 
     # The stores
     append: Callable[[Log, tuple[Record, ...]], tuple[Log, Appended | Sealed]] = store.append
@@ -292,29 +295,32 @@ class Rules(Calls):
     cut: Callable[[Log, Offset], Log] = store.cut
     remove: Callable[[Log | None], Log | None] = store.remove
     remove_copies: Callable[[Any], Any] = forget_the_latch
-    """`remove`, for the deep scopes that keep all copies of a segment in one value."""
+    """The version of `remove` for deep scopes that keep all copies of a segment in one value."""
     come_back: Callable[[Log], Log] = store.come_back
     may_return_blank: bool = True
     """Whether a broker that has lost its disk comes back under its old name."""
 
     repairs: frozenset[str] = frozenset()
-    """The names of the repairs that these rules have."""
+    """The names of the repairs that were applied to these rules."""
     around: tuple[tuple[str, Function], ...] = ()
-    """What is wrapped around the composite decisions, innermost first."""
+    """The wrappers of the decisions in `COMPOSITE`, as (name, function), innermost first."""
 
     def install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
-        """[RFR-3] Install a read of the control plane."""
+        """[RFR-3] Install a snapshot that was read from the control plane into the frontend."""
         installed: Frontend = self._wrapped("install", self._install)(front, read, *tell)
         return installed
 
     def adopt_answer(self, front: Frontend, sent: Dispatch, last: Offset) -> tuple[Frontend, bool]:
-        """[PRD-31] Hand a primary's offsets to the frontend; True: acknowledge the batch."""
+        """[PRD-31] Let the frontend adopt the offsets that a primary assigned to a batch.
+
+        Returns the new frontend, and whether to acknowledge the batch.
+        """
         adopt = self._wrapped("adopt_answer", partial(calling.adopt_answer, calls=self))
         adopted: tuple[Frontend, bool] = adopt(front, sent, last)
         return adopted
 
     def reshape(self, front: Frontend, parents: RangeIds, tell: CommandFun) -> Commanded:
-        """[RNG-14] Split one parent, or merge two."""
+        """[RNG-14] Split one parent range, or merge two."""
         reshape = self._wrapped("reshape", partial(calling.reshape, calls=self))
         reshaped: Commanded = reshape(front, parents, tell)
         return reshaped
@@ -326,7 +332,7 @@ class Rules(Calls):
         return restarted
 
     def recover(self, front: Frontend, ends: Ends) -> Frontend:
-        """[RFR-29] Seed each range with what its primary answered."""
+        """[RFR-29] Initialize each range's state from the end offset that its primary reported."""
         recover = self._wrapped("recover", partial(calling.recover, calls=self))
         recovered: Frontend = recover(front, ends)
         return recovered
@@ -346,7 +352,7 @@ class Rules(Calls):
 
 
 def exchanged(rules: Rules, changes: Changes) -> Rules:
-    """Return rules in which some are replaced."""
+    """Return a copy of `rules` with the replacements in `changes` applied."""
     found: dict[str, Any] = {"around": rules.around}
     for name, change in changes.items():
         if name in COMPOSITE:
@@ -379,10 +385,10 @@ RAFT = in_raft(REFERENCE)
 
 
 class Delivery(Enum):
-    """What becomes of a command."""
+    """Whether a command reaches the control plane, and whether its reply comes back."""
 
     ANSWERED = "answered"
     LOST = "lost"
-    """It never arrives."""
+    """The command never arrives."""
     UNANSWERED = "unanswered"
-    """It is applied, and its answer is lost."""
+    """The command is applied, but its reply is lost."""

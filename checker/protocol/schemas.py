@@ -1,4 +1,4 @@
-"""The few shapes that the published schema of recordings is made of."""
+"""Helpers that build the published JSON Schema of recordings."""
 
 from collections.abc import Mapping
 
@@ -6,27 +6,27 @@ from malachi_model.checker.protocol.codecs import Schema
 
 
 def said(description: str, schema: Schema) -> Schema:
-    """A schema with what it is about."""
+    """Return the schema with a description added."""
     return {"description": description, **schema}
 
 
 def ref(name: str) -> Schema:
-    """What is defined under a name."""
+    """Return a `$ref` to the schema that is defined under a name."""
     return {"$ref": f"#/$defs/{name}"}
 
 
 def array(item: Schema) -> Schema:
-    """A list of any length."""
+    """Return the schema of a list of any length."""
     return {"type": "array", "items": item}
 
 
 def row(*items: Schema) -> Schema:
-    """A list with one item of each kind."""
+    """Return the schema of a list of fixed length, with one item for each given schema."""
     return {"type": "array", "prefixItems": list(items), "items": False, "minItems": len(items)}
 
 
 def record(fields: Mapping[str, Schema], **optional: Schema) -> Schema:
-    """An object with these fields and no others."""
+    """Return the schema of an object with these required and optional fields, and no others."""
     return {
         "type": "object",
         "properties": {**fields, **optional},
@@ -36,22 +36,22 @@ def record(fields: Mapping[str, Schema], **optional: Schema) -> Schema:
 
 
 def line(fields: Mapping[str, Schema], **optional: Schema) -> Schema:
-    """An object with these fields; it may have others, which nobody looks at."""
+    """Return the schema of an object with these fields, which also allows any others."""
     return {**record(fields, **optional), "additionalProperties": True}
 
 
 def by_name(value: Schema) -> Schema:
-    """An object whose keys are names."""
+    """Return the schema of an object with arbitrary keys, whose values all fit `value`."""
     return {"type": "object", "additionalProperties": value}
 
 
 def one_of(*schemas: Schema) -> Schema:
-    """Any of these."""
+    """Return a schema that accepts whatever any of the given schemas accepts."""
     return {"anyOf": list(schemas)}
 
 
 def or_null(schema: Schema) -> Schema:
-    """The same, or null."""
+    """Return a schema that accepts null as well as whatever `schema` accepts."""
     return one_of(schema, {"type": "null"})
 
 

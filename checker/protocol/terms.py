@@ -1,6 +1,6 @@
-"""Terms of recordings and messages: the few shapes of JSON that they are made of, and their lines.
+"""Reads and writes terms, the JSON values in recordings and messages, and lines of them.
 
-What a term says is checked where it is taken apart, and every complaint names the field.
+A term is validated when it is taken apart, and every error names the field.
 """
 
 import json
@@ -14,21 +14,21 @@ import orjson
 from malachi_model.checker.inputs import STRICT, UnreadableError, is_deep, value_of
 
 Term: TypeAlias = "bool | int | str | list[Term] | dict[str, Term] | None"
-"""JSON without floats: those that a file holds are refused where a number is expected."""
+"""A JSON value without floats. A float in a file is rejected where a number is expected."""
 
 SHOWN = 60
-"""Characters of an offending term that a complaint shows."""
+"""The number of characters of an invalid term that an error message shows."""
 BITS = 128
 JOINERS = "\u200c\u200d"
-"""They stand between the letters of Persian, of Hindi, and of many emoji."""
+"""The zero-width joiner and non-joiner, which occur in Persian, Hindi and many emoji."""
 
 
 class MalformedError(Exception):
-    """The recording is not what its format allows; the text says what, without the place."""
+    """The input violates its format. The message says how, but not in which file or line."""
 
 
 def whole(term: Term, name: str) -> int:
-    """A whole number of a size that any broker can hold."""
+    """Return the term as an integer of at most `BITS` bits, or raise MalformedError."""
     if isinstance(term, int) and not isinstance(term, bool):
         if term.bit_length() <= BITS:
             return term
@@ -37,14 +37,14 @@ def whole(term: Term, name: str) -> int:
 
 
 def count(term: Term, name: str) -> int:
-    """A whole number from 0."""
+    """Return the term as a non-negative integer, or raise MalformedError."""
     if isinstance(term, int) and whole(term, name) >= 0:
         return term
     raise wrong(name, "a whole number from 0", term)
 
 
 def text(term: Term, name: str) -> str:
-    """A string that has a UTF-8 form, so that it can stand for bytes."""
+    """Return the term as a string that can be encoded in UTF-8, or raise MalformedError."""
     if not isinstance(term, str):
         raise wrong(name, "a string", term)
     if term.isascii():
@@ -57,47 +57,47 @@ def text(term: Term, name: str) -> str:
 
 
 def flag(term: Term, name: str) -> bool:
-    """True or false."""
+    """Return the term as a boolean, or raise MalformedError."""
     if isinstance(term, bool):
         return term
     raise wrong(name, "true or false", term)
 
 
 def items(term: Term, name: str, size: int | None = None) -> list[Term]:
-    """A list, of a given size where one is given."""
+    """Return the term as a list, of length `size` if given, or raise MalformedError."""
     if isinstance(term, list) and (size is None or size == len(term)):
         return term
     raise wrong(name, "a list" if size is None else f"a list of {size}", term)
 
 
 def fields(term: Term, name: str) -> dict[str, Term]:
-    """An object."""
+    """Return the term as a JSON object, or raise MalformedError."""
     if isinstance(term, dict):
         return term
     raise wrong(name, "an object", term)
 
 
 def field(term: dict[str, Term], key: str, name: str) -> Term:
-    """One field of an object."""
+    """Return a required field of an object, or raise MalformedError."""
     if key not in term:
         raise MalformedError(f"{name}.{key} is missing" if name else f"{key} is missing")
     return term[key]
 
 
 def only(term: dict[str, Term], names: frozenset[str], name: str) -> None:
-    """Refuse fields that the format does not have."""
+    """Raise MalformedError if the object has a field that is not in `names`."""
     unknown = term.keys() - names
     if unknown:
         raise MalformedError(f"{name} has the unknown field {shown(min(unknown))}")
 
 
 def wrong(name: str, wanted: str, term: Term) -> MalformedError:
-    """The complaint that a field is something else than it should be."""
+    """Return the error for a field whose value is not the `wanted` kind of value."""
     return MalformedError(f"{name} is {shown(term)}, not {wanted}")
 
 
 def shown(term: Term) -> str:
-    """A term in a few characters."""
+    """Describe a term briefly for an error message."""
     match term:
         case list():
             return f"a list of {len(term)}"
@@ -112,38 +112,39 @@ def shown(term: Term) -> str:
 
 
 def printable(line: str) -> str:
-    """A line as it may stand on a terminal: what a terminal would obey is escaped."""
+    """Return the line with control characters escaped, so that it is safe on a terminal."""
     if line.isprintable():
         return line
     return "".join(one if is_text(one) else one.encode("unicode_escape").decode() for one in line)
 
 
 def is_text(letter: str) -> bool:
-    """Whether a letter is shown as it is. Some spaces, emoji and scripts need more than Python's
-    printable ones.
+    """Return whether a character can be printed without escaping.
+
+    This accepts more than `str.isprintable`, because some spaces, emoji and scripts need it.
     """
     return letter.isprintable() or letter in JOINERS or category(letter) == "Zs"
 
 
 def number(value: int) -> str:
-    """A number, or only how long it is where it is very long."""
+    """Format an integer, or only its length in bits if it is very large."""
     is_short = abs(value) < 1 << SHOWN * 3
     return str(value) if is_short else f"a number of {int(value).bit_length()} bits"
 
 
 LINE_BYTES = 16 * 2**20
 VALUES = 1_000_000
-"""So many values, at most, a line may hold: a small text can ask for a lot of memory."""
+"""The most values that a line may hold: a short line can take a lot of memory to parse."""
 EXCERPT = 80
 MANY_DIGITS = 400
 DIGITS = re.compile(rb"[0-9]{%d}" % MANY_DIGITS)
-"""No number of the protocol is that long, and reading one takes time in its square."""
+"""Matches numbers too long for the protocol, which would take quadratic time to parse."""
 PATIENT_ENCODER = json.JSONEncoder(separators=(",", ":"), check_circular=False)
-"""Writes what the quick one does not: halves of surrogate pairs, and very large numbers."""
+"""The fallback encoder for what orjson rejects: lone surrogates and very large integers."""
 
 
 def text_of(term: Term) -> bytes:
-    """A term as we write it."""
+    """Serialize a term as compact JSON."""
     try:
         return orjson.dumps(term)
     except TypeError:
@@ -151,12 +152,12 @@ def text_of(term: Term) -> bytes:
 
 
 def write_line(message: dict[str, Term]) -> bytes:
-    """A message as its line."""
+    """Serialize a message as one line of JSON."""
     return text_of(message) + b"\n"
 
 
 def read_line(line: bytes) -> dict[str, Term]:
-    """The message that a line holds; raises MalformedError for anything else."""
+    """Parse a line as a JSON message. Raises MalformedError for anything else."""
     if line.startswith(BOM_UTF8):
         raise MalformedError("begins with a byte order mark")
     if len(line) > VALUES and marks(line) > VALUES and not is_deep(line):
@@ -172,11 +173,11 @@ def read_line(line: bytes) -> dict[str, Term]:
 
 
 def marks(line: bytes) -> int:
-    """How many values a line may hold: each stands behind one of these."""
+    """Return an upper bound on the values in a line, by counting commas and opening brackets."""
     return line.count(b",") + line.count(b"[") + line.count(b"{")
 
 
 def quoted(line: bytes) -> str:
-    """The beginning of a line, as it may stand on a terminal."""
+    """Return the start of a line, escaped so that it is safe to print on a terminal."""
     text = line[:EXCERPT].decode(errors="replace").rstrip("\r\n")
     return printable(text) + ("..." if len(line) > EXCERPT else "")

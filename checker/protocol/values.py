@@ -1,7 +1,7 @@
-"""How the values of `spec` and `reference` stand in a message of protocol 1.
+"""Codecs for the values of `spec` and `reference` in the messages of protocol 1.
 
-A class says by its annotations what it consists of. How a value is written, read and described in
-the published schema follows from them; only what the protocol writes otherwise is listed here.
+The encoder, decoder and published schema of a class are derived from its annotations. Only the
+exceptions are listed here.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -80,24 +80,24 @@ NAMES: Mapping[Any, str] = {
     replies.Planned | Refusal: "Planned",
     TopicPolicy | None: "PolicyAnswer",
 }
-"""Types that are published under another name than that of a class."""
+"""The names in the published schema of the types that are not named after a class."""
 EXTENDED: Mapping[type, type] = {Segment: MovedSegment, Metadata: RememberingMetadata}
 """Records to which a repair adds a field. No message of the documented protocol has it."""
 NOT_SENT = {ExtractTopic, InsertTopic, OtherCommand, Exported}
-"""Alternatives that no message holds."""
+"""The command and reply classes that never occur in a message."""
 TAGS: Mapping[type, str] = {
     replies.Created: "created",
     replies.Unexpected: "unexpected",
     replies.Eof: "eof",
     replies.RangeSealed: "range_sealed",
 }
-"""Tags that are neither `ok` nor the name of the refusal."""
+"""The tags of the reply classes whose tag is neither `ok` nor the refusal's name."""
 INVALID_ARGUMENT = InvalidArgument("", "")
-"""No message says which argument was out of its domain, or why."""
+"""The `InvalidArgument` reply without details: messages name neither argument nor reason."""
 
 
 def on_the_wire(reply: object) -> object:
-    """A reply without what no message says."""
+    """Return a reply without the details that messages omit, those of `InvalidArgument`."""
     if isinstance(reply, RememberingMetadata):
         return as_listed(reply)
     return INVALID_ARGUMENT if isinstance(reply, InvalidArgument) else reply
@@ -112,7 +112,7 @@ def as_listed(found: Metadata) -> Metadata:
 
 @cache
 def codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
-    """The codec of a type."""
+    """Return the protocol 1 codec of a type."""
     codec = OWN[kind]() if kind in OWN else _codec_of(kind)
     if kind in NAMES:
         return kept(named(NAMES[kind], codec, BOOK))
@@ -123,25 +123,25 @@ def codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annota
 
 
 def record_codec(kind: type, *names: str) -> Codec[Any]:
-    """A class as an object of its fields, or of those that are named."""
+    """Return the codec that writes a class as an object of all its fields, or the named ones."""
     return record_of(kind, **parts_of(kind, *names))
 
 
 def parts_of(kind: type, *names: str) -> dict[str, Codec[Any]]:
-    """The codec of each field of a class, or of those that are named."""
+    """Return the codec of each field of a class, or only of the named fields."""
     types = get_type_hints(kind)
     return {name: codec_of(types[name]) for name in names or field_names(kind)}
 
 
 def field_names(kind: type) -> tuple[str, ...]:
-    """The fields of a class, in order."""
+    """Return the field names of a dataclass or named tuple, in order."""
     if is_dataclass(kind):
         return tuple(each.name for each in fields(kind))
     return getattr(kind, "_fields", ())
 
 
 def is_class(kind: object) -> TypeGuard[type]:
-    """Whether a type is a class that has fields, or may have some."""
+    """Return whether a type is a dataclass or a named tuple."""
     return isinstance(kind, type) and (is_dataclass(kind) or hasattr(kind, "_fields"))
 
 
@@ -182,7 +182,7 @@ def _extended(kind: type, subclass: type) -> Codec[Any]:
 
 
 def _union(kinds: Collection[Any]) -> Codec[Any]:
-    """A reply, where one of the types is a refusal; else something that may be missing."""
+    """Return the codec of a union: a reply if it includes a refusal, else an optional value."""
     others = [each for each in kinds if not is_refusal_type(each) and each not in NOT_SENT]
     if len(others) < len(kinds):
         error = direct("error", lambda value: isinstance(value, Refusal), codec_of(Refusal))
@@ -193,7 +193,7 @@ def _union(kinds: Collection[Any]) -> Codec[Any]:
 
 
 def _answers(kinds: Collection[Any]) -> Iterable[Case]:
-    """The alternatives of a reply that are no refusals."""
+    """Return the union alternatives for the successful replies of a call."""
     if all(getattr(each, "__module__", "") == replies.__name__ for each in kinds):
         return [reply_case(each) for each in kinds]
     answer = codec_of(reduce(or_, kinds))
@@ -201,7 +201,7 @@ def _answers(kinds: Collection[Any]) -> Iterable[Case]:
 
 
 def reply_case(kind: type) -> Case:
-    """A class of `spec.replies` as an alternative, which carries what the class has in fields."""
+    """Return the union alternative for a class of `spec.replies`, with its fields as payload."""
     tag = TAGS.get(kind) or (kind.name if issubclass(kind, Refusal) else "ok")
     match field_names(kind):
         case ():
@@ -256,16 +256,16 @@ OWN: Mapping[Any, Callable[[], Codec[Any]]] = {
     HistoryCursor: lambda: _cursors(START, DONE),
     TopicPolicy | None: lambda: option(record_codec(TopicPolicy)),
 }
-"""Types whose codec does not follow from what they consist of."""
+"""Custom codecs, for the types whose codec cannot be derived from their annotations."""
 
 
 @dataclass(frozen=True, slots=True)
 class LoggedView:
-    """A view told as the commands that lead to it, for who cannot be handed one."""
+    """A view given as the commands that build it, for adapters that cannot load a view."""
 
     ring: tuple[tuple[int, VnodeId], ...]
     commands: tuple[tuple[Command, Millis | None], ...]
-    """Each with the clock it was given. Where several vnodes are there, each routes itself."""
+    """The commands, each with its timestamp. With several vnodes, each is routed by its topic."""
 
 
 ring: Codec[tuple[tuple[int, VnodeId], ...]] = codec_of(tuple[tuple[int, VnodeId], ...])
@@ -282,7 +282,7 @@ view: Codec[View | LoggedView] = kept(
 
 
 def as_view(told: View | LoggedView) -> View:
-    """The view that a value or a log stands for."""
+    """Return a view unchanged, or build it by replaying the commands of a `LoggedView`."""
     if isinstance(told, View):
         return told
     view = vnodes.sharded((one, token) for token, one in told.ring)
@@ -296,20 +296,20 @@ def as_view(told: View | LoggedView) -> View:
 
 
 def blanked(view: View, log: LoggedView, unread: Collection[VnodeId]) -> tuple[View, LoggedView]:
-    """A view, as a value and as a log, in which some vnodes stand empty."""
+    """Return a view and its command log with the vnodes in `unread` emptied."""
     blank = {one for one in unread if one in view.vnodes}
     kept = tuple(pair for pair in log.commands if owner_of(view, pair[0]) not in blank)
     return without_vnodes(view, blank), replace(log, commands=kept)
 
 
 def without_vnodes(view: View, unread: Collection[VnodeId]) -> View:
-    """A view in which some vnodes could not be read, and stand empty."""
+    """Return the view with empty metadata for the vnodes that could not be read."""
     blank = {one: Metadata() for one in unread if one in view.vnodes}
     return replace(view, vnodes=view.vnodes.update(blank)) if blank else view
 
 
 def owner_of(view: View, command: Command) -> VnodeId | None:
-    """The vnode that a command goes to."""
+    """Return the vnode that a command is routed to, or None."""
     if isinstance(command, commands.BeginMigration | commands.EndMigration):
         return vnodes.route(view, command.topic)
     topic = vnodes.topic_of(command)

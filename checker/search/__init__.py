@@ -1,1 +1,1 @@
-"""Exhaustive search. It knows no brokers."""
+"""A generic exhaustive state search, with no knowledge of brokers."""

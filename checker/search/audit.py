@@ -1,9 +1,9 @@
-"""The audit: does a model keep its contract?
+"""Checks that a model keeps the contract that the search relies on.
 
-A search asks each rule and each law once about the values that it declares, and keeps the answer.
-The audit walks the first states of a model and asks everything again: with equal values made of
-other objects, and later in another order. It also looks into what the functions can reach besides
-their arguments.
+A search calls each rule and each invariant once for each combination of its declared inputs, and
+caches the result. The audit walks the first states of a model and repeats every call: with equal
+copies of the values, and later in another order. It also inspects what the functions can reach
+besides their arguments.
 """
 
 import dis
@@ -40,35 +40,35 @@ Kind = Literal[
 
 
 class Complaint(NamedTuple):
-    """One thing about a model that is not as the search needs it."""
+    """One violation of the search's contract that the audit found in a model."""
 
     kind: Kind
     who: str
-    """`step f1 plans`, `the law tile`: what has to be changed."""
+    """The element of the model that has to be fixed: `step f1 plans`, `the law tile`."""
     text: str
 
 
 class Complaints:
-    """What was found, one complaint of a kind about each."""
+    """The audit's complaints: at most one of each kind for each element of the model."""
 
     def __init__(self) -> None:
         self._found: dict[tuple[Kind, str], Complaint] = {}
 
     def add(self, kind: Kind, who: str, text: str) -> None:
-        """Note a complaint, if it is the first of its kind about this one."""
+        """Record a complaint, unless `who` already has a complaint of this kind."""
         self._found.setdefault((kind, who), Complaint(kind, who, text))
 
     def all(self) -> tuple[Complaint, ...]:
-        """Answer the complaints in the order in which they were found."""
+        """Return the complaints in the order in which they were found."""
         return tuple(self._found.values())
 
 
 class UndeclaredReadError(Exception):
-    """A step law looks at a part that its step neither reads nor writes."""
+    """A step invariant accessed a part that its step neither reads nor writes."""
 
 
 class Declared(Mapping[str, Hashable]):
-    """The parts that a step declares; to look for another one is an error of its own."""
+    """The state parts that a step declares. Accessing any other raises UndeclaredReadError."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = dict(parts)
@@ -94,7 +94,7 @@ FAILED = False, ()
 
 
 class Asked(NamedTuple):
-    """A question with the answer it had."""
+    """One recorded call of a model function, with its result."""
 
     who: str
     ask: Ask
@@ -103,7 +103,7 @@ class Asked(NamedTuple):
 
 
 class Questions:
-    """Asks each question twice, remembers the answer, and can ask all of them once more."""
+    """Calls each model function twice and caches the result, and can repeat all calls later."""
 
     def __init__(self, complaints: Complaints) -> None:
         self._complaints = complaints
@@ -117,7 +117,7 @@ class Questions:
         names: Sequence[str],
         arguments: tuple[Hashable, ...],
     ) -> Answer | None:
-        """Ask about the values of the named parts, once for each key; None for a fault."""
+        """Call `ask` on the values of the named parts, cached by key; return None if it fails."""
         asked = who, key
         if asked not in self._asked:
             self._asked[asked] = None
@@ -131,7 +131,7 @@ class Questions:
         return None if known is None else known.answer
 
     def ask_again(self, seed: int, most: int) -> None:
-        """Ask in another order: whoever reads what it does not declare may answer otherwise."""
+        """Repeat the recorded calls in shuffled order, to detect reads of undeclared state."""
         asked = list(filter(None, self._asked.values()))
         random.Random(seed).shuffle(asked)  # noqa: S311 - any other order will do
         for who, ask, arguments, answer in asked[:most]:
@@ -174,14 +174,14 @@ def _said(answer: Answer) -> str:
 
 
 class Holding(NamedTuple):
-    """Something that can change and that a rule can reach."""
+    """A mutable object that a rule can reach."""
 
     name: str
     value: object
 
 
 def holdings(rule: object) -> tuple[Holding, ...]:
-    """Answer all that can change and that a rule, or a function of its package, can reach."""
+    """Return the mutable objects that a rule, or a function of its package, can reach."""
     found: dict[int, Holding] = {}
     for each in _reachable_functions(rule):
         for name, value in _held(each):
@@ -191,7 +191,7 @@ def holdings(rule: object) -> tuple[Holding, ...]:
 
 
 def outside_writes(rule: object) -> tuple[str, ...]:
-    """Answer the names outside of it that a rule, or a function of its package, assigns to."""
+    """Return the global and nonlocal names assigned by a rule or a function of its package."""
     names = [
         str(each.argval)
         for function in _reachable_functions(rule)
@@ -205,7 +205,7 @@ def outside_writes(rule: object) -> tuple[str, ...]:
 
 
 def photograph(value: object) -> bytes:
-    """Answer the state of something that can change, to be compared with a later one."""
+    """Return a snapshot of a mutable object as bytes, to compare with a later snapshot."""
     try:
         with warnings.catch_warnings(action="ignore"):
             return pickle.dumps(value)
@@ -214,7 +214,7 @@ def photograph(value: object) -> bytes:
 
 
 def _reachable_functions(rule: object) -> list[object]:
-    """Answer a rule and all that it can call, as far as it is of the same package."""
+    """Return a rule and all functions of the same package that it can call."""
     package, found, waiting = _package(rule), [rule], [rule]
     while waiting:
         for _, value in _held(waiting.pop()):
@@ -280,9 +280,9 @@ Numbers = tuple[int, ...]
 
 
 def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple[Complaint, ...]:
-    """Answer what is wrong with a model, as far as its first states show it.
+    """Return the contract violations that show in the first states of a model, without raising.
 
-    Nothing is raised for it. The seed chooses the order in which all is asked once more.
+    The seed chooses the order in which all calls are repeated.
     """
     complaints = Complaints()
     for who, text in faults_of(model):
@@ -339,7 +339,7 @@ def _judges(model: Model) -> Iterator[tuple[str, Callable[..., bool], Sequence[s
 
 
 class _Walk:
-    """A walk through the first states; every value of a part has a number."""
+    """The audit's traversal of a model's first states, with each part's values numbered."""
 
     def __init__(self, model: Model, complaints: Complaints) -> None:
         self.questions = Questions(complaints)
@@ -383,7 +383,7 @@ class _Walk:
                 yield tuple((numbers | dict(zip(step.writes, written, strict=True))).values())
 
     def _learned(self, step: Step, laws: list[StepLaw], read: Numbers) -> list[Numbers]:
-        """Ask for the outcomes of a step, look into them, and let the step laws judge them."""
+        """Compute a step's outcomes, check them, and evaluate the step invariants on them."""
         who, values = f"step {step.name}", self._valued(step.reads, read)
         answer = self.questions.answer(who, read, partial(_outcomes_of, step), step.reads, values)
         if answer and step.guard is not None:
@@ -406,7 +406,7 @@ class _Walk:
     def _hold_guard(
         self, step: Step, guard: Guard, numbers: dict[str, int], answer: Answer
     ) -> None:
-        """Complain of a guard that would have kept a step from what it does."""
+        """Record a complaint if a guard disables a step although its rule has outcomes."""
         who, read = f"the guard of step {step.name}", tuple(numbers[part] for part in guard.reads)
         values = self._valued(guard.reads, read)
         said = self.questions.answer(who, read, _judging(who, guard.holds), guard.reads, values)
@@ -420,7 +420,7 @@ class _Walk:
         )
 
     def _numbered(self, who: str, names: Sequence[str], values: State) -> Numbers | None:
-        """Answer the numbers of some values; none where one of them cannot be part of a state."""
+        """Return the numbers of the given values, or None if any cannot be part of a state."""
         numbers = [
             self._number_told(who, name, value) for name, value in zip(names, values, strict=True)
         ]
@@ -435,7 +435,7 @@ class _Walk:
             return None
 
     def _number(self, who: str, part: str, value: Hashable) -> int | None:
-        """Complain of a value that may change, or that is equal to one of another kind."""
+        """Return a value's number; complain if it is mutable or equals a value of another type."""
         why = why_mutable(value)
         if why is not None:
             self._complaints.add("not constant", who, f"{who}: the value of {part}: {why}")

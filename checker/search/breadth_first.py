@@ -1,9 +1,8 @@
 """Breadth-first search in plain Python.
 
-`rows` holds the states in the order in which they were found. It is the queue of the textbook: each
-layer is a stretch of it, whose successors become the next one. A state is a row of small integers,
-one for the value of each part, and the outcomes of a step are looked up once it was asked for the
-same values: see `tables`.
+`rows` holds the states in the order of discovery, and serves as the queue: each layer is a slice of
+it, whose successors form the next layer. A state is a row of small integers, one id for the value
+of each part. The outcomes of a step are cached by the values that it reads: see `tables`.
 """
 
 from array import array
@@ -25,11 +24,11 @@ from malachi_model.checker.search.traces import first_move, trace_along
 
 
 class Search:
-    """A search that is under way. Searches of other kinds expand or judge states otherwise."""
+    """A running breadth-first search. Subclasses change how states are expanded or checked."""
 
     engine = "plain"
     is_reduced = False
-    """Whether some states stand for others."""
+    """Whether the search stores only one representative of several equivalent states."""
 
     def __init__(self, model: Model, limits: Limits, judges: Judges | None = None) -> None:
         self.limits = limits
@@ -38,21 +37,21 @@ class Search:
         self.rows: list[Row] = [self.tables.initial]
         self.seen = {self.tables.initial}
         self.parents = array("q", [-1])
-        """By state: the one that it was found from."""
+        """For each state, the index of the state from which it was first reached."""
         self.transitions = 0
         self.layers = [0]
-        """Where each layer starts among the rows."""
+        """For each layer, the index of its first row."""
         self.breach: tuple[int, Breach] | None = None
         self.stopped_by: str | None = None
         self.successors = self.tables.successors()
         self._origins = [self.successors.nothing]
-        """For each state of the last layer: the entries of the one before, and the step between."""
+        """For each state of the last layer: its parent's step entries, and the step taken."""
 
     def run(self, most: int | None = None) -> bool:
-        """Search layer by layer until a law breaks, a limit is passed or nothing is left.
+        """Search layer by layer until an invariant fails, a limit is hit or no state is left.
 
-        Answer whether the search is over; it is not where a layer ends with more states than
-        `most`, and the layer behind it is not judged then.
+        Return whether the search is over. It is not over if it paused because a layer ended with
+        more than `most` states; the next layer has not been checked then.
         """
         try:
             return self._run(most)
@@ -61,7 +60,7 @@ class Search:
             return True
 
     def run_out_of_memory(self) -> None:
-        """Stop unfinished, and let go of what only a search that goes on would need."""
+        """Mark the search as stopped for lack of memory, and free its visited set."""
         self.stopped_by = "memory"
         self.seen.clear()
         self._origins.clear()
@@ -77,12 +76,12 @@ class Search:
         return True
 
     def is_broken(self) -> bool:
-        """Judge the last layer; answer whether the search ends there."""
+        """Check the invariants on the last layer, and return whether any has failed."""
         return self.judges.judge(self.rows, self.layers[-1]) or self.breach is not None
 
     @property
     def depth(self) -> int:
-        """The last layer that holds a state."""
+        """The number of the last non-empty layer."""
         return len(self.layers) - 1 - (self.layers[-1] == len(self.rows))
 
     def _expand_layer(self, layer_end: int) -> bool:
@@ -97,14 +96,14 @@ class Search:
         return True
 
     def _entries(self, ordinal: int, inherited: Entries, origin: int) -> Entries:
-        """Answer what each step does in a state, and note the first breach of a step law."""
+        """Return each step's outcomes in a state, and record the first failed step invariant."""
         entries = self.successors.entries(self.rows[ordinal], inherited, origin)
         if self.breach is None and self.tables.breaches:
             self.breach = ordinal, self.tables.breaches[0]
         return entries
 
     def _expand(self, ordinal: int, inherited: Entries, origin: int) -> None:
-        """Take every step out of a state, and append the states that were never seen."""
+        """Compute all successors of a state, and append the new ones to `rows`."""
         row, seen = self.rows[ordinal], self.seen
         entries = self._entries(ordinal, inherited, origin)
         for step, changes in filter(None, entries):
@@ -136,7 +135,7 @@ class Search:
         )
 
     def trace(self) -> Trace | None:
-        """Answer the shortest way to a broken law that comes first in the order of the steps."""
+        """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
         model = self.tables.model
         found = min(
             ((ordinal, law) for law, ordinal in self.judges.violations.items()), default=None
@@ -156,7 +155,7 @@ class Search:
         return source, first_move(self.tables, self.rows[source], self.rows[ordinal])
 
     def report(self) -> Report:
-        """Put together what was found."""
+        """Build the report of this search."""
         report = report_of(
             self.tables,
             self.judges,
@@ -169,11 +168,11 @@ class Search:
         return replace(report, is_reduced=self.is_reduced)
 
     def way_to(self, ordinal: int) -> list[Row]:
-        """Answer the rows from the initial state to a state, along first parents."""
+        """Return the rows on the path by which a state was first reached from the initial one."""
         return [self.rows[each] for each in self.ordinals_to(ordinal)]
 
     def ordinals_to(self, ordinal: int) -> list[int]:
-        """Answer the places of these rows."""
+        """Return the indices of the states on the path from the initial state to a state."""
         way = []
         while ordinal >= 0:
             way.append(ordinal)

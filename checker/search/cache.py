@@ -1,8 +1,7 @@
-"""Files that spare work: machine code, verdicts and proofs, in a folder of the user's.
+"""The user's cache folder, which stores machine code, verdicts and proofs.
 
-A file of another user is read only from a folder that the user named: whoever writes machine code
-for somebody runs programs in that one's name. A folder that cannot be used costs time and nothing
-else.
+A file of another user is read only if the user named the folder explicitly, because whoever writes
+the machine code can run programs as this user. If the folder is unusable, commands are only slower.
 """
 
 import os
@@ -13,20 +12,20 @@ from pathlib import Path
 
 FOLDER_VARIABLE = "MALACHI_MODEL_CACHE"
 PART = ".part"
-"""The end of the name of a file that is still being written."""
+"""The suffix of a cache file that is still being written."""
 STALE = 3600
-"""Seconds after which such a file is thought to be left behind by a process that was ended."""
+"""The age, in seconds, after which a partly written file counts as abandoned."""
 WRITTEN_BY_OTHERS = stat.S_IWGRP | stat.S_IWOTH
 
 
 def named_folder() -> Path | None:
-    """Answer the folder that the user named for such files, if any."""
+    """Return the cache folder that the user set in the environment, or None."""
     chosen = os.environ.get(FOLDER_VARIABLE)
     return Path(chosen).absolute() if chosen else None
 
 
 def cache_folder() -> Path:
-    """Answer where such files lie. OSError where the user has no folder."""
+    """Return the cache folder. Raises OSError if none is set and the user has no home folder."""
     named = named_folder()
     if named is not None:
         return named
@@ -40,7 +39,7 @@ def cache_folder() -> Path:
 
 
 def read_file(name: str) -> str | None:
-    """Answer the text of a file; None where there is none that may be trusted."""
+    """Return the text of a cache file, or None if it is missing or cannot be trusted."""
     try:
         with (cache_folder() / name).open(encoding="utf-8") as file:
             is_trusted = named_folder() is not None or is_own(os.fstat(file.fileno()))
@@ -50,14 +49,14 @@ def read_file(name: str) -> str | None:
 
 
 def is_own(found: os.stat_result) -> bool:
-    """Answer whether nobody but this user can have written a file."""
+    """Return whether a file belongs to this user and nobody else may write to it."""
     return found.st_uid == os.geteuid() and not found.st_mode & WRITTEN_BY_OTHERS
 
 
 def write_file(name: str, text: str) -> None:
-    """Write a file in one move, so that nobody ever reads half of it; OSError where that fails.
+    """Write a cache file atomically. Raises OSError if that fails.
 
-    Others may read it, as far as the user's mask for new files lets them.
+    Others may read the file as far as the user's umask allows.
     """
     from tempfile import mkstemp  # noqa: PLC0415 - slow to import, and most commands only read
 
@@ -78,14 +77,14 @@ def write_file(name: str, text: str) -> None:
 
 
 def why_not_kept(error: OSError) -> str:
-    """Say why a file could not be written, and what helps."""
+    """Return a message that says why a cache file could not be written, and what to do."""
     if error.strerror is None:
         return str(error)
     return f"{cache_folder()}: {error.strerror}; name another folder by {FOLDER_VARIABLE}"
 
 
 def remove_stale(folder: Path) -> None:
-    """Remove what processes that were ended left half written."""
+    """Remove the partly written cache files that killed processes left behind."""
     for part in folder.glob(f"*{PART}"):
         with suppress(OSError):
             if part.stat().st_mtime < time.time() - STALE:
@@ -93,7 +92,7 @@ def remove_stale(folder: Path) -> None:
 
 
 def mask_of_new_files() -> int:
-    """Answer which rights new files do not get."""
+    """Return the umask of this process."""
     mask = os.umask(0o077)
     os.umask(mask)
     return mask

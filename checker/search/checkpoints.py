@@ -1,9 +1,10 @@
-"""Checkpoints, from which a long search goes on after it was stopped or killed.
+"""Checkpoints, from which a long search resumes after it was stopped or killed.
 
-A checkpoint holds packed rows, and the calls of rules in the order in which they were made. To go
-on, the calls are made again, so that every id stands for the value that it stood for; their
-answers are checked. Rows and calls are appended to their files. A small state file says how much
-of them counts; it is replaced at once, so that a checkpoint is whole at any moment.
+A checkpoint holds the packed rows, and the calls of rules in their original order. To resume, the
+calls are repeated, so that every id means the same value as before; their results are verified.
+
+Rows and calls are appended to their files. A small state file says how much of them is valid. It is
+replaced atomically, so that the checkpoint is consistent at any moment.
 """
 
 import hashlib
@@ -25,14 +26,14 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import CheckpointError
 
 DEEPEST = 6
-"""How far functions are followed into what they hold."""
+"""The maximum depth to which the model's hash follows the values captured by functions."""
 
 
 def rules_hash(model: Model) -> str:
-    """Answer a hash of a model: its parts, steps, laws and goals, and the code that they run.
+    """Return a hash of a model: its parts, steps, invariants and goals, and their code.
 
-    Functions that a rule calls by a global name are not followed: what they answer tells them
-    apart, where a rule is run again.
+    Functions that a rule calls by a global name are not hashed. A change in them shows in the
+    results when the rule is run again.
     """
     told = [model.name, *(f"{name}={shown(value)}" for name, value in model.initial.items())]
     told += [
@@ -53,7 +54,7 @@ def rules_hash(model: Model) -> str:
 
 
 def told_of(value: object, depth: int = 0) -> str:
-    """Answer what tells a value, or a function and what it holds, from others."""
+    """Return a string that identifies a value, or a function with the values it captures."""
     if depth > DEEPEST:
         return "..."
     if isinstance(value, partial):
@@ -86,43 +87,43 @@ STATE, CALLS = "state.json", "calls"
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """How far a search has come, between two rounds."""
+    """The position of a search between two rounds, as a checkpoint stores it."""
 
     layout: Layout
     bounds: tuple[tuple[int, ...], ...]
-    """Where each layer starts, by partition of rows."""
+    """For each layer, the index of its first row in each partition."""
     firsts: tuple[int, ...]
-    """Where the next rows to expand stand."""
+    """For each partition, the index of the next row to expand."""
     ends: tuple[int, ...]
-    """Where the layer that is being expanded ends."""
+    """For each partition, the index at which the layer being expanded ends."""
     counts: tuple[int, ...]
     transitions: int
     answer_sum: int
-    """A check of what the rules answered."""
+    """A checksum of the results of all rule calls."""
 
 
 @dataclass(frozen=True, slots=True)
 class State(Place):
-    """A checkpoint: a place, and how much of which files counts."""
+    """A checkpoint's metadata: the search position, and how much of each file is valid."""
 
     version: int
     rules: str
     """A hash of the model."""
     is_reduced: bool
-    """Whether it was searched up to symmetry."""
+    """Whether the search used symmetry reduction."""
     plain_states: int
-    """How many states plain Python searched first, at most."""
+    """The maximum number of states that were searched in plain Python before compiling."""
     generation: int
-    """Names the files of rows; each layout has its own."""
+    """A number in the names of the row files; it changes with each new row layout."""
     calls: int
-    """How many numbers the file of calls has."""
+    """The number of integers in the file of rule calls."""
     row_sums: tuple[int, ...]
     call_sum: int
-    """Checks of the files."""
+    """The checksum of the file of rule calls; `row_sums` has those of the row files."""
 
 
 RowBytes = Callable[[int, int, int], memoryview]
-"""Takes an partition and two places; answers the bytes of the rows between them."""
+"""Takes a partition, a start index and an end index; returns the bytes of those rows."""
 
 
 class Keeper:
@@ -140,15 +141,15 @@ class Keeper:
         self._state: State | None = None
 
     def is_due(self) -> bool:
-        """Answer whether the last checkpoint is long ago."""
+        """Return whether it is time to write the next checkpoint."""
         return time.monotonic() - self._last >= self.seconds
 
     def went_on_from(self, state: State) -> None:
-        """Append to the files of a checkpoint that was read."""
+        """Adopt the checkpoint that the search resumed from, so as to append to its files."""
         self._state = state
 
     def keep(self, place: Place, rows: RowBytes, calls: "array[int]") -> None:
-        """Write a checkpoint; OSError where the disk is full, and the last one stands then."""
+        """Write a checkpoint. Raises OSError if the disk is full; the last one then stays valid."""
         self.folder.mkdir(parents=True, exist_ok=True)
         old = self._state
         if old is None:
@@ -177,7 +178,7 @@ class Keeper:
         self._state, self._last = state, time.monotonic()
 
     def _append_rows(self, generation: int, place: Place, rows: RowBytes) -> tuple[int, ...]:
-        """Append the rows that are new; answer the checks of the files."""
+        """Append the new rows to the partitions' files, and return the files' checksums."""
         old, size, sums = self._state, place.layout.words * 8, []
         for partition, end in enumerate(place.counts):
             start = check = 0
@@ -192,12 +193,12 @@ class Keeper:
 
 
 def rows_file(folder: Path, generation: int, partition: int) -> Path:
-    """Answer where the rows of an partition are."""
+    """Return the path of the file that holds a partition's rows."""
     return folder / f"rows-{generation}-{partition}"
 
 
 def append(path: Path, start: int, data: memoryview, check: int) -> int:
-    """Put bytes at a place of a file and make them stay; answer the check of the whole file."""
+    """Write bytes at offset `start` of a file, fsync it, and return the file's new checksum."""
     with path.open("r+b" if path.exists() else "w+b") as file:
         file.seek(start)
         file.truncate()
@@ -208,7 +209,7 @@ def append(path: Path, start: int, data: memoryview, check: int) -> int:
 
 
 def replace_file(path: Path, data: bytes) -> None:
-    """Write a file in one move."""
+    """Replace a file atomically and durably."""
     fresh = path.with_suffix(".new")
     append(fresh, 0, memoryview(data), 0)
     fresh.replace(path)
@@ -220,15 +221,15 @@ def replace_file(path: Path, data: bytes) -> None:
 
 
 def sum_of(given: dict[str, Any]) -> str:
-    """Answer a check of what a state file says."""
+    """Return the checksum of the contents of a checkpoint's state file."""
     return hashlib.sha256(json.dumps(given, sort_keys=True).encode()).hexdigest()
 
 
 def read_state(folder: Path, model: Model, *, is_reduced: bool) -> State | None:
-    """Answer the checkpoint in a folder; None where there is none.
+    """Return the checkpoint in a folder, or None if there is none.
 
-    Raises CheckpointError where it is damaged, of another version, of other rules, or of a search
-    that took other states for one than this search does.
+    Raises CheckpointError if it is damaged, or was written by another version, for other rules, or
+    with another setting of symmetry reduction.
     """
     try:
         given: Any = json.loads((folder / STATE).read_text("utf-8"))
@@ -256,13 +257,13 @@ def read_state(folder: Path, model: Model, *, is_reduced: bool) -> State | None:
 
 
 def read_rows(folder: Path, state: State, partition: int) -> bytes:
-    """Answer the rows of an partition."""
+    """Read a partition's rows from a checkpoint."""
     size = state.counts[partition] * state.layout.words * 8
     return _read(rows_file(folder, state.generation, partition), size, state.row_sums[partition])
 
 
 def read_calls(folder: Path, state: State) -> "array[int]":
-    """Answer the calls of rules, each the place of the step and the ids it read."""
+    """Read a checkpoint's rule calls: for each, the step's index and the ids that it read."""
     calls = array("q")
     calls.frombytes(_read(folder / CALLS, state.calls * 8, state.call_sum))
     return calls

@@ -1,8 +1,10 @@
-"""What every search checks of a model while it runs.
+"""The checks that every search makes of a model while it runs.
 
-- Its names: a law that judges a misspelt rule would hold, and say nothing.
-- Its values: each is immutable, and equal to others by what it holds.
-- Its rules: some answers are asked for again at the end, and have to be the same.
+Names must exist: an invariant attached to a misspelt rule would hold without checking anything.
+
+Values must be immutable, and compare by content.
+
+Rules must be deterministic: some calls are repeated at the end, and must give the same results.
 """
 
 import copy
@@ -21,26 +23,26 @@ from malachi_model.checker.search.model import Model, Outcome, ProgressGoal, Ste
 from malachi_model.checker.search.report import ModelError
 
 KINDS = get_args(get_type_hints(ProgressGoal)["kind"])
-"""The kinds of progress goal there are."""
+"""The valid values of `ProgressGoal.kind`."""
 
 
 class Fault(NamedTuple):
     """One way in which a model breaks its contract."""
 
     who: str
-    """What has to be changed: `the step law tile`, or the model."""
+    """The element that has to be fixed: `the step law tile`, or the model."""
     text: str
 
 
 def check_contract(model: Model) -> None:
-    """Raise ModelError for the first fault of a model; no rule and no law is run."""
+    """Raise ModelError for a model's first declaration error, running no rule or invariant."""
     fault = next(faults_of(model), None)
     if fault is not None:
         raise ModelError(fault.text)
 
 
 def faults_of(model: Model) -> Iterator[Fault]:
-    """Answer what is wrong with the names of a model."""
+    """Yield each error in a model's declarations, such as an unknown or duplicate name."""
     if not model.initial:
         yield Fault(model.name, f"{model.name}: the initial state has no parts")
     yield from _names_given_twice(model)
@@ -60,9 +62,9 @@ def faults_of(model: Model) -> Iterator[Fault]:
 
 
 def call(who: str, function: Callable[..., object], *arguments: object, on: str = "") -> object:
-    """Call a function of a model, and name whose it is where it raises anything at all.
+    """Call a function of a model; if it raises, raise a ModelError that names `who`.
 
-    A user who interrupts, and a memory that is used up, are nobody's fault.
+    KeyboardInterrupt and MemoryError pass through, since the model is not to blame for them.
     """
     try:
         return function(*arguments)
@@ -73,7 +75,7 @@ def call(who: str, function: Callable[..., object], *arguments: object, on: str 
 
 
 def blamed(who: str, error: BaseException, on: str = "") -> ModelError:
-    """Say which function of a model raised an error, and on which step."""
+    """Return a ModelError that says which model function raised an error, and on which step."""
     from traceback import walk_tb  # noqa: PLC0415 - slow to import, and rare
 
     where = f" on {on}" if on else ""
@@ -147,7 +149,7 @@ ATOMS = frozenset({NoneType, bool, int, str, bytes})
 
 
 class Disordered(frozenset[object]):
-    """An equal set that is walked the other way round: a rule may not care."""
+    """A frozenset that iterates in reverse order, to detect rules that depend on set order."""
 
     __slots__ = ()
 
@@ -156,9 +158,9 @@ class Disordered(frozenset[object]):
 
 
 def why_mutable(value: object, constant: set[int] | None = None) -> str | None:
-    """Answer what may change in a value, or makes it equal to nothing; None where all is well.
+    """Return why a value is mutable or cannot be compared by content, or None if it is fine.
 
-    `constant` gathers the identities of values that passed. The caller keeps those values alive.
+    `constant` collects the identities of values that passed. The caller keeps those values alive.
     """
     constant = set() if constant is None else constant
     kind: type = type(value)
@@ -189,7 +191,7 @@ def _why_kind_is_mutable(kind: type) -> str | None:
 
 
 def kinds(value: object) -> object:
-    """Answer the types of a value and of all it holds, so that True and 1 can be told apart."""
+    """Return the types of a value and of its nested members, to tell True and 1 apart."""
     name = "frozenset" if isinstance(value, frozenset) else type(value).__qualname__
     inside = [kinds(each) for each in _inside(value)]
     if isinstance(value, frozenset | Mapping):
@@ -198,14 +200,14 @@ def kinds(value: object) -> object:
 
 
 def fresh(value: object) -> object:
-    """Answer an equal value made of other objects; sets in it are walked the other way round."""
+    """Return a deep copy of a value in which sets iterate in reverse order."""
     kind: type = type(value)
     return _copier(kind)(value)
 
 
 @cache
 def _copier(kind: Any) -> Callable[[Any], object]:  # noqa: ANN401 - any class
-    """Answer what `fresh` does with the values of a class."""
+    """Return the function that `fresh` uses to copy values of a class."""
     if issubclass(kind, tuple):
         make = getattr(kind, "_make", kind)
         return lambda value: make(map(fresh, value))
@@ -243,7 +245,7 @@ def _fresh_dataclass(value: object) -> object:
 
 
 def _is_named(value: object) -> bool:
-    """Answer whether a module knows a function by its name, so that there is only one of it."""
+    """Return whether a function is a module-level definition, and so exists only once."""
     module = sys.modules.get(str(getattr(value, "__module__", None)))
     return module is not None and value is getattr(
         module, str(getattr(value, "__qualname__", None)), None
@@ -251,7 +253,7 @@ def _is_named(value: object) -> bool:
 
 
 def _is_constant(kind: type) -> bool:
-    """Answer whether a map hashes by what it holds, as only one that never changes does."""
+    """Return whether a mapping class hashes by content, which implies that it is immutable."""
     return cast("object", kind.__hash__) not in {None, object.__hash__}
 
 
@@ -272,11 +274,11 @@ def _inside(value: object) -> Iterable[object]:
 
 
 FIRST_VALUES = 16
-"""How many values of a part are all looked into; of the later ones, ever fewer."""
+"""The number of a part's first values that are all checked; later values are only sampled."""
 
 
 class Asked(NamedTuple):
-    """A rule's answer that is to be asked for again."""
+    """A rule call with its outcomes, kept so that it can be repeated and compared."""
 
     step: Step
     arguments: tuple[Hashable, ...]
@@ -284,7 +286,7 @@ class Asked(NamedTuple):
 
 
 class Rechecks:
-    """Keeps some answers of every step, to ask for them again when the search is over."""
+    """Keeps a sample of every step's calls, to repeat and compare them after the search."""
 
     def __init__(self) -> None:
         self._asked: list[Asked] = []
@@ -295,18 +297,18 @@ class Rechecks:
     def answered(
         self, step: Step, arguments: Sequence[Hashable], outcomes: Sequence[Outcome]
     ) -> None:
-        """Note an answer: of each step the first, second, fourth, eighth..."""
+        """Record a rule call if it is the step's first, second, fourth, eighth, and so on."""
         count = self._counts[step.name] = self._counts.get(step.name, 0) + 1
         if is_power_of_two(count):
             self._asked.append(Asked(step, tuple(arguments), tuple(outcomes)))
 
     def is_to_be_tried(self, step: Step) -> bool:
-        """Answer whether a guard that shuts a step is to be held to its rule: ever more rarely."""
+        """Return whether to run a step's rule to verify its false guard; true ever more rarely."""
         count = self._shut[step.name] = self._shut.get(step.name, 0) + 1
         return is_power_of_two(count)
 
     def interned(self, part: str, value: Hashable, count: int, origin: str) -> None:
-        """Look into a new value of a part, the `count`th."""
+        """Check that a part's `count`th new value is immutable; later values are only sampled."""
         if count > FIRST_VALUES and not is_power_of_two(count):
             return
         why = call(f"{origin}: the value of {part}", why_mutable, value, self._constant)
@@ -314,7 +316,10 @@ class Rechecks:
             raise ModelError(f"{origin}: the value of {part} is not constant: {why}")
 
     def ask_again(self) -> None:
-        """Ask once more for the answers noted, last one first, with equal values."""
+        """Repeat the recorded calls in reverse order on copies of their values.
+
+        Raises ModelError if a result differs.
+        """
         asked, self._asked = self._asked[::-1], []
         copies: dict[tuple[str, int], object] = {}
         for step, arguments, outcomes in asked:
@@ -340,7 +345,7 @@ def _again(
 
 
 def differs(name: str, outcomes: Sequence[Outcome], again: Sequence[Outcome]) -> str:
-    """Say that a step does not answer by the values it declares."""
+    """Return the error message for a step that gave different outcomes for the same inputs."""
     first, second = labels(outcomes), labels(again)
     said = f"{first}, then {second}" if first != second else f"{first}, then the same with others"
     return (
@@ -350,11 +355,11 @@ def differs(name: str, outcomes: Sequence[Outcome], again: Sequence[Outcome]) ->
 
 
 def labels(outcomes: Sequence[Outcome]) -> str:
-    """Answer the labels of some outcomes, quoted."""
+    """Return the quoted labels of the outcomes, joined by `and`."""
     said = (repr(getattr(outcome, "label", outcome)) for outcome in outcomes)
     return " and ".join(said) or "nothing"
 
 
 def is_power_of_two(count: int) -> bool:
-    """Answer whether a count is 1, 2, 4, 8..."""
+    """Return whether a count is 1, 2, 4, 8..."""
     return count & (count - 1) == 0

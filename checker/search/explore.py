@@ -1,7 +1,7 @@
-"""The way in: one search, whichever engine it takes.
+"""The entry point of the search, which chooses between the plain and the compiled engine.
 
-A small world is searched in plain Python with nothing to compile. A search that grows beyond
-PLAIN_STATES goes on in machine code; verdict, counts and traces are the same.
+A small model is searched in plain Python with nothing to compile. A search that grows beyond
+PLAIN_STATES continues in machine code; verdict, counts and traces are the same.
 """
 
 import re
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 PLAIN_STATES = 5_000
 """A search with more states than this goes on in machine code."""
 FIRST_STATES = 400
-"""So many states are searched in plain Python where a large world is expected."""
+"""The number of states searched in plain Python first, if the model is expected to be large."""
 PATIENCE = 500
 """Has no effect. Programs written against a release may import it."""
 
@@ -47,7 +47,7 @@ Engine = Literal["auto", "plain", "compiled"]
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """How to search. None of it changes what is found."""
+    """The settings of a search. None of them changes what is found."""
 
     engine: Engine = "auto"
     workers: int = 2
@@ -56,21 +56,23 @@ class Options:
     plain_states: int | None = None
     """How many states are searched in plain Python before machine code takes over."""
     memory: int | None = None
-    """How many bytes of memory to hold; more rows than fit go to the disk."""
+    """The memory limit in bytes. Rows that do not fit go to the disk."""
     spill: Path | None = None
-    """The folder for these; else the system's own for temporary files, or /var/tmp where that is in
-    memory."""
+    """The folder for rows that do not fit into memory.
+
+    The default is the system's temporary folder, or /var/tmp if that folder is in memory.
+    """
     checkpoint: Path | None = None
-    """A folder to keep checkpoints in, from which a search of the same model goes on."""
+    """A folder for checkpoints, from which a search of the same model can resume."""
     checkpoint_seconds: float = 30.0
     resume: bool = False
-    """Whether to go on from the checkpoint in that folder, where there is one."""
+    """Whether to resume from the checkpoint in the `checkpoint` folder, if there is one."""
     symmetry: bool = False
-    """Whether to search only one of the states that differ in names alone."""
+    """Whether to use symmetry reduction: search only one state of each symmetry class."""
     reduction: bool = False
     """Has no effect: there is no partial order reduction, and the whole model is searched."""
     warn: Callable[[str], None] | None = None
-    """Hears what takes long or is not as it should be, and does no harm."""
+    """Receives warnings about slow or unusual conditions that do not affect the result."""
 
 
 def search(
@@ -83,10 +85,12 @@ def search(
 ) -> Report:
     """Search every reachable state of a model, breadth first.
 
-    Ends with `holds`, with `broken` and a shortest trace at the first layer where a law breaks,
-    or with `unfinished` where a limit is passed or the memory used up. States are counted between
-    rounds, so a search ends with somewhat more than `max_states`. Raises ModelError where the
-    model breaks its contract, InternalError where the replay of a trace does not confirm it.
+    The verdict is `holds`; or `broken`, with a shortest trace, at the first layer where an
+    invariant fails; or `unfinished` if a limit is exceeded or memory runs out. States are counted
+    between rounds, so a search ends with somewhat more than `max_states`.
+
+    Raises ModelError if the model breaks its contract, and InternalError if replaying a trace does
+    not confirm it.
     """
     limits = Limits(max_states, max_seconds, progress)
     if options.symmetry and options.reduction:
@@ -98,7 +102,7 @@ def search(
 
 
 def _searched(model: Model, limits: Limits, options: Options) -> Report:
-    """Search a model; all that the search holds is freed before the collector runs again."""
+    """Search a model, and free the search's data before the garbage collector is re-enabled."""
     is_free = options.engine != "plain" and options.plain_states is None and not options.symmetry
     if model.own_search and is_free and not (options.checkpoint or options.spill or options.memory):
         own = model.own_search(model, limits)
@@ -129,9 +133,10 @@ def with_reduction(model: Model, limits: Limits, warn: Callable[[str], None] | N
 
 
 def _most_in_python(options: Options, begun: Search) -> int | None:
-    """Answer how many states plain Python may search; None where it searches all.
+    """Return how many states to search in plain Python before compiling, or None for all.
 
-    Up to symmetry each state is renamed in all ways, so that it stands for as many.
+    With symmetry reduction each state is renamed by every permutation, and counts as that many
+    states.
     """
     if options.engine == "plain":
         return None
@@ -144,7 +149,7 @@ def _most_in_python(options: Options, begun: Search) -> int | None:
 
 
 def _folder(model: Model, options: Options) -> Path | None:
-    """Answer the folder for the checkpoints of one model among others, searched in one way."""
+    """Return the checkpoint subfolder for this model and symmetry setting, or None if unset."""
     if options.checkpoint is None:
         return None
     way = " up to symmetry" if options.symmetry else ""
@@ -191,7 +196,7 @@ def _in_machine_code(
 
 
 def _taking_over(begun: Search, options: Options, state: State | None) -> "Compiled | None":
-    """Answer the search in machine code that goes on; none where plain Python has to."""
+    """Return a compiled search that continues `begun`, or None if plain Python must continue."""
     try:
         return _compiled(begun, options)
     except NoMachineCodeError as error:
@@ -219,7 +224,7 @@ def _compiled(begun: Search, options: Options) -> "Compiled":
 
 
 def _go_on(run: "Compiled", options: Options, most: int, state: State | None) -> None:
-    """Bring a search to where its checkpoint is, and let it keep new ones."""
+    """Restore a search from its checkpoint, if any, and make it write new checkpoints."""
     model = run.tables.model
     folder = _folder(model, options)
     if folder is None:

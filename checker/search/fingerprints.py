@@ -1,14 +1,16 @@
-"""Fingerprints of a value and of all that code can reach from it.
+"""Fingerprints (hashes) of a value and of everything that code can reach from it.
 
-A fingerprint is taken of what is in memory: code, defaults, closures, classes, and the globals that
-the code names. So it covers whatever an import has read or computed, and it ignores comments.
+A fingerprint covers what is in memory: code, defaults, closures, classes, and the globals that the
+code names. So it covers whatever an import has read or computed, and it ignores comments.
 
 Code that can read anything else while it runs has no fingerprint. It may use the modules of this
-project, wherever they are, and the libraries in `PURE`: no file, variable of the environment,
-clock, random number or process is within their reach. There are two ways to use more:
+project, wherever they are, and the libraries in `PURE`, which reach no file, environment variable,
+clock, random number or process. There are two ways to use more.
 
-- A function without parameters under `functools.cache` counts as the value that it returns.
-- A module lists in `_CACHE_IGNORES` those of its globals and builtins that change no result.
+First, a function without parameters under `functools.cache` counts as the value that it returns.
+
+Second, a module can list in `_CACHE_IGNORES` those of its globals and builtins that change no
+result.
 """
 
 import dis
@@ -70,14 +72,14 @@ BOOKKEEPING = frozenset(
         *("__classdictcell__", "__annotations_cache__", "_value2member_map_"),
     }
 )
-"""What Python itself notes in modules, classes and functions."""
+"""The attributes that Python itself adds to modules, classes and functions."""
 TYPING = frozenset({"typing", "annotationlib"})
 DEFINITIONS = (FunctionType, type)
 ATOMS = frozenset({NoneType, bool, int, float, str, bytes, type(...)})
 SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 IMPORT_NAME, LOAD_GLOBAL = dis.opmap["IMPORT_NAME"], dis.opmap["LOAD_GLOBAL"]
 SHORT = 200
-"""A shorter description is its own fingerprint: most are, and a hash takes longer."""
+"""A description shorter than this is used unhashed: most are short, and hashing takes longer."""
 FEW_NAMES = 128
 """With more names than this, the argument of `LOAD_GLOBAL` takes more than a byte."""
 
@@ -94,32 +96,32 @@ def digest(text: str) -> str:
 
 
 class Fingerprints:
-    """The fingerprint of a root, and those of other values beside it. Raises UnknownValueError.
+    """Computes the fingerprint of a root value, and of further values combined with the root.
 
     The bodies of the functions in the `watched` packages are fingerprinted one by one: a result
-    depends on `rest`, and on those bodies that ran.
+    depends on `rest`, and on those bodies that ran. Raises UnknownValueError.
     """
 
     def __init__(self, root: object, watched: tuple[str, ...] = ()) -> None:
         self.bodies: dict[FunctionType, str] = {}
         self.memos: list[Any] = []
-        """The functions that remember their results."""
+        """The memoised functions that were found."""
         self._watched = watched
         self._known: dict[int, tuple[str, object]] = {}
-        """By identity; holding a value keeps its identity from being used again."""
+        """Fingerprints by object id. Each value is kept, so that its id is not reused."""
         self._globals: dict[tuple[int, str], None] = {}
         self._beside: dict[tuple[int, str], str] = {}
         """The fingerprints of globals that the root does not reach."""
         self._waiting: list[tuple[Namespace, str]] = []
         self._held: dict[int, tuple[str, Any, Any]] = {}
-        """What can change, with the global that leads to it and its contents."""
+        """Each mutable object, with the global that leads to it and a snapshot of its contents."""
         self._place, self._depth = "the model", 0
         with self._refusing():
             self.rest = self._closure(root)
         self._watched = ()
 
     def of(self, value: object) -> str:
-        """Return the fingerprint of the root and a value, whatever was asked for before."""
+        """Return the fingerprint of the root plus a value, independent of earlier calls."""
         with self._aside():
             texts, needed = [self.rest, self._of(value)], [*self._waiting]
         for namespace, name in needed:
@@ -133,7 +135,7 @@ class Fingerprints:
 
     @contextmanager
     def _aside(self) -> Iterator[None]:
-        """Forget afterwards what was met within, so that the next value meets it too."""
+        """Forget on exit the objects visited in the block, so that the next value visits them."""
         known, followed, self._place = len(self._known), len(self._globals), "the model"
         try:
             with self._refusing():
@@ -178,7 +180,7 @@ class Fingerprints:
         return digest("\n".join(sorted(lines)))
 
     def _follow(self, namespace: Namespace, name: str) -> None:
-        """Add a global to the fingerprint."""
+        """Queue a global variable to be added to the fingerprint."""
         key = id(namespace), name
         if key in self._globals or name in namespace.get("_CACHE_IGNORES", ()):
             return
@@ -187,7 +189,7 @@ class Fingerprints:
             self._waiting.append((namespace, name))
 
     def _hold(self, value: Any, place: str = "") -> None:  # noqa: ANN401 - any value
-        """Note what a value holds now."""
+        """Take a snapshot of a mutable value's contents, to detect later changes."""
         if id(value) not in self._held:
             is_table = type(value) in {dict, MappingProxyType}
             before = value.copy() if is_table else gc.get_referents(value)
@@ -220,7 +222,7 @@ class Fingerprints:
         return text if len(text) < SHORT else digest(text)
 
     def _members(self, value: Any) -> Iterable[object]:  # noqa: ANN401, C901, PLR0911, PLR0912 - a case for each kind
-        """Return all that distinguishes a value from others of its kind."""
+        """Return the components that distinguish a value from other values of its type."""
         kind = type(value)
         if kind is tuple:
             return tuple(value)
@@ -328,7 +330,7 @@ class Fingerprints:
             yield from _items(vars(function))
 
     def _follow_names(self, code: CodeType, namespace: Namespace) -> None:
-        """Follow the globals that code may use, and what it imports while it runs."""
+        """Add to the fingerprint the globals that code may use, and its run-time imports."""
         if not REFLECTION.isdisjoint(code.co_names):
             raise self._unknown(min(REFLECTION.intersection(code.co_names)))
         allowed = ("hash",) if code.co_name == "__hash__" else namespace.get("_CACHE_IGNORES", ())
@@ -375,7 +377,7 @@ def _home(value: object) -> Namespace | None:
 
 
 def _items(namespace: Mapping[str, object]) -> list[object]:
-    """Return the names and values of a namespace in turn, without what Python notes there."""
+    """Return a namespace's names and values as a flat list, without Python's own attributes."""
     return [each for pair in namespace.items() if pair[0] not in BOOKKEEPING for each in pair]
 
 

@@ -1,4 +1,4 @@
-"""The reachable graph for people and other tools: slices, projections, and their formats."""
+"""Exports a model's state graph: slices, projections, and the DOT, GraphML and JSON formats."""
 
 from array import array
 from collections import deque
@@ -22,13 +22,13 @@ class Arrow(NamedTuple):
 
 
 def classes(seen: Sequence[Hashable], arrows: Sequence[Arrow]) -> list[int]:
-    """Answer by node the number of its class, counted in the order of the nodes.
+    """Return each node's branching bisimilarity class, numbered in the order of the nodes.
 
-    Two nodes are in one class where the same is seen of them, and each can follow the other for
-    ever: what changes what is seen has to be matched by an arrow of the same label into the same
-    class, after any number of arrows that change nothing seen and stay in the class. (This is
-    branching bisimilarity with those arrows as silent ones; whether they can go on for ever is
-    not told.) Found by refining the partition until no class splits.
+    `seen` is what an observer sees of each node, and an arrow that does not change it is silent.
+    Two nodes are in one class if they look the same and each can match the other for ever: an arrow
+    that is not silent must be matched by an arrow with the same label into the same class, after
+    any number of silent arrows that stay in the class. Infinite silent runs are not distinguished.
+    The partition is refined until no class splits.
     """
     silent = [arrow for arrow in arrows if seen[arrow.source] == seen[arrow.target]]
     loud = [arrow for arrow in arrows if seen[arrow.source] != seen[arrow.target]]
@@ -45,7 +45,7 @@ def classes(seen: Sequence[Hashable], arrows: Sequence[Arrow]) -> list[int]:
 
 
 def _groups(nodes: int, silent: Sequence[Arrow]) -> Sequence[int]:
-    """Answer by node its circle of silent arrows, which nobody can see it go round."""
+    """Return for each node its strongly connected component in the graph of silent arrows."""
     leaving: list[list[int]] = [[] for _ in range(nodes)]
     for arrow in silent:
         leaving[arrow.source].append(arrow.target)
@@ -57,7 +57,10 @@ def _groups(nodes: int, silent: Sequence[Arrow]) -> Sequence[int]:
 
 
 class _Refiner:
-    """Splits classes of groups by what can be seen from them. Lower groups are led to by others."""
+    """Refines a partition of node groups by the visible transitions that they can take.
+
+    A silent arrow between groups leads to the group with the lower number.
+    """
 
     def __init__(
         self,
@@ -77,10 +80,10 @@ class _Refiner:
         looks: dict[int, Hashable] = dict(zip(group, seen, strict=True))
         numbers: dict[Hashable, int] = {}
         self.blocks = [numbers.setdefault(looks[each], len(numbers)) for each in range(count)]
-        """By group: its class, at first by what is seen."""
+        """The class of each group. At first, groups that look the same share a class."""
 
     def refine(self, blocks: Sequence[int]) -> list[int]:
-        """Answer finer classes: of those in one class that offer different things."""
+        """Split each class whose members can take different transitions; return the new classes."""
         offers: list[frozenset[tuple[str | None, int]]] = []
         numbers: dict[Hashable, int] = {}
         finer = []
@@ -99,7 +102,7 @@ class _Refiner:
 
 
 UNSEEN = "(unseen)"
-"""The label of an edge that changes nothing seen, but what can be seen from there on."""
+"""The label of an edge that changes no visible part, but changes the visible future."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,16 +110,16 @@ class Node:
     """A state, or a class of states."""
 
     parts: Parts
-    """What is seen of it."""
+    """The visible parts of the node's state."""
     depth: int
-    """The steps of a shortest way to it."""
+    """The length of a shortest path from the initial state to the node."""
     states: int = 1
-    """How many states it stands for."""
+    """The number of states that the node represents."""
 
 
 @dataclass(frozen=True, slots=True)
 class Edge:
-    """An outcome of a step."""
+    """A labelled transition between two nodes: one outcome of a step."""
 
     source: int
     target: int
@@ -125,13 +128,13 @@ class Edge:
 
 @dataclass(frozen=True, slots=True)
 class Graph:
-    """Numbered nodes, the initial one first unless a slice left it out, and edges."""
+    """A state graph with numbered nodes. The initial node is first, unless a slice omits it."""
 
     name: str
     nodes: tuple[Node, ...]
     edges: tuple[Edge, ...]
     is_whole: bool
-    """Whether no state and no edge was cut off by a bound of the search for them."""
+    """Whether the graph is complete: no limit on states or depth cut off a state or an edge."""
 
 
 def reachable(
@@ -141,7 +144,7 @@ def reachable(
     max_depth: int | None = None,
     show: Callable[[Parts], Parts] = dict,
 ) -> Graph:
-    """Answer the graph of a model, or its first layers, with the states as `show` shows them."""
+    """Return a model's state graph, or its first layers, with `show` applied to each state."""
     recorded = record(model, max_states=max_states, max_depth=max_depth)
     labels = _Labels(recorded)
     ends = [*recorded.layers[1:], len(recorded.rows)]
@@ -165,7 +168,7 @@ class _Labels:
         self._said: dict[tuple[int, tuple[int, ...]], tuple[str, ...]] = {}
 
     def label(self, number: int) -> str:
-        """Answer the label of an edge."""
+        """Return the label of an edge."""
         tables, edge = self._recorded.tables, self._recorded.edge(number)
         row, reads = self._recorded.rows[edge.source], tables.step_reads[edge.step]
         key = edge.step, tuple(row[part] for part in reads)
@@ -177,14 +180,14 @@ class _Labels:
 
 
 def where(graph: Graph, keep: Callable[[Parts], bool]) -> Graph:
-    """Answer the slice of the states that a predicate keeps, with the edges between them."""
+    """Return the subgraph of the states that satisfy `keep`, with the edges between them."""
     return _slice(graph, [place for place, node in enumerate(graph.nodes) if keep(node.parts)])
 
 
 def around(graph: Graph, trace: Trace, radius: int) -> Graph:
-    """Answer the slice of the states of a trace and of those so many edges away from one.
+    """Return the subgraph of the states that are at most `radius` edges away from a trace.
 
-    The states of the trace must be shown as those of the graph are.
+    The trace's states must be in the same form as those of the graph.
     """
     places = {_key(node.parts): place for place, node in enumerate(graph.nodes)}
     states = [trace.initial, *(move.parts for move in trace.moves)]
@@ -204,12 +207,12 @@ def around(graph: Graph, trace: Trace, radius: int) -> Graph:
 
 
 def projected(graph: Graph, parts: Sequence[str], *, is_minimised: bool = False) -> Graph:
-    """Answer the view of one who sees only some parts.
+    """Return the projection of a graph onto the given parts.
 
-    States of which the same is seen become one node; edges that change nothing seen are gone.
-    That may show ways that no run takes. Minimised, states are one node only where nobody can
-    tell them apart by anything that comes after either, and each way is one that a run can take.
-    Raises ModelError where the model has no such part.
+    States that agree on these parts become one node, and edges that do not change them are dropped.
+    The result may have paths that no run takes. With `is_minimised`, states are merged only if
+    their futures cannot be told apart either, and a run can take every path. Raises ModelError if
+    the model has no such part.
     """
     for name in parts:
         if any(name not in node.parts for node in graph.nodes):
@@ -257,11 +260,11 @@ if TYPE_CHECKING:
     import networkx as nx
 
 MOST_PARTS_SHOWN = 6
-"""A drawn node shows its parts up to so many; where there are more, a tooltip does."""
+"""The most parts that a drawn node shows. If there are more, a tooltip shows them."""
 
 
 def as_networkx(graph: Graph) -> "nx.MultiDiGraph[int]":
-    """Answer the graph with numbered nodes; `parts` are attributes, as text, beside `depth`."""
+    """Convert a graph to NetworkX, with `depth` and the parts (as strings) as node attributes."""
     import networkx as nx  # noqa: PLC0415 - slow to import, and only this needs it
 
     made: nx.MultiDiGraph[int] = nx.MultiDiGraph(name=graph.name)
@@ -273,14 +276,14 @@ def as_networkx(graph: Graph) -> "nx.MultiDiGraph[int]":
 
 
 def as_graphml(graph: Graph) -> str:
-    """Answer the graph as GraphML."""
+    """Return the graph as GraphML."""
     import networkx as nx  # noqa: PLC0415 - slow to import, and only this needs it
 
     return "\n".join(nx.generate_graphml(as_networkx(graph))) + "\n"
 
 
 def as_dot(graph: Graph) -> str:
-    """Answer the graph in the language of Graphviz; the initial state has two borders."""
+    """Return the graph in the language of Graphviz; the initial state has two borders."""
     lines = [f"digraph {_quoted(graph.name)} {{", "  node [shape=box];"]
     for number, node in enumerate(graph.nodes):
         texts = [f"{name}: {text}" for name, text in _texts(node).items()]
@@ -295,7 +298,7 @@ def as_dot(graph: Graph) -> str:
 
 
 def as_json(graph: Graph) -> dict[str, object]:
-    """Answer the graph as what JSON can hold."""
+    """Return the graph as a JSON-serialisable dict."""
     return {
         "name": graph.name,
         "whole": graph.is_whole,

@@ -1,4 +1,4 @@
-"""Laws, goals and limits, each asked once about each combination of the values it reads."""
+"""Evaluates invariants, goals and limits, once for each combination of the values they read."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
@@ -28,29 +28,31 @@ from malachi_model.checker.search.tables import (
 )
 
 MOST_ASKED = 1 << 9
-"""A goal that is reached is asked about so many combinations of values, for the sake of its count;
-then a layer is brought to its end, and the states of later ones are not counted."""
+"""The number of value combinations for which a reached goal is still evaluated, to count states.
+
+After that the current layer is finished, and the states of later layers are not counted.
+"""
 
 
 @dataclass(slots=True)
 class Question:
-    """A law, a goal or a limit, with the keys it has answered."""
+    """An invariant, goal or limit as a predicate, with the keys on which it was evaluated."""
 
     parts: tuple[int, ...]
-    """Where the parts that it reads stand in a row."""
+    """The positions, in a row, of the parts that the predicate reads."""
     ask: Callable[[Row], bool]
     asked: set[Key] = field(default_factory=set)
     met: set[Key] = field(default_factory=set)
-    """The keys of a goal or limit that were answered with yes."""
+    """The keys for which a goal or a limit was true."""
     kinds: int = 0
-    """How many keys were answered, in whichever engine."""
+    """The number of distinct keys evaluated, by either engine."""
     getter: Callable[[Row], Key] = field(init=False)
 
     def __post_init__(self) -> None:
         self.getter = key_getter(self.parts)
 
     def answer(self, layer: Sequence[Row]) -> list[tuple[Row, bool]]:
-        """Answer the ids in a layer that were never asked about, with what is said of them."""
+        """Evaluate the predicate on each new key in a layer, and return (ids, result) pairs."""
         fresh = set(map(self.getter, layer)) - self.asked
         self.asked |= fresh
         self.kinds += len(fresh)
@@ -59,34 +61,33 @@ class Question:
         ]
 
     def count(self, layer: Sequence[Row]) -> int:
-        """Answer in how many rows of a layer the answer is yes."""
+        """Return the number of rows in a layer for which the predicate is true."""
         self.met |= {key_of(ids) for ids, said in self.answer(layer) if said}
         return sum(map(self.met.__contains__, map(self.getter, layer))) if self.met else 0
 
     def read(self, row: Row) -> Row:
-        """Answer the ids that the question reads of a row."""
+        """Return the ids of the parts of a row that the predicate reads."""
         return ids_of(self.getter(row), len(self.parts))
 
 
 def _asked_as(law: Law) -> list[Law]:
-    """Answer a law for each part where it holds of each alone, else the law itself."""
+    """Split an invariant with `is_of_each` into one per part; return any other unchanged."""
     return [replace(law, reads=(part,)) for part in law.reads] if law.is_of_each else [law]
 
 
 class Judges:
-    """What laws, goals and limits have said so far."""
+    """Evaluates the invariants, goals and limits during a search, and holds the results so far."""
 
     counts_states = True
-    """Whether it is counted how many states reach a goal: not where some stand for others."""
+    """Whether the states that reach a goal are counted. False under symmetry reduction."""
 
     def __init__(self, tables: Tables) -> None:
         model = tables.model
         self.tables = tables
         self.violations: dict[int, int] = {}
-        """The first state, in order of discovery, that breaks a law; by the place of the law."""
+        """For each broken invariant's index, the first discovered state that breaks it."""
         self.reached: set[int] = set()
-        """The places of the goals that some state reaches, and behind them those of the limits
-        of bounds that some state hits."""
+        """The indices of the goals reached and the limits hit. Limits are numbered after goals."""
         asked = [(place, each) for place, law in enumerate(model.laws) for each in _asked_as(law)]
         self.laws = [
             Question(tables.positions_of(law.reads), partial(tables.holds, law)) for _, law in asked
@@ -100,13 +101,13 @@ class Judges:
             for limit in model.limits
         ]
         self.law_places = [place for place, _ in asked]
-        """By question of a law: the place of the law in the model."""
+        """For each invariant predicate, the index of its invariant in the model."""
         self.goal_places = list(range(len(self.goals)))
-        """By question of a goal or a limit: its place, limits behind the goals."""
+        """For each goal or limit predicate, its index. Limits are numbered after goals."""
         self.counts = [0] * len(model.goals)
-        """By goal: how many states were found to reach it."""
+        """For each goal, the number of states found to reach it."""
         self.is_counted = [True] * len(model.goals)
-        """Whether those are all."""
+        """For each goal, whether its count is exact and not just a lower bound."""
         bounds = [limit.bound for limit in model.limits]
         self._first_limit = len(model.goals)
         self._beside = [
@@ -117,18 +118,18 @@ class Judges:
         ]
 
     def reach(self, question: int) -> None:
-        """Note that a goal is reached, or that a limit is hit: no other of its bound is asked."""
+        """Mark a goal as reached, or a limit as hit together with all limits of the same bound."""
         place = self.goal_places[question]
         number = place - self._first_limit
         self.reached |= {place} if number < 0 else self._beside[number]
 
     def begin_layer(self) -> None:
-        """Count no more what takes too many questions to count."""
+        """Stop counting the states of goals that needed more than `MOST_ASKED` evaluations."""
         for place, goal in enumerate(self.goals[: self._first_limit]):
             self.is_counted[place] &= goal.kinds <= MOST_ASKED
 
     def open_goals(self) -> list[int]:
-        """Answer the questions of goals and limits that are still to be asked or counted."""
+        """Return the indices of the goal and limit predicates that must still be evaluated."""
         return [
             question
             for question, place in enumerate(self.goal_places)
@@ -139,22 +140,22 @@ class Judges:
         return self.counts_states and question < self._first_limit and self.is_counted[question]
 
     def count(self, tallied: Callable[[int], int]) -> None:
-        """Note of each goal how many states more reach it."""
+        """Add `tallied(goal)` to the state count of each goal that is still being counted."""
         for goal in range(len(self.counts)):
             self.counts[goal] += tallied(goal) if self.is_counted[goal] else 0
 
     def counted(self, goal: int) -> tuple[int | None, bool]:
-        """Answer how many states reach a goal, and whether those are all."""
+        """Return how many states reach a goal, and whether that count is exact."""
         return self.counts[goal] if self.counts_states else None, self.is_counted[goal]
 
     def cases(self, law: int) -> int | None:
-        """Answer how many cases a law has judged, all different."""
+        """Return on how many distinct cases an invariant was evaluated, or None if not counted."""
         pairs = zip(self.law_places, self.laws, strict=True)
         kinds = sum(question.kinds for place, question in pairs if place == law)
         return kinds if self.counts_states else None
 
     def is_hit(self, bound: str) -> bool:
-        """Answer whether some state hits a bound."""
+        """Return whether some state hits a bound."""
         limits = self.tables.model.limits
         return any(
             limit.bound == bound and self._first_limit + place in self.reached
@@ -162,7 +163,7 @@ class Judges:
         )
 
     def judge(self, rows: Sequence[Row], start: int) -> bool:
-        """Judge the rows from a place on; answer whether any of them breaks a law."""
+        """Check the rows from index `start` on, and return whether any breaks an invariant."""
         layer = rows[start:]
         for place, law in zip(self.law_places, self.laws, strict=True):
             bad = {ids for ids, holds in law.answer(layer) if not holds}
@@ -187,7 +188,7 @@ class Judges:
 
 @dataclass(frozen=True, slots=True)
 class Tally:
-    """How much was searched."""
+    """The size of a search: its states, transitions and depth."""
 
     states: int
     transitions: int
@@ -212,7 +213,7 @@ def report_of(
     stopped_by: str | None,
     trace: Trace | None,
 ) -> Report:
-    """Put together what a search found."""
+    """Build the report of a finished or stopped search."""
     model = tables.model
     findings = _findings(tables, whole=stopped_by is None and trace is None)
     if findings is None:
@@ -254,7 +255,7 @@ def _unjudged(model: Model) -> tuple[LawReport, ...]:
 
 
 def _findings(tables: Tables, *, whole: bool) -> tuple[Finding, ...] | None:
-    """Answer what is found when the search is over; None where memory is used up by it."""
+    """Run the final checks (repeated rule calls, progress goals); None if memory runs out."""
     try:
         tables.watch.ask_again()
         if not whole or not progress_goals(tables.model):
@@ -267,7 +268,7 @@ def _findings(tables: Tables, *, whole: bool) -> tuple[Finding, ...] | None:
 
 
 def with_verdict(report: Report) -> Report:
-    """Say `broken` of a report in which anything fails."""
+    """Return the report, with the verdict `broken` if it lists any failure."""
     return replace(report, verdict="broken") if report.failures else report
 
 

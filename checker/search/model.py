@@ -1,8 +1,8 @@
-"""What a search is given: parts, steps, laws and goals.
+"""The types that describe a model to the search: parts, steps, invariants and goals.
 
-A state is a vector of *parts*; a *step* is a rule for concrete participants. It declares the
-parts that it reads and writes, is called with the values it reads, and answers all outcomes.
-Part values are immutable and hash by content; rules and laws are pure functions.
+A state is a vector of *parts*; a *step* is a rule for concrete participants. A step declares the
+parts that it reads and writes, is called with the values it reads, and returns all outcomes. Part
+values are immutable and hash by content; rules and invariants are pure functions.
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
@@ -17,7 +17,7 @@ class Outcome(NamedTuple):
     """One way in which a step can end."""
 
     label: str
-    """A phrase: `f1's batch reaches s0 and takes offset 0`."""
+    """A description of the outcome: `f1's batch reaches s0 and takes offset 0`."""
     values: tuple[Hashable, ...]
     """The new values of the parts that the step writes, in the order it declares them."""
 
@@ -34,26 +34,28 @@ class After(dict[str, Hashable]):
 
 
 Rule = Callable[..., Sequence[Outcome]]
-"""Takes the values of the parts read, in order; answers no outcome where it is not enabled."""
+"""Takes the values of the parts read, in order; returns the outcomes, or none if disabled."""
 
 
 @dataclass(frozen=True, slots=True)
 class Guard:
-    """What must hold for a step to be possible at all, told from a few small parts."""
+    """A necessary condition for a step to be enabled, computed from a few small parts."""
 
     reads: tuple[str, ...]
     """Some of the parts that the step reads."""
     holds: Callable[..., bool]
-    """Takes their values, in order. Where it answers no, the rule would answer no outcome, and is
-    not run: it saves time, and changes nothing."""
+    """Takes the values of `reads`, in order; returns False only if the rule has no outcome.
+
+    The rule is then not run, which saves time and changes no result.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A rule for concrete participants."""
+    """One action of a model: a rule applied to concrete participants, with its reads and writes."""
 
     name: str
-    """`f1 plans a batch`; each name stands once in a model."""
+    """The step's name, unique in its model: `f1 plans a batch`."""
     rule_name: str
     """The rule it is an instance of: `plan`. A rule whose steps never fire is dead."""
     reads: tuple[str, ...]
@@ -66,62 +68,72 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Law:
-    """What holds in every reachable state."""
+    """A state invariant: a predicate that must hold in every reachable state."""
 
     name: str
-    """The sentence, as the name of a function: `no_two_heads_share_a_range`."""
+    """The invariant's sentence, written as a function name: `no_two_heads_share_a_range`."""
     clause: str
     sentence: str
     reads: tuple[str, ...]
     holds: Callable[..., bool]
-    """Takes the values of the parts read, in order."""
+    """Takes the values of the parts read, in order; returns whether the invariant holds."""
     speaks: Callable[..., bool] | None = None
-    """Takes the same values: whether they fulfil the premise of the law, so that it could fail at
-    all; where they do not, it holds. None where nobody has said when it speaks."""
+    """The invariant's precondition, on the same values as `holds`; None if none is declared.
+
+    Where the precondition is false, the invariant holds trivially.
+    """
     but_for: tuple[tuple[str, Callable[..., bool]], ...] = ()
-    """Known breaches that `holds` lets pass: a name, and whether the same values show that breach.
-    The report names those that occur."""
+    """Known violations that `holds` tolerates: each a name, and a predicate that detects it.
+
+    The predicate takes the same values as `holds`. The report names the violations that occur.
+    """
     is_of_each: bool = False
-    """Whether it holds of all parts read exactly if it holds of each alone. Its functions then take
-    any number of values, and the search asks about single values, not about combinations."""
+    """Whether the invariant holds for all parts read exactly if it holds for each part alone.
+
+    Its functions then take any number of values, and the search evaluates single values, not
+    combinations.
+    """
 
 
 class Verdicts(NamedTuple):
-    """What several invariants of steps say of one outcome, by their names."""
+    """The results of several step invariants for one outcome, as sets of invariant names."""
 
     broken: frozenset[str]
     met: frozenset[str]
-    """Those whose precondition is met."""
+    """The invariants whose precondition is met."""
     known: tuple[tuple[str, str], ...] = ()
-    """The breaches that are let pass: each invariant, with the name of the known breach."""
+    """The tolerated violations, as pairs of an invariant and the name of the known violation."""
 
 
 @dataclass(frozen=True, slots=True)
 class StepLaw:
-    """What holds of every step: judged on the values it read and those it wrote.
+    """A step invariant: a predicate on the values that a step read and the values it wrote.
 
-    It is judged once for each distinct (step, values read), so it costs next to nothing.
+    It is evaluated once for each distinct (step, values read), so it costs next to nothing.
     """
 
     name: str
     clause: str
     sentence: str
     rule_names: frozenset[str]
-    """The rules it judges; empty for all of them."""
+    """The rules whose steps the invariant checks; empty means all rules."""
     holds: Callable[[Step, Parts, Parts], bool]
     """Takes the step, its read parts before, and its read and written parts after."""
     speaks: Callable[[Step, Parts, Parts], bool] | None = None
-    """Takes the same: whether the step fulfils the premise of the law. None where nobody said."""
+    """The invariant's precondition, on the same arguments as `holds`; None if none is declared."""
     but_for: tuple[tuple[str, Callable[[Step, Parts, Parts], bool]], ...] = ()
-    """Known breaches that `holds` lets pass, as in `Law`."""
+    """Known violations that `holds` tolerates, as in `Law`."""
     together: Callable[[Step, Sequence[Hashable]], Sequence[Verdicts]] | None = None
-    """Takes a step and the values that it reads, and judges each outcome by all invariants that
-    share this function. A search asks it in place of `holds` and `speaks`, which must agree."""
+    """Evaluates all invariants that share this function at once, for each outcome of a step.
+
+    Takes the step and the values that it reads. A search calls it in place of `holds` and `speaks`,
+    which must agree with it.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """What must be reached in some state, so that no law holds idly."""
+    """A condition that some reachable state must satisfy, so that no invariant holds vacuously."""
 
     name: str
     reads: tuple[str, ...]
@@ -130,91 +142,115 @@ class Goal:
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """How a bound is felt: the states in which the world would go on but for it."""
+    """Detects the states in which a bound of the model prevents a further step."""
 
     bound: str
-    """Its name in `Model.bounds`. Several limits may speak of one bound, and any of them hits it;
-    a bound without a limit is felt always: so many participants, no restarts."""
+    """The bound's name in `Model.bounds`.
+
+    A bound may have several limits, and is hit if any of them is. A bound without a limit always
+    applies, such as the number of participants or the absence of restarts.
+    """
     reads: tuple[str, ...]
     is_hit: Callable[..., bool]
-    """Takes the values of the parts read, in order; asked until some state hits the bound."""
+    """Takes the values of the parts read, in order; evaluated until some state hits the bound."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProgressGoal:
-    """What must stay possible, or must come: judged on the graph of all reachable states."""
+    """A liveness property, checked on the state graph: a goal must stay possible, or must occur."""
 
     name: str
     clause: str
     sentence: str
     kind: Literal["possible", "inevitable"]
-    """`possible`: from each state some way leads to the goal. `inevitable`: each run that is fair
-    to the steps named in `Model.fair` comes to the goal, again and again."""
+    """The kind of liveness that is required.
+
+    `possible`: from each state some path leads to the goal. `inevitable`: each run that is fair to
+    the steps named in `Model.fair` reaches the goal infinitely often.
+    """
     reads: tuple[str, ...]
     reached: Callable[..., bool]
-    """Takes the values of the parts read, in order."""
+    """Takes the values of the parts read, in order; returns whether the goal is reached."""
     owed: Callable[..., bool] | None = None
-    """Takes the same values: the states in which the goal is due; None where it always is."""
+    """Selects the states from which the goal must be reached; None means all states.
+
+    Takes the same values as `reached`.
+    """
     but_for: tuple[tuple[str, Callable[..., bool]], ...] = ()
-    """Known traps: a name, and whether the same values lie in that trap. Where the goal fails, it
-    is judged again with these states counted as reached, and the report names the traps used."""
+    """Known traps (states that block the goal): each a name, and a predicate that detects it.
+
+    The predicate takes the same values as `reached`. If the goal fails, it is checked again with
+    these states counted as reached, and the report names the traps used.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Accepting:
-    """The states in which a world may come to rest; in any other, some step must lead out."""
+    """The states in which a run may end. Any other state without a way out is a dead end."""
 
     clause: str
     sentence: str
     reads: tuple[str, ...]
     accepts: Callable[..., bool]
-    """Takes the values of the parts read, in order."""
+    """Takes the values of the parts read, in order; returns whether a run may end there."""
 
 
 @dataclass(frozen=True, slots=True)
 class Symmetry:
-    """An exchange of participants, or of values, that changes nothing but names."""
+    """A permutation of participants, or of values, that changes nothing but names."""
 
     name: str
-    """`f0 and f1 change places`."""
+    """A description of the permutation: `f0 and f1 change places`."""
     parts: Mapping[str, str]
-    """Where the value of a part goes; a part not named stays where it is."""
+    """Maps each part to the part that receives its value. Unlisted parts map to themselves."""
     steps: Mapping[str, str]
-    """Which step does for the one what a step does for the other; one not named is its own."""
+    """Maps each step to its counterpart under the permutation. Unlisted steps map to themselves."""
     renamed: Callable[[str, Hashable], Hashable]
-    """Takes a part and its value; answers the value with the names in it exchanged. If two chains
-    of symmetries do the same to parts, steps and names, they have to do the same to values."""
+    """Takes a part and its value; returns the value with the names in it permuted.
+
+    If two sequences of symmetries act alike on parts, steps and names, they must act alike on
+    values.
+    """
     names: Mapping[str, str] = field(default_factory=dict)
-    """How to rename what occurs only inside values, such as a batch or a colour; a name that is not
-    listed stays. Tells exchanges apart that move the same parts and steps."""
+    """Maps the names that occur only inside values, such as a batch or a colour.
+
+    Unlisted names stay. This distinguishes permutations that move the same parts and steps.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Model:
-    """A finite world."""
+    """A finite state machine to search, with the invariants and goals to check on it."""
 
     name: str
     initial: Parts
-    """Every part, by name, with its first value. Their order is the order of a state."""
+    """The initial value of every part, by name. Their order is the order of a state's parts."""
     steps: tuple[Step, ...]
     laws: tuple[Law, ...] = ()
     step_laws: tuple[StepLaw, ...] = ()
     goals: tuple[Goal, ...] = ()
     bounds: Mapping[str, str] = field(default_factory=dict)
-    """What makes it finite, in words, by the name of the bound."""
+    """A description of each bound that makes the model finite, by the bound's name."""
     limits: tuple[Limit, ...] = ()
-    """Where these bounds are felt."""
+    """The predicates that detect when a state hits one of the `bounds`."""
     expected_dead: frozenset[str] = frozenset()
-    """Rule names that never fire in this model, and are meant not to."""
+    """The names of the rules that are expected never to fire in this model."""
     progress: tuple[ProgressGoal, ...] = ()
     fair: frozenset[str] = frozenset()
-    """Weakly fair steps, by the name of the step or of its rule: one that stays able to change the
-    state is taken eventually."""
+    """The weakly fair steps, by step name or rule name.
+
+    Such a step is taken eventually if it stays able to change the state.
+    """
     accepting: Accepting | None = None
-    """Where the world may rest; None where dead ends are not looked for."""
+    """The states in which a run may end; None turns off the check for dead ends."""
     symmetries: tuple[Symmetry, ...] = ()
-    """Exchanges of which all others are made up. They are used only where it is asked for, and
-    held to the rules then."""
+    """The generators of the model's symmetry group.
+
+    They are used only if symmetry reduction is requested, and are then verified against the rules.
+    """
     own_search: Callable[["Model", Any], Any] | None = field(default=None, compare=False)
-    """Takes this model and the limits, and returns a faster search of it, whose `run` gives the
-    report of the plain search. It returns None if the model was changed so that it cannot."""
+    """An optional factory of a faster search that is specific to this model.
+
+    It takes the model and the limits, and returns a search whose `run` gives the same report as the
+    plain search. It returns None if the model was changed so that this search does not apply.
+    """

@@ -1,8 +1,9 @@
-"""Progress goals and dead ends, judged on the whole reachable graph of a model.
+"""Checks progress goals (liveness) and dead ends on the whole reachable graph of a model.
 
-A goal that must stay possible is judged by backward reachability. One that must come is judged by
-looking for a fair run that avoids it for ever: its states form a strongly connected component in
-which each fair step is somewhere not enabled, or taken. Questions are asked of all edges at once.
+A goal that must stay possible is checked by backward reachability. A goal that must occur is
+checked by looking for a fair run that avoids it for ever: its states form a strongly connected
+component in which each fair step is either disabled somewhere, or taken. The computations are
+vectorised over all edges.
 """
 
 from collections import deque
@@ -36,25 +37,25 @@ if TYPE_CHECKING:
 Numbers = npt.NDArray[np.int64]
 Marks = npt.NDArray[np.bool_]
 MOST_ROUNDS = 200
-"""So often states on no cycle are taken away; what is left is walked."""
+"""The maximum number of rounds that trim states on no cycle, before the rest is traversed."""
 BEGINS, NEVER = -1, -2
-"""Instead of an edge: where a way begins, and where none comes to."""
+"""Markers used in place of an edge number: the start of a path, and an unreached state."""
 
 
 class Ways(NamedTuple):
-    """Shortest ways from some states on, by state."""
+    """The shortest paths from a set of start states: each state's distance and last edge."""
 
     distance: Numbers
     edge: Numbers
-    """The last edge of the way; BEGINS or NEVER."""
+    """For each state, the last edge of its shortest path, or BEGINS or NEVER."""
 
     def region(self) -> bytearray:
-        """Answer by state, as 0 or 1, whether some way comes to it."""
+        """Return a flag (0 or 1) for each state: whether any of the paths reaches it."""
         return bytearray((self.edge != NEVER).tobytes())
 
 
 class Arrays:
-    """The edges of a graph, in order of their sources."""
+    """The edges of a graph as NumPy arrays, sorted by source state."""
 
     def __init__(self, starts: "array[int]", targets: "array[int]") -> None:
         self.starts, self.targets = _numbers(starts), _numbers(targets)
@@ -62,10 +63,10 @@ class Arrays:
         self.states = len(starts) - 1
         self.sources = np.repeat(np.arange(self.states), np.diff(self.starts))
         self.is_move = self.sources != self.targets
-        """By edge: whether it changes the state."""
+        """For each edge, whether it changes the state."""
 
     def backward(self, goals: bytearray) -> bytearray:
-        """Answer by state, as 0 or 1, whether some way leads from it to a goal."""
+        """Return a flag (0 or 1) for each state: whether a goal state is reachable from it."""
         order = np.argsort(self.targets, kind="stable")
         first = np.searchsorted(self.targets[order], np.arange(self.states + 1))
         reach = _marks(goals)
@@ -77,9 +78,9 @@ class Arrays:
         return bytearray(reach.tobytes())
 
     def ways(self, avoiding: bytearray, owed: bytearray, layers: Sequence[int]) -> Ways:
-        """Answer the shortest ways within a region from its states that owe something on.
+        """Return the shortest paths inside `avoiding` from its states in which the goal is due.
 
-        A way begins as far away as its first state is from the initial one, plus one.
+        A path's distance starts at the depth of its first state, plus one.
         """
         inside = _marks(avoiding)
         begins = np.flatnonzero(inside & _marks(owed))
@@ -102,10 +103,10 @@ class Arrays:
         return ways
 
     def components(self, region: bytearray) -> Numbers:
-        """Answer by state the number of its strongly connected component; -1 outside the region.
+        """Return each state's strongly connected component, or -1 outside the region.
 
-        States on no cycle are found first, by taking away again and again what nothing leads to
-        or what leads nowhere; only what is left is walked.
+        States on no cycle are found first, by repeatedly removing states without predecessors or
+        successors. Only the rest is traversed.
         """
         inside = _marks(region)
         core = self._core(inside)
@@ -130,7 +131,10 @@ class Arrays:
         return core
 
     def fair(self, component: Numbers, steps: "array[int]", fair_steps: frozenset[int]) -> Marks:
-        """Answer by component whether each fair step is somewhere in it not enabled, or taken."""
+        """Return for each component whether every fair step is taken or disabled in it.
+
+        It is enough that the step is disabled in one state of the component.
+        """
         count = int(component.max(initial=-1)) + 1
         size = np.bincount(component[component >= 0], minlength=count)
         step = np.asarray(steps)
@@ -148,7 +152,7 @@ class Arrays:
 
 
 def first_fair(component: Numbers, fair: Marks, ways: Ways | None) -> int | None:
-    """Answer the state of a fair component that is nearest, of several the first."""
+    """Return the nearest state in a fair component (the first, on a tie), or None."""
     states = np.flatnonzero(component >= 0)
     states = states[fair[component[states]]]
     if not states.size:
@@ -157,7 +161,7 @@ def first_fair(component: Numbers, fair: Marks, ways: Ways | None) -> int | None
 
 
 def _between(starts: Numbers, states: Numbers) -> Numbers:
-    """Answer the numbers of the edges that leave some states, state by state."""
+    """Return the numbers of the edges that leave the given states, state by state."""
     counts = starts[states + 1] - starts[states]
     total = int(counts.sum())
     shifts = np.repeat(starts[states] - np.concatenate(([0], np.cumsum(counts)[:-1])), counts)
@@ -173,11 +177,11 @@ def _numbers(given: "array[int]") -> Numbers:
 
 
 class Lasso(NamedTuple):
-    """A run as the numbers of edges: a stem, then a cycle that is walked for ever."""
+    """An infinite run as edge numbers: a stem, then a cycle that repeats for ever."""
 
     stem: list[int]
     cycle: list[int]
-    """Empty where the run rests."""
+    """The edges of the cycle; empty if the run stays in its last state."""
 
 
 class FairRuns:
@@ -193,9 +197,9 @@ class FairRuns:
         )
 
     def lasso(self, avoiding: bytearray, owed: bytearray | None) -> Lasso | None:
-        """Answer a fair run that ends in the region `avoiding` and never leaves it again.
+        """Return a fair run that enters the region `avoiding` and never leaves it, or None.
 
-        With `owed`, the run is in a state that owes something when it enters the region for good.
+        With `owed`, the goal must be due in the state where the run enters the region for good.
         """
         graph = self._graph
         edges = Arrays(graph.starts, graph.targets)
@@ -218,7 +222,7 @@ class FairRuns:
         return {edge.step for _, edge in self._moves(state)} & self._fair
 
     def _stem(self, entry: int, ways: Ways | None) -> list[int]:
-        """Answer a way to a state: by the last edges of ways that owe, where there are any."""
+        """Return the edges from the initial state to `entry`, ending along `ways` if given."""
         within: list[int] = []
         while ways is not None and ways.edge[entry] >= 0:
             within.append(int(ways.edge[entry]))
@@ -226,7 +230,10 @@ class FairRuns:
         return self._graph.way_to(entry) + within[::-1]
 
     def _cycle(self, entry: int, inside: set[int]) -> list[int]:
-        """Answer a closed walk that gives every fair step its chance, or nothing to rest."""
+        """Return a cycle through `entry` on which every fair step is taken or disabled.
+
+        The cycle is empty if the run may stay in `entry`.
+        """
         cycle: list[int] = []
         here, put_off = entry, self._enabled(entry)
         while put_off:
@@ -240,7 +247,7 @@ class FairRuns:
     def _way(
         self, start: int, inside: set[int], *, step: int | None = None, goal: int | None = None
     ) -> list[int]:
-        """Answer a shortest way to a state, or to where a step is taken or not enabled."""
+        """Return a shortest path to the state `goal`, or to where `step` is taken or disabled."""
         came: dict[int, int] = {start: -1}
         queue = deque([start])
         while goal != start and queue:
@@ -271,11 +278,11 @@ RESTS = "Nothing that may not be put off can happen here: the world may stay so 
 
 
 def judge(model: Model, searched: Tables | None = None) -> tuple[Finding, ...]:
-    """Judge what a model declares of progress, in that order, dead ends last.
+    """Check a model's progress goals in their declared order, and then check for dead ends.
 
-    The laws of the model must hold, for the whole graph is walked. Raises ModelError where the
-    model breaks its contract, InternalError where the rules do not confirm a trace. With the
-    tables of a whole search, no rule is run again.
+    The model's invariants must hold, because the whole graph is walked. If `searched` has the
+    tables of a complete search, no rule is run again. Raises ModelError if the model breaks its
+    contract, and InternalError if the rules do not confirm a trace.
     """
     graph = record(model) if searched is None else record_searched(searched)
     return tuple(_finding(graph, name, goal) for name, goal in progress_goals(model))
@@ -299,7 +306,7 @@ def _finding(graph: Recorded, name: str, goal: ProgressGoal | Accepting) -> Find
 
 
 def _but_for_traps(graph: Recorded, name: str, goal: ProgressGoal) -> Finding:
-    """Judge a goal that fails once more: a run may also end in one of its known traps."""
+    """Check a failed goal again, counting the states in its known traps as reached."""
     traps = {
         trap: is_in for trap, is_in in goal.but_for if any(graph.where(trap, is_in, goal.reads))
     }

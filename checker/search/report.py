@@ -1,4 +1,4 @@
-"""What a search answers, how far it has come, and when it stops."""
+"""The report of a search, its progress updates, its limits and its errors."""
 
 import gc
 import time
@@ -15,35 +15,39 @@ Verdict = Literal["holds", "broken", "unfinished"]
 
 @dataclass(frozen=True, slots=True)
 class LawReport:
-    """What the search found of one law."""
+    """The result of a search for one invariant."""
 
     name: str
     clause: str
     sentence: str
     verdict: Verdict
-    """`unfinished` where the search ended before every state was judged."""
+    """The verdict; `unfinished` if the search ended before every state was checked."""
     cases: int | None = None
-    """How many cases it judged, all different: values of the parts that it reads, or steps with the
-    values that they read. None where nobody counts them."""
+    """The number of distinct cases on which the invariant was evaluated; None if not counted.
+
+    A case is the values of the parts that it reads, or a step with the values that the step reads.
+    """
     met: int | None = None
-    """How many of these cases fulfil its premise, or in how many states it is due if it is a goal;
-    none where nobody counts them, or where a law is broken."""
+    """The number of cases that meet the precondition; for a goal, of states where it is due.
+
+    None if they are not counted, or if an invariant is broken.
+    """
     is_all: bool = True
-    """Whether those are all; else there are so many at least."""
+    """Whether `met` is exact. Otherwise it is a lower bound."""
     but_for: tuple[str, ...] = ()
-    """The known breaches of it that occurred."""
+    """The names of the known violations of this invariant that occurred."""
 
 
 @dataclass(frozen=True, slots=True)
 class GoalReport:
-    """Whether some state reaches a goal."""
+    """The result of a search for one goal: whether any state reaches it, and how many do."""
 
     name: str
     reached: bool
     states: int | None = None
-    """How many states reach it; none where nobody counts them."""
+    """The number of states that reach the goal; None if they are not counted."""
     is_all: bool = True
-    """Whether those are all that were searched; else there are so many at least."""
+    """Whether `states` covers all searched states. Otherwise it is a lower bound."""
 
 
 Felt = Literal["hit", "not hit", "always", "unknown"]
@@ -51,18 +55,21 @@ Felt = Literal["hit", "not hit", "always", "unknown"]
 
 @dataclass(frozen=True, slots=True)
 class BoundReport:
-    """What makes the model finite, and whether that was felt."""
+    """A bound that makes the model finite, and whether the search ran into it."""
 
     name: str
     text: str
     felt: Felt
-    """`hit` where some state would go on but for the bound; `always` where it is what the model is
-    made of; `unknown` where no state hit it, and not all were searched."""
+    """Whether the search ran into the bound.
+
+    `hit`: the bound prevents a step in some state. `always`: the bound is built into the model.
+    `unknown`: no state hit it, but not all states were searched.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """One step of a trace, as it happened."""
+    """One transition of a trace: the step, its outcome's label and the resulting state."""
 
     step: str
     label: str
@@ -72,18 +79,18 @@ class Move:
 
 @dataclass(frozen=True, slots=True)
 class Trace:
-    """A way from the initial state to a broken law, confirmed by the rules themselves.
+    """A counterexample: a path from the initial state to a violation, confirmed by replay.
 
-    It is a shortest one, but for progress goals, where the way is short and goes round.
+    It is a shortest one, except for progress goals, where it is short and ends in a cycle.
     """
 
     initial: Parts
     moves: tuple[Move, ...]
     law: LawReport
     loop: int | None = None
-    """How many moves lead to the state from which the others go round for ever."""
+    """The number of moves before the cycle; the remaining moves repeat for ever."""
     remark: str = ""
-    """How it goes on after the last move, where the law alone does not say it."""
+    """A note on how the run continues after the last move, if the invariant does not show it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +104,7 @@ class Report:
     transitions: int
     """Enabled outcomes summed over the distinct states, self-loops and duplicates included."""
     depth: int
-    """The longest of the shortest ways, in steps; the initial state has 0."""
+    """The largest distance of any state from the initial state, in steps."""
     seconds: float
     laws: tuple[LawReport, ...]
     goals: tuple[GoalReport, ...]
@@ -114,23 +121,23 @@ class Report:
     `interrupt`."""
     trace: Trace | None = None
     is_reduced: bool = False
-    """Whether some states stood for others, so that the counts are not those of the whole."""
+    """Whether states were merged by symmetry, so that the counts are not the full model's."""
     layers: tuple[int, ...] = ()
     """How many states there are at each depth; empty unless all were searched."""
     is_cached: bool = False
-    """Whether it is the stored report of an earlier search."""
+    """Whether this report was read from the cache of an earlier search."""
     known: tuple[tuple[str, int], ...] = ()
-    """For each hole, how many steps broke an invariant of harm and were let pass as its."""
+    """For each known hole, how many steps broke an invariant of harm and were attributed to it."""
 
     @property
     def but_for(self) -> tuple[str, ...]:
-        """The known breaches that occurred, of any law: F6 before F39."""
+        """The names of all known violations that occurred, in numeric order: F6 before F39."""
         names = {name for law in self.laws for name in law.but_for}
         return tuple(sorted(names, key=lambda name: (len(name), name)))
 
     @property
     def failures(self) -> tuple[str, ...]:
-        """What makes the model fail, one sentence each, laws first."""
+        """One sentence for each failure of the model, broken invariants first."""
         said = [f"{law.sentence} ({law.clause})" for law in self.laws if law.verdict == "broken"]
         if self.verdict == "unfinished" or said:
             return tuple(said)
@@ -151,17 +158,17 @@ class Progress:
     states: int
     transitions: int
     frontier: int
-    """States of the layer that is being expanded."""
+    """The number of states in the layer that is being expanded."""
     rule_calls: int
     lookups: int
-    """How often a learned table was asked."""
+    """The number of look-ups in the tables that cache the steps' outcomes."""
     misses: int
-    """How often it did not know."""
+    """The number of look-ups that found no cached entry."""
     seconds: float
 
     @property
     def hit_share(self) -> float:
-        """The share of look-ups that the tables could answer."""
+        """The fraction of look-ups that found a cached entry."""
         return 1 - self.misses / self.lookups if self.lookups else 0.0
 
 
@@ -169,63 +176,66 @@ ProgressFun = Callable[[Progress], None]
 
 
 class ModelError(Exception):
-    """The model breaks the contract of `checker.search.model`; the text names the step or law."""
+    """The model breaks the contract of `checker.search.model`.
+
+    The message names the step or invariant.
+    """
 
     places: tuple[tuple[str, int], ...] = ()
-    """Where a function of the model raised: file and line of each call, the innermost last."""
+    """The traceback of a model function that raised: (file, line) pairs, the innermost last."""
 
 
 class CheckpointError(Exception):
-    """A checkpoint cannot be gone on from; the text says why and what to do."""
+    """The search cannot resume from a checkpoint. The message says why and what to do."""
 
 
 class InternalError(Exception):
-    """The search contradicts itself: its result is not to be believed."""
+    """The search contradicts itself, so its result cannot be trusted."""
 
 
 class NoMachineCodeError(Exception):
-    """The search cannot be compiled here; the text says why and what to do."""
+    """The search cannot be compiled on this machine. The message says why and what to do."""
 
 
 class TooLittleToCompileError(NoMachineCodeError, MemoryError):
-    """The compiler would get less memory than it takes: it would end the process."""
+    """There is too little memory for the compiler, which would abort the process."""
 
 
 def unloadable(error: Exception) -> NoMachineCodeError:
-    """Say that a library for machine code cannot be loaded: some tell of that on many lines."""
+    """Return a one-line error that llvmlite cannot be loaded; its own message can be long."""
     said = next((line.strip() for line in str(error).splitlines() if line.strip()), "")
     return NoMachineCodeError(f"llvmlite cannot be loaded ({type(error).__name__}: {said[:120]})")
 
 
 STATES_BETWEEN_LOOKS = 256
-"""How many states are expanded between two looks at the clock."""
+"""The number of states expanded between two checks of the time and other limits."""
 SECONDS_BETWEEN_REPORTS = 0.2
 
 
 @dataclass(slots=True)
 class Request:
-    """Whether somebody asked, and whether a search is there to hear it."""
+    """A request to stop searching: whether it was made, and how many searches watch for it."""
 
     is_made: bool = False
     listeners: int = 0
 
     def __enter__(self) -> Self:
-        """Listen from now on."""
+        """Register the caller as watching for a stop request."""
         self.listeners += 1
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Listen no longer; what was asked for stays asked."""
+        """Unregister the caller. A stop request that was made stays in force."""
         self.listeners -= 1
 
 
 REQUEST = Request()
-"""The one of this process: a signal handler makes it, searches look at it."""
+"""The stop request of this process: a signal handler sets it, and searches poll it."""
 
 
 @contextmanager
 def collector_paused() -> Iterator[None]:
-    """Stop the garbage collector: a search makes millions of tuples and no cycle."""
+    """Pause the garbage collector in a block: a search makes millions of tuples and no cycle."""
     was_on = gc.isenabled()
     gc.disable()
     try:
@@ -237,7 +247,7 @@ def collector_paused() -> Iterator[None]:
 
 @dataclass(slots=True)
 class Limits:
-    """When a search stops unfinished, and who hears how it goes."""
+    """The limits at which a search stops unfinished, and the callback for its progress."""
 
     max_states: int | None = None
     max_seconds: float | None = None
@@ -245,14 +255,14 @@ class Limits:
     started: float = field(default_factory=time.perf_counter)
     said: float = 0.0
     memory: int | None = None
-    """Bytes that the process may hold."""
+    """The memory limit of the process, in bytes."""
 
     def seconds(self) -> float:
-        """Answer the time since the search began."""
+        """Return the time since the search began."""
         return time.perf_counter() - self.started
 
     def passed(self, states: int) -> str | None:
-        """Answer the limit that the search has passed, or that somebody asked it to stop."""
+        """Return the name of the limit that the search has exceeded, `interrupt`, or None."""
         if REQUEST.is_made:
             return "interrupt"
         if self.max_states is not None and states > self.max_states:
@@ -264,7 +274,7 @@ class Limits:
         return None
 
     def speak(self, say: Callable[[float], Progress]) -> None:
-        """Tell whoever listens how far the search is, but not too often."""
+        """Call the progress callback, at most once every `SECONDS_BETWEEN_REPORTS`."""
         seconds = self.seconds()
         if self.progress is not None and seconds - self.said >= SECONDS_BETWEEN_REPORTS:
             self.said = seconds
@@ -273,18 +283,18 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What the graph says of one progress goal, or of dead ends."""
+    """The result of checking one progress goal, or dead ends, with any counterexample."""
 
     law: LawReport
     trace: Trace | None
 
 
 NO_DEAD_END = "no_dead_end"
-"""What reports call the law that a world rests only where it may."""
+"""The name in reports of the invariant that a run can end only in an accepting state."""
 STUCK = "From here no step leads on."
 
 
 def progress_goals(model: Model) -> tuple[tuple[str, ProgressGoal | Accepting], ...]:
-    """Answer what is judged on the graph of a model, by name; dead ends come last."""
+    """Return a model's progress goals with their names, followed by its dead-end check."""
     rest = () if model.accepting is None else ((NO_DEAD_END, model.accepting),)
     return (*((goal.name, goal) for goal in model.progress), *rest)

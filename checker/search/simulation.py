@@ -1,8 +1,8 @@
-"""Random walks: the same laws on a few long runs, where a whole search would take too long.
+"""Checks the invariants on a few long random walks, for models too large to search fully.
 
-A walk draws a step of those that are enabled, then one of its outcomes. It depends on the model,
-the seed and its own number alone, not on the version of Python or its hashes. A run that breaks a
-law is shrunk to a short one.
+A walk draws one of the enabled steps, then one of its outcomes. It depends only on the model, the
+seed and its own number, not on the version of Python or its hashes. A run that breaks an invariant
+is shrunk to a short one.
 """
 
 import random
@@ -26,17 +26,17 @@ from malachi_model.checker.search.traces import confirm_dead_end, replay, trace_
 
 Broken = Law | StepLaw | Accepting
 NOT_MOVED = -1
-"""Stands for the step before the initial state."""
+"""The placeholder for the previous step in the initial state, which has none."""
 
 
 def report_on(broken: Broken) -> LawReport:
-    """Answer the report of a broken law."""
+    """Return a `LawReport` with the verdict `broken` for an invariant or a dead end."""
     name = NO_DEAD_END if isinstance(broken, Accepting) else broken.name
     return LawReport(name, broken.clause, broken.sentence, "broken")
 
 
 def is_dead(row: Row, entries: Entries) -> bool:
-    """Answer whether no outcome leads out of a state."""
+    """Return whether no outcome leads out of a state."""
     return all(
         row[position] == value
         for entry in filter(None, entries)
@@ -46,18 +46,18 @@ def is_dead(row: Row, entries: Entries) -> bool:
 
 
 def moved(row: Row, entries: Entries, choice: Choice) -> Row:
-    """Answer the state after one of the outcomes."""
+    """Return the state that results from the chosen step and outcome."""
     return changed(row, outcomes(entries, choice[0])[choice[1]])
 
 
 def outcomes(entries: Entries, step: int) -> tuple[Change, ...]:
-    """Answer the outcomes of a step."""
+    """Return the outcomes of a step, given the entries of all steps in a state."""
     entry = entries[step]
     return () if entry is None else entry[1]
 
 
 class Monitor:
-    """Judges the states and moves of one run after the other."""
+    """Checks the invariants and goals on the states and transitions of random walks."""
 
     def __init__(self, tables: Tables) -> None:
         model = tables.model
@@ -86,9 +86,9 @@ class Monitor:
         )
 
     def broken_in(self, row: Row, step: int) -> Law | None:
-        """Answer the first law that a state breaks, where the state before broke none.
+        """Return the first invariant that a state breaks, given that its predecessor broke none.
 
-        `step` is the one that led here; only laws that read what it writes are asked.
+        `step` is the step that led here; only invariants that read what it writes are evaluated.
         """
         for law, question in self._laws if step == NOT_MOVED else self._touched[step]:
             if not question.answer(row):
@@ -99,11 +99,11 @@ class Monitor:
         return None
 
     def is_stuck(self, row: Row, entries: Entries) -> bool:
-        """Answer whether the world rests where it may not."""
+        """Return whether a state is a dead end: it has no way out, and is not accepting."""
         return self._rest is not None and is_dead(row, entries) and not self._rest.answer(row)
 
     def broken_by(self, row: Row) -> tuple[StepLaw, Choice] | None:
-        """Answer the first known breach of a step law by a step out of this state."""
+        """Return the first recorded violation of a step invariant from this state, or None."""
         for breach in self.tables.breaches:
             reads = self.tables.step_reads[breach.step]
             if tuple(row[part] for part in reads) == breach.read_ids:
@@ -113,14 +113,14 @@ class Monitor:
 
 
 MOST_MOVES = 1_000_000
-"""How many moves are tried in all before the shortest run so far is taken."""
+"""The shrinker's budget of moves, after which it returns the shortest run so far."""
 
 
 class Shrinker:
-    """Leaves moves out as long as what remains still breaks the law.
+    """Shortens a counterexample by removing moves while the rest still breaks the invariant.
 
-    What cannot happen any more without them is left out too, and so is a way round that comes
-    back to a state. In the end no single move can be left out, if the budget lasts.
+    Moves that become impossible are removed too, and so are cycles. In the end no single move can
+    be removed, if the budget lasts.
     """
 
     def __init__(self, monitor: Monitor, broken: Broken) -> None:
@@ -133,7 +133,7 @@ class Shrinker:
         self._moves_left = MOST_MOVES
 
     def shrink(self, run: Sequence[Choice]) -> list[Choice]:
-        """Answer a shorter run that breaks the same law, or this one without its detours."""
+        """Return a shorter run that breaks the same invariant, or this run without its cycles."""
         best = self._attempt(run)
         assert best is not None, "a run that broke a law breaks it again"
         size = max(1, len(best) // 2)
@@ -155,7 +155,10 @@ class Shrinker:
         return None
 
     def _attempt(self, run: Sequence[Choice]) -> list[Choice] | None:
-        """Walk what can be walked of a run, without ways round, up to where it breaks the law."""
+        """Replay a run's possible moves, without cycles, until the invariant fails.
+
+        Return the moves taken, or None if the invariant never fails.
+        """
         path = Path(self._monitor)
         for choice in run:
             if self._is_broken_in(path.row, path.entries):
@@ -185,7 +188,7 @@ class Shrinker:
 
 
 class Path:
-    """A run that never comes twice to a state: where it would, it forgets the way round."""
+    """A run without cycles: when it returns to a state, it drops the moves in between."""
 
     def __init__(self, monitor: Monitor) -> None:
         self._successors = monitor.successors
@@ -196,7 +199,7 @@ class Path:
         self._places = {self.row: 0}
 
     def go(self, choice: Choice) -> None:
-        """Take one of the outcomes here."""
+        """Take the chosen step and outcome from the current state."""
         self.row = moved(self.row, self.entries, choice)
         self.entries = self._successors.entries(self.row, self.entries, choice[0])
         self.choices.append(choice)
@@ -212,7 +215,7 @@ class Path:
 
 @dataclass(frozen=True, slots=True)
 class WalkReport:
-    """What some random walks came to. Walks that break nothing prove nothing."""
+    """The result of a series of random walks. Walks that find no violation prove nothing."""
 
     model: str
     verdict: Literal["broken", "unbroken"]
@@ -220,22 +223,22 @@ class WalkReport:
     walks: int
     """How many walks were begun."""
     steps: int
-    """How many steps they took in all."""
+    """The total number of steps in all walks."""
     rests: int
-    """How many of them ended where no step can be taken."""
+    """The number of walks that ended in a state with no enabled step."""
     seconds: float
     goals: tuple[GoalReport, ...]
     unfired_rules: tuple[str, ...]
-    """Rules that no state allowed; a longer walk may."""
+    """The rules that were enabled in no visited state; a longer walk may enable them."""
     stopped_by: str | None
-    """`max_seconds`, where the time ended the walks."""
+    """`max_seconds` if the time limit ended the walks, otherwise None."""
     broken: LawReport | None = None
     trace: Trace | None = None
-    """A short run that breaks the law."""
+    """A short run that breaks the invariant."""
     walked: int | None = None
-    """How many steps the walk took to break it, before what it does not need was left out."""
+    """The length of the walk that broke the invariant, before it was shrunk."""
     longest: tuple[Choice, ...] = ()
-    """The steps of the first of the longest walks, each with the number of its outcome."""
+    """The first of the longest walks, as pairs of a step and the number of its outcome."""
 
 
 WalkFun = Callable[[int, int], None]
@@ -243,7 +246,7 @@ WalkFun = Callable[[int, int], None]
 
 
 class Found(NamedTuple):
-    """A run that breaks a law."""
+    """A run that breaks an invariant."""
 
     broken: Broken
     run: list[Choice]
@@ -258,10 +261,10 @@ def simulate(
     max_seconds: float | None = None,
     progress: WalkFun | None = None,
 ) -> WalkReport:
-    """Walk at random from the initial state, so often and so far, until a law is broken.
+    """Take `walks` random walks of up to `steps` steps, stopping at the first broken invariant.
 
-    Progress goals are not judged; a dead end is, where the model says where it may rest. The
-    counterexample is shrunk and confirmed by the rules alone. Raises ModelError where the model
+    Progress goals are not checked. Dead ends are, if the model declares accepting states. The
+    counterexample is shrunk, and confirmed by replaying the rules. Raises ModelError if the model
     breaks its contract.
     """
     walkers = _Walkers(model, steps, max_seconds)
@@ -277,12 +280,12 @@ def simulate(
 
 
 def _draws(seed: int, number: int) -> random.Random:
-    """Answer the source of a walk's draws, a different one for each seed and number."""
+    """Return the random generator of one walk, a different one for each seed and walk number."""
     return random.Random(f"{seed}/{number}")  # noqa: S311 - a draw that nobody need not guess
 
 
 def _drawn(draws: random.Random, count: int) -> int:
-    """Draw a number below a count; of all its methods, `random` alone never changes."""
+    """Draw an integer below `count` with `random()`, the only method stable across Pythons."""
     return int(draws.random() * count)
 
 
@@ -295,12 +298,12 @@ class _Walkers:
         self._started = time.perf_counter()
 
     def is_late(self) -> bool:
-        """Answer whether the time is used up."""
+        """Return whether the time is used up."""
         spent = time.perf_counter() - self._started
         return self._max_seconds is not None and spent > self._max_seconds
 
     def walk(self, draws: random.Random) -> Found | None:
-        """Walk once; answer what broke."""
+        """Take one random walk, and return the violation that it found, or None."""
         run = list[Choice]()
         found = self._walked(draws, run)
         self._longest = max(self._longest, run, key=len)
@@ -344,7 +347,7 @@ class _Walkers:
         return None
 
     def report(self, seed: int, found: Found | None) -> WalkReport:
-        """Answer what the walks came to."""
+        """Return the report of all walks taken."""
         model, tables = self._model, self.monitor.tables
         fired = {
             s.rule_name for s, has_fired in zip(model.steps, tables.fired, strict=True) if has_fired

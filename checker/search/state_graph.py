@@ -28,39 +28,41 @@ class Edge(NamedTuple):
 
 
 class Recorded:
-    """A graph whose states are counted in the order of a breadth-first search."""
+    """A model's state graph, with the states numbered in breadth-first order."""
 
     def __init__(self, tables: Tables) -> None:
         self.tables = tables
         self.rows: list[Row] = [tables.initial]
         self.parents = array("q", [-1])
-        """By state: the edge that first led to it; -1 for the initial state."""
+        """For each state, the edge that first led to it; -1 for the initial state."""
         self.layers = [0]
-        """Where each layer begins, by its depth."""
+        """For each depth, the number of the first state in that layer."""
         self.starts = array("q", [0])
-        """By state: where its edges begin; one more entry ends the last. A state of a cut graph
-        that was not expanded has none."""
+        """For each state, the number of its first edge; a final entry ends the last state.
+
+        In a truncated graph, a state that was not expanded has no entry.
+        """
         self.steps = array("l")
         self.outcomes = array("l")
         self.targets = array("q")
         self.is_whole = True
-        """Whether every reachable state and edge is in it."""
+        """Whether the graph contains every reachable state and edge."""
 
     def edge(self, number: int) -> Edge:
-        """Answer an edge by its number."""
+        """Return an edge by its number."""
         source = bisect_right(self.starts, number) - 1
         return Edge(source, self.steps[number], self.outcomes[number], self.targets[number])
 
     def edges_from(self, state: int) -> range:
-        """Answer the numbers of the edges that leave a state."""
+        """Return the numbers of the edges that leave a state."""
         return range(self.starts[state], self.starts[state + 1])
 
     def parts(self, state: int) -> Parts:
-        """Answer the values of a state."""
+        """Return the values of a state."""
         return self.tables.parts_of(self.rows[state])
 
     def way_to(self, state: int) -> list[int]:
-        """Answer the edges of a shortest way from the initial state."""
+        """Return the edges of a shortest path from the initial state to a state."""
         way = []
         while self.parents[state] >= 0:
             way.append(self.parents[state])
@@ -68,24 +70,24 @@ class Recorded:
         return way[::-1]
 
     def where(self, who: str, question: Callable[..., bool], reads: Sequence[str]) -> bytearray:
-        """Answer by state, as 0 or 1, what a question over some parts says of it."""
+        """Evaluate a predicate over the parts `reads` on every state; return 0 or 1 for each."""
         return bytearray(map(Question(self.tables, who, question, reads).answer, self.rows))
 
 
 def record(
     model: Model, *, max_states: int | None = None, max_depth: int | None = None
 ) -> Recorded:
-    """Write down the graph of a model, or its first layers.
+    """Build the state graph of a model, or its first layers.
 
-    Ends early, with `is_whole` false, after the layer in which the states become too many, or
-    before the states at `max_depth` are expanded. Raises ModelError where the model is broken.
+    Ends early, with `is_whole` false, after the layer that exceeds `max_states`, or before the
+    states at `max_depth` are expanded. Raises ModelError if the model is broken.
     """
     tables = Tables(model)
     return _recorded(_Recorder(tables, tables.successors()), max_states, max_depth)
 
 
 def record_searched(tables: Tables) -> Recorded:
-    """Write down the graph of a model that was searched whole, without running a rule again."""
+    """Build a model's state graph from the tables of a complete search, running no rule."""
     return _recorded(_Recorder(tables, tables.known_successors()), None, None)
 
 
@@ -110,11 +112,11 @@ class _Recorder:
         self.graph = Recorded(tables)
         self._successors = successors
         self.frontier: list[tuple[Entries, int]] = [self._successors.nothing]
-        """The last layer: the entries of the state before each, and the step between."""
+        """For each state of the last layer: its parent's step entries, and the step taken."""
         self._index = {tables.initial: 0}
 
     def expand_layer(self) -> None:
-        """Write down what leaves each state of the last layer."""
+        """Record the outgoing edges of each state in the last layer."""
         layer, self.frontier = self.frontier, []
         for state, (before, moved) in enumerate(layer, self.graph.layers[-1]):
             self._expand(state, self._successors.entries(self.graph.rows[state], before, moved))
@@ -140,22 +142,22 @@ class _Recorder:
 
 
 def components(starts: Sequence[int], targets: Sequence[int], region: bytearray) -> "array[int]":
-    """Answer by node the number of its strongly connected component; -1 outside the region.
+    """Return the number of each node's strongly connected component, or -1 outside the region.
 
-    The edges of node `n` are `targets[starts[n]:starts[n + 1]]`; those that leave the region are
-    not looked at. Components that others lead to have the lower numbers.
+    The edges of node `n` are `targets[starts[n]:starts[n + 1]]`; edges that leave the region are
+    ignored. An edge between components leads to the one with the lower number.
     """
     return _Tarjan(starts, targets, region).run()
 
 
 class _Tarjan:
-    """Tarjan's algorithm, with a stack of its own in place of the interpreter's."""
+    """Tarjan's algorithm for strongly connected components, with an explicit stack."""
 
     def __init__(self, starts: Sequence[int], targets: Sequence[int], region: bytearray) -> None:
         self._starts, self._targets, self._region = starts, targets, region
         self._component = array("q", [-1]) * len(region)
         self._low = array("q", [0]) * len(region)
-        """By node: 0 while it is unseen, else its number in order of sight or a lower one."""
+        """Each node's low-link: 0 while unvisited, then its visit number or a lower one."""
         self._open: list[int] = []
         self._sight = 0
         self._closed = 0

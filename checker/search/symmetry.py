@@ -1,9 +1,9 @@
-"""Search up to symmetry: of all states that differ only in names, one is searched.
+"""Symmetry reduction: of all states that differ only in names, only one is searched.
 
-The declared symmetries are checked while the search runs: when a rule has answered for a state, its
-counterparts are asked about the renamed states, and have to answer the same with the names
-exchanged. Laws and goals are judged on every renamed state. A counterexample is the one that the
-whole search finds.
+The declared symmetries are verified while the search runs: when a rule has run on a state, its
+counterparts run on the renamed states, and must return the same outcomes with the names permuted.
+Invariants and goals are checked on every renamed state. A counterexample is the same as the one
+that the full search finds.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -20,12 +20,12 @@ from malachi_model.checker.search.tables import Change, Entries, Row, Tables, ch
 from malachi_model.checker.search.traces import Marks, first_trace
 
 MOST_EXCHANGES = 5040
-"""Seven interchangeable participants; more would not be quicker."""
+"""The maximum size of a symmetry group: 7!, for seven participants. More would not be faster."""
 
 Ids = tuple[int, ...]
 """The ids of some parts, or of all of them."""
 Places = tuple[int, ...]
-"""By part, by step or by name: where it goes."""
+"""A permutation: for each part, step or name, the index that it is mapped to."""
 Carrying = tuple[tuple[int, list[int]], ...]
 """For each part of the result: the place of its id in the input, and a table from old to new
 ids."""
@@ -33,15 +33,15 @@ ids."""
 
 @dataclass(slots=True)
 class Exchange:
-    """One of all the exchanges."""
+    """One permutation of the model's symmetry group, acting on parts, steps and value ids."""
 
     parts: Places
-    """By part: the part its value goes to."""
+    """For each part, the part that its value moves to."""
     steps: Places
     known: list[list[int]] = field(init=False)
-    """By part and id: the id at the part it goes to."""
+    """For each part and value id, the id of the renamed value in the target part."""
     sources: Places = field(init=False)
-    """By part: the part whose value comes to it."""
+    """For each part, the part that its value comes from: the inverse of `parts`."""
     _whole: Carrying = field(init=False)
 
     def __post_init__(self) -> None:
@@ -51,50 +51,50 @@ class Exchange:
         self._whole = self.carrying(everything, everything)
 
     def carrying(self, parts: Sequence[int], to: Sequence[int]) -> Carrying:
-        """Answer how the ids of some parts become those of the parts that they go to."""
+        """Return the mapping that renames the ids of `parts` into the ids of the parts `to`."""
         places = {part: place for place, part in enumerate(parts)}
         sources = (self.sources[part] for part in to)
         return tuple((places[source], self.known[source]) for source in sources)
 
     def row(self, row: Ids) -> Ids:
-        """Answer the renamed row."""
+        """Return the row that results from applying this permutation to a row."""
         return carried(self._whole, row)
 
 
 def carried(carrying: Carrying, ids: Ids) -> Ids:
-    """Answer the ids that others become."""
+    """Rename a tuple of ids by a mapping from `Exchange.carrying`."""
     return tuple([known[ids[place]] for place, known in carrying])
 
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """An exchange that a model declares, of which others are made."""
+    """A symmetry that the model declares: one generator of its symmetry group."""
 
     symmetry: Symmetry
     exchange: Exchange
     reads: tuple[Carrying, ...]
-    """By step: how what it reads becomes what its counterpart reads."""
+    """For each step, the mapping from the ids it reads to the ids its counterpart reads."""
     writes: tuple[Carrying, ...]
     names: Places
-    """By name that stands in values alone: what it becomes."""
+    """For each name that occurs only inside values, the name that it is mapped to."""
 
 
 class Group(NamedTuple):
-    """All exchanges, the first of which changes nothing."""
+    """A model's symmetry group: all permutations, with the identity first."""
 
     exchanges: tuple[Exchange, ...]
     made_of: tuple[tuple[int, int], ...]
-    """By exchange: an earlier one, and which of those declared comes after it."""
+    """For each permutation, the earlier permutation and the generator that compose to give it."""
     products: tuple[tuple[int, ...], ...]
-    """`products[i][d]` is exchange `i`, followed by the declared exchange `d`."""
+    """`products[i][d]` is the index of permutation `i` followed by generator `d`."""
 
     def is_undone_by_itself(self, declared: int) -> bool:
-        """Answer whether a declared exchange made twice changes nothing."""
+        """Return whether a declared permutation is its own inverse."""
         return self.products[self.products[0][declared]][declared] == 0
 
 
 def group_of(model: Model, declared: Sequence[Declared]) -> Group:
-    """Answer all exchanges that those declared make."""
+    """Return the group of all permutations that the declared symmetries generate."""
     names = len(declared[0].names) if declared else 0
     sizes = len(model.initial), len(model.steps), names
     nothing = tuple(tuple(range(size)) for size in sizes)
@@ -126,7 +126,7 @@ Reading = tuple[int, Row]
 
 
 class ClosedTables(Tables):
-    """The interned values of a model with symmetries, and what its rules said of them."""
+    """`Tables` for a model with symmetries: every value is interned with all its renamings."""
 
     def __init__(self, model: Model) -> None:
         super().__init__(model)
@@ -139,7 +139,7 @@ class ClosedTables(Tables):
         self._declared = tuple(
             (each, self.group.is_undone_by_itself(number)) for number, each in enumerate(declared)
         )
-        """With whether an exchange made twice changes nothing."""
+        """Each declared permutation, paired with whether it is its own inverse."""
         self._close([(part, 0) for part in range(len(self.names))])
         for each in declared:
             if each.exchange.row(self.initial) != self.initial:
@@ -147,26 +147,26 @@ class ClosedTables(Tables):
 
     @property
     def exchanges(self) -> tuple[Exchange, ...]:
-        """All exchanges but the one that changes nothing."""
+        """All permutations except the identity."""
         return self.group.exchanges[1:]
 
     def images(self, row: Row) -> list[Row]:
-        """Answer a row and all renamed ones, some of which may be equal."""
+        """Return a row and its image under each permutation; some of them may be equal."""
         return [row, *(each.row(row) for each in self.exchanges)]
 
     def standing_for(self, row: Row) -> Row:
-        """Answer the one of all renamed rows that stands for all of them."""
+        """Return the canonical row of a row's symmetry class: the smallest one."""
         return min(self.images(row))
 
     def readings(self, step: int, read_ids: Row) -> Iterator[Reading]:
-        """Answer a step with what it reads, and all its counterparts with what they read."""
+        """Yield the image of a step and the ids that it reads under each permutation."""
         reads = self.step_reads[step]
         for each in self.group.exchanges:
             other = each.steps[step]
             yield other, carried(each.carrying(reads, self.step_reads[other]), read_ids)
 
     def _close(self, fresh: list[tuple[int, int]]) -> None:
-        """Rename new values, each a part and an id, in all ways."""
+        """Intern all renamings of the new values, which are given as (part, id) pairs."""
         most = len(fresh) * len(self.group.exchanges)
         for part, own in fresh:
             for each, _ in self._declared:
@@ -188,7 +188,7 @@ class ClosedTables(Tables):
         return super().intern(by.exchange.parts[part], value, who)
 
     def _put_together(self, part: int, own: int) -> None:
-        """Enter what an id becomes by each exchange, and refuse exchanges that do not agree."""
+        """Record an id's image under each permutation; raise if the symmetries are inconsistent."""
         exchanges, made_of, products = self.group
         exchanges[0].known[part].append(own)
 
@@ -205,7 +205,7 @@ class ClosedTables(Tables):
                     raise _unruly(self._declared[then][0].symmetry, self.names[part])
 
     def is_shut(self, index: int, read_ids: Row) -> bool:
-        """Answer whether the guard of a step, as those of its counterparts, spares its rule."""
+        """Return whether a step's guard disables it; raise if a symmetric step's guard does not."""
         is_shut = super().is_shut(index, read_ids)
         if is_shut:
             for each, _ in self._declared:
@@ -215,7 +215,7 @@ class ClosedTables(Tables):
         return is_shut
 
     def learn(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Change, ...]:
-        """Run a rule on values it has not seen, and hold its counterparts to what it answers."""
+        """Run a rule on new values, and verify that its symmetric counterparts agree with it."""
         ahead = self._ahead[index].pop(read_ids, None)
         return self._learn_all(index, read_ids, is_open=is_open) if ahead is None else ahead
 
@@ -278,7 +278,7 @@ def _unruly(symmetry: Symmetry, part: str) -> ModelError:
 
 
 def _declared(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> Declared:
-    """Answer one symmetry by places, and refuse what cannot be one."""
+    """Convert a declared symmetry from names to indices; raise ModelError if it is invalid."""
     model = tables.model
     steps = {step.name: place for place, step in enumerate(model.steps)}
     part_names = [symmetry.parts.get(name, name) for name in tables.names]
@@ -312,18 +312,18 @@ def _declared(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> Decla
 
 
 def _touched(tables: Tables, step: int) -> tuple[tuple[int, ...], ...]:
-    """Answer what a step reads, what it writes, and what its guard reads."""
+    """Return what a step reads, what it writes, and what its guard reads."""
     guard: Guard | None = tables.model.steps[step].guard
     guarded = tables.positions_of(guard.reads) if guard else ()
     return tables.step_reads[step], tables.step_writes[step], guarded
 
 
 Combined = Callable[[Iterable[bool]], bool]
-"""What the answers for several renamed states come to: `all` for a law, `any` for a goal."""
+"""Combines the results for symmetric states: `all` for an invariant, `any` for a goal."""
 
 
 class JudgesOfImages(Judges):
-    """What laws, goals and limits have said so far, of states and of the renamed ones."""
+    """Evaluates the invariants, goals and limits on each state and on all its renamings."""
 
     counts_states = False
 
@@ -334,14 +334,14 @@ class JudgesOfImages(Judges):
         self.goals, self.goal_places = _of_images(tables, self.goals, any)
 
     def breaks(self, row: Row) -> bool:
-        """Answer whether a row, or any renamed one, breaks a law."""
+        """Return whether a row, or any renamed one, breaks an invariant."""
         return not all(law.ask(law.read(row)) for law in self.laws)
 
 
 def _of_images(
     tables: ClosedTables, questions: Sequence[Question], combined: Combined
 ) -> tuple[list[Question], list[int]]:
-    """Answer the questions about images, and by question the place of the one it comes from."""
+    """Return predicates that cover all renamed states, and the index of each one's original."""
     pairs = [
         (about, place)
         for place, question in enumerate(questions)
@@ -351,7 +351,7 @@ def _of_images(
 
 
 def _images_of(tables: ClosedTables, question: Question, combined: Combined) -> Iterator[Question]:
-    """Answer one question for all exchanges that make it read the same parts."""
+    """Yield one predicate for each set of permutations under which it reads the same parts."""
     ways: dict[Row, list[Carrying]] = {}
     for exchange in tables.group.exchanges:
         parts = tuple(sorted(exchange.sources[part] for part in question.parts))
@@ -371,7 +371,7 @@ def _images_of(tables: ClosedTables, question: Question, combined: Combined) -> 
 
 
 class Symmetric(Search):
-    """A search of one state among those that differ only in names."""
+    """A search that visits only one state of each symmetry class."""
 
     engine = "plain, up to symmetry"
     is_reduced = True
@@ -388,7 +388,7 @@ class Symmetric(Search):
         self._images = JudgesOfImages(self.closed)
         super().__init__(model, limits, self._images)
         self._standing: dict[Row, Row] = {}
-        """For each row that represents no other: the row that represents it."""
+        """Maps each non-canonical row to the canonical row of its symmetry class."""
 
     def _expand(self, ordinal: int, inherited: Entries, origin: int) -> None:
         row, seen, standing = self.rows[ordinal], self.seen, self._standing
@@ -412,7 +412,7 @@ class Symmetric(Search):
                     )
 
     def trace(self) -> Trace | None:
-        """Answer the shortest trace that comes first in the order of the steps."""
+        """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
         starts = [*self._starts(), len(self.rows)]
         if self.judges.violations:
             first = min(self.judges.violations.values())
@@ -440,7 +440,7 @@ class Symmetric(Search):
         return first_trace(self.tables, Marks(layers, self.tables.breaches))
 
     def _starts(self) -> Iterator[int]:
-        """Answer where each layer starts, one that is not yet whole included."""
+        """Yield the index at which each layer starts, including an incomplete last layer."""
         start = -1
         for ordinal, parent in enumerate(self.parents):
             if parent >= start:

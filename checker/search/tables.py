@@ -1,7 +1,8 @@
-"""Learned tables: no rule, law or goal runs twice on the same values.
+"""Memoisation tables, so that no rule, invariant or goal runs twice on the same values.
 
-Every distinct value of a part is interned to a small integer, and a state is a row of them. A
-step's table maps the ids it reads to its outcomes. Both engines learn through this one door.
+Every distinct value of a part is interned to a small integer (its id), and a state is a row of ids.
+A step's table maps the ids that it reads to its outcomes. Both engines fill their tables through
+this module.
 """
 
 from collections import Counter
@@ -28,11 +29,11 @@ from malachi_model.checker.search.report import ModelError, progress_goals
 Answer = TypeVar("Answer")
 UNKNOWN: Any = object()
 Row = tuple[int, ...]
-"""The ids of all parts, in the order of the model."""
+"""A state, as the value ids of all parts in the order of the model."""
 MOST_MET = 1 << 9
-"""A law whose premise was met so often is asked no more whether it speaks."""
+"""An invariant's precondition is no longer evaluated once it has been met this many times."""
 Key = Hashable
-"""What a getter answers: the id itself where one part is read, else a tuple of ids."""
+"""A table key: the id itself if one part is read, otherwise a tuple of ids."""
 
 
 class Change(NamedTuple):
@@ -43,15 +44,15 @@ class Change(NamedTuple):
 
 
 Entry = tuple[int, tuple[Change, ...]]
-"""A step with its outcomes for some values."""
+"""A step's index, with its outcomes for one combination of values read."""
 Entries = list[Entry | None]
-"""By step: its entry for one state, and None where the step is not enabled."""
+"""For each step, its entry in one state, or None if the step is not enabled."""
 Choice = tuple[int, int]
 """A step and the number of one of its outcomes."""
 
 
 def changed(row: Row, change: Change) -> Row:
-    """Answer the row that an outcome makes of a row."""
+    """Return the row that results from applying an outcome to a row."""
     after = list(row)
     for position, value in zip(change.positions, change.ids, strict=True):
         after[position] = value
@@ -59,16 +60,16 @@ def changed(row: Row, change: Change) -> Row:
 
 
 class Known(NamedTuple):
-    """What a guard has answered so far."""
+    """The cached results of one step's guard."""
 
     getter: Callable[[Row], Key]
-    """Takes what the step reads."""
+    """Extracts the guard's key from the ids that the step reads."""
     known: dict[Key, bool]
 
 
 @dataclass(frozen=True, slots=True)
 class Breach:
-    """A step law that an outcome breaks."""
+    """A violation of a step invariant by one outcome of a step."""
 
     step: int
     read_ids: Row
@@ -77,24 +78,24 @@ class Breach:
 
 
 def key_getter(positions: Sequence[int]) -> Callable[[Row], Key]:
-    """Answer the function that reads a key out of a row."""
+    """Return the function that reads a key out of a row."""
     if not positions:
         return lambda _row: ()
     return cast("Callable[[Row], Key]", itemgetter(*positions))
 
 
 def ids_of(key: Key, reads: int) -> Row:
-    """Answer the ids in a key that a getter over so many parts made."""
+    """Convert a table key over `reads` parts to a tuple of ids."""
     return cast("Row", (key,) if reads == 1 else key)
 
 
 def key_of(ids: Row) -> Key:
-    """Answer the key that a getter makes of these ids."""
+    """Convert a tuple of ids to a table key: a single id is its own key."""
     return ids[0] if len(ids) == 1 else ids
 
 
 class Look(NamedTuple, Generic[Answer]):
-    """What it takes to look up one step."""
+    """The cache table of one step, with the function that extracts its key from a row."""
 
     step: int
     reads: int
@@ -103,10 +104,10 @@ class Look(NamedTuple, Generic[Answer]):
 
 
 class Successors(Generic[Answer]):
-    """What the steps answer in a state, each asked once for the values that it reads.
+    """Computes the outcomes of all steps in a state, cached by the values that each step reads.
 
-    A state takes over the entries of the state that it was reached from. Only steps that read what
-    the step between them wrote are looked up again.
+    A state inherits the entries of its parent. Only the steps that read a part written by the step
+    from the parent are looked up again.
     """
 
     def __init__(
@@ -125,12 +126,12 @@ class Successors(Generic[Answer]):
         ]
         self._affected.append(self.looks)
         self.nothing: tuple[list[Answer | None], int] = [None] * len(reads), len(reads)
-        """What a state of which nothing is known takes over: every step is to be looked up."""
+        """The arguments of `entries` for a state with no parent: every step is looked up."""
         self.lookups = 0
-        """How often a table was asked."""
+        """The number of table look-ups so far."""
 
     def entries(self, row: Row, before: list[Answer | None], moved: int) -> list[Answer | None]:
-        """Answer the entry of each step, given those of the state before and the step between."""
+        """Return each step's entry in a state, given the parent's entries and the step taken."""
         entries, looks = before.copy(), self._affected[moved]
         self.lookups += len(looks)
         for step, reads, getter, table in looks:
@@ -148,14 +149,14 @@ class Together:
 
     judge: Callable[[Step, Sequence[Hashable]], Sequence[Verdicts]]
     places: dict[str, int]
-    """By name, their places among the model's invariants of steps."""
+    """Maps each invariant's name to its index among the model's step invariants."""
     outcomes: int = 0
     saturated: set[frozenset[str]] = field(default_factory=set)
     """Sets of invariants whose preconditions have all been counted often enough."""
 
     @classmethod
     def of(cls, judging: Iterable[tuple[int, StepLaw]]) -> list["Together"]:
-        """Return the groups among the invariants of a step."""
+        """Group the invariants of a step by the `together` function that they share."""
         groups: dict[object, Together] = {}
         for place, law in judging:
             if law.together is not None:
@@ -164,7 +165,7 @@ class Together:
 
 
 class Tables:
-    """The interned values of a model and what its rules, laws and goals said of them."""
+    """Interns a model's values, and runs its rules, invariants and goals on value ids."""
 
     def __init__(self, model: Model) -> None:
         check_contract(model)
@@ -177,52 +178,51 @@ class Tables:
         self.fired = [False] * len(model.steps)
         self.breaches: list[Breach] = []
         self._judged = [0] * len(model.step_laws)
-        """How many outcomes each step law was shown."""
+        """For each step invariant, the number of outcomes on which it was evaluated."""
         self.met = {
             **{law.name: 0 for law in model.laws if law.speaks is not None},
             **{law.name: 0 for law in model.step_laws if law.speaks is not None},
         }
-        """By law that says when it speaks: how many of the cases that it judged fulfil its premise,
-        `MOST_MET` at most."""
+        """For each invariant with a precondition, how many cases met it, up to `MOST_MET`."""
         self.occurred: set[tuple[str, str]] = set()
-        """The known breaches that were seen: the name of the law, and that of the breach."""
+        """The known violations that occurred, as pairs of invariant name and violation name."""
         self._ids: list[dict[Hashable, int]] = [{} for _ in self.names]
         self._same: list[dict[int, int]] = [{} for _ in self.names]
-        """By part: ids by the identity of their values, which live as long as the tables."""
+        """For each part, the value ids by object identity. The tables keep the values alive."""
         judging = [_laws_of(step, model.step_laws) for step in model.steps]
         self._step_laws = [[pair for pair in each if not pair[1].together] for each in judging]
         self._together = [Together.of(each) for each in judging]
         self.together = frozenset(law.name for law in model.step_laws if law.together)
         self.known: Counter[str] = Counter()
-        """By the name of a known breach, how many outcomes have shown it to `together`."""
+        """For each known violation's name, in how many outcomes `together` reported it."""
         self.step_reads = [self.positions_of(step.reads) for step in model.steps]
         self._guards = [_guard_of(step) for step in model.steps]
         self.step_writes = [self.positions_of(step.writes) for step in model.steps]
         self._of_reads = [[self.values[part] for part in parts] for parts in self.step_reads]
         self._of_writes = [[self.values[part] for part in parts] for parts in self.step_writes]
-        """By step: the values of each part that it reads, and of each that it writes."""
+        """For each step, the interned values of each part that it writes."""
         self._columns: dict[Sequence[str], list[list[Hashable]]] = {}
         self.learned: dict[tuple[int, Row], tuple[Change, ...]] | None = (
             {} if progress_goals(model) else None
         )
-        """Every answer of a rule, where the graph is walked once more for progress goals."""
+        """The outcomes of every rule call, kept only if progress goals need the graph later."""
         self.initial: Row = tuple(
             self.intern(index, model.initial[name], "the initial state")
             for index, name in enumerate(self.names)
         )
 
     def positions_of(self, names: Sequence[str]) -> tuple[int, ...]:
-        """Answer where the named parts stand in a row."""
+        """Return the positions of the named parts in a row."""
         return tuple(self.position[name] for name in names)
 
     def values_of(self, parts: Sequence[int], ids: Sequence[int]) -> list[Hashable]:
-        """Answer the values that the ids of some parts stand for."""
+        """Return the values that have the given ids in the given parts."""
         return list(map(getitem, map(self.values.__getitem__, parts), ids))
 
     def intern(self, part: int, value: Hashable, origin: str) -> int:
-        """Answer the id of a part's value, a new one where it was never seen.
+        """Return the id of a part's value, assigning a new id if the value is new.
 
-        A rule often answers the very object it was given: that one need not be hashed.
+        A rule often returns the very object that it was given, which then need not be hashed.
         """
         same = self._same[part].get(id(value))
         if same is not None:
@@ -245,26 +245,26 @@ class Tables:
         return known
 
     def parts_of(self, row: Row) -> Parts:
-        """Answer the state that a row stands for."""
+        """Decode a row of ids into the values of the parts, by name."""
         return {
             name: values[known]
             for name, values, known in zip(self.names, self.values, row, strict=True)
         }
 
     def images(self, row: Row) -> list[Row]:
-        """Answer a row and all that differ from it in names alone."""
+        """Return the rows in a row's symmetry class: without symmetry, only the row itself."""
         return [row]
 
     def standing_for(self, row: Row) -> Row:
-        """Answer the row that stands for all that differ from it in names alone."""
+        """Return the canonical row of a row's symmetry class: without symmetry, the row itself."""
         return row
 
     def readings(self, step: int, read_ids: Row) -> Iterable[tuple[int, Row]]:
-        """Answer a step with what it reads, and all that differ from it in names alone."""
+        """Return the symmetric images of a step and its ids: without symmetry, only that pair."""
         return ((step, read_ids),)
 
     def is_shut(self, index: int, read_ids: Row) -> bool:
-        """Answer whether the guard of a step says that its rule has no outcome for some values."""
+        """Return whether a step's guard disables it for the given ids."""
         guard = self._guards[index]
         if guard is None:
             return False
@@ -277,9 +277,9 @@ class Tables:
         return not is_open
 
     def learn(self, index: int, read_ids: Row, *, is_open: bool = False) -> tuple[Change, ...]:
-        """Run a rule on values it has not seen, and judge what it answers.
+        """Run a rule on new values, check the step invariants, and return the outcomes.
 
-        `is_open` says that the guard has been asked already.
+        `is_open` says that the guard has already been evaluated.
         """
         if not is_open and self.is_shut(index, read_ids):
             return ()
@@ -300,22 +300,22 @@ class Tables:
         return changes
 
     def entry(self, index: int, read_ids: Row) -> Entry | None:
-        """Answer a step with its outcomes; None where it has none."""
+        """Return a step's index with its outcomes for the given ids, or None if it has none."""
         changes = self.learn(index, read_ids)
         return (index, changes) if changes else None
 
     def successors(self) -> Successors[Any]:
-        """Answer fresh tables for the steps."""
+        """Return a new, empty cache of the steps' outcomes."""
         return Successors(self.step_reads, self.step_writes, self.entry)
 
     def known_successors(self) -> Successors[Any]:
-        """Answer tables that run no rule: a whole search has learned every outcome."""
+        """Return a cache of the steps' outcomes that runs no rule; the search must be complete."""
         assert self.learned is not None, "the model has progress goals"
         entries = {asked: (asked[0], changes) for asked, changes in self.learned.items()}
         return Successors(self.step_reads, self.step_writes, lambda *asked: entries.get(asked))
 
     def again(self, index: int, read_ids: Row) -> tuple[Change, ...]:
-        """Run a rule on values it has seen, as if for the first time."""
+        """Run a rule again on values that it has already seen, and return the outcomes."""
         return self._changes(index, self._run(index, read_ids)[1])
 
     def _ask_guard(self, index: int, key: Key) -> bool:
@@ -342,7 +342,7 @@ class Tables:
         return tuple(changes)
 
     def holds(self, law: Law, read_ids: Row) -> bool:
-        """Ask a law about values it has not judged."""
+        """Evaluate a state invariant on new values, and return whether it holds."""
         said = self.ask(f"the law {law.name}", law.holds, law.reads, read_ids)
         if law.speaks is not None and (not said or self.met[law.name] < MOST_MET):
             premise = f"the premise of {law.name}"
@@ -355,19 +355,19 @@ class Tables:
         return said
 
     def reached(self, goal: Goal, read_ids: Row) -> bool:
-        """Ask a goal about values it has not judged."""
+        """Evaluate a goal on new values, and return whether it is reached."""
         return self.ask(f"the goal {goal.name}", goal.reached, goal.reads, read_ids)
 
     def hits(self, limit: Limit, read_ids: Row) -> bool:
-        """Ask about values whether the world would go on with them but for a bound."""
+        """Evaluate a limit on the given ids, and return whether its bound is hit."""
         return self.ask(f"the limit of {limit.bound}", limit.is_hit, limit.reads, read_ids)
 
     def dead_rules(self) -> tuple[str, ...]:
-        """Answer the rules that never fired though they are meant to."""
+        """Return the rules that never fired although the model expects them to."""
         return tuple(sorted(self._rules(fired=False) - self.model.expected_dead))
 
     def woken_rules(self) -> tuple[str, ...]:
-        """Answer the rules that fired though they are meant not to."""
+        """Return the rules that fired although the model expects them not to."""
         return tuple(sorted(self._rules(fired=True) & self.model.expected_dead))
 
     def _rules(self, *, fired: bool) -> set[str]:
@@ -379,7 +379,7 @@ class Tables:
     def ask(
         self, who: str, question: Callable[..., bool], reads: Sequence[str], read_ids: Row
     ) -> bool:
-        """Ask anything that takes the values of parts; `who` asks is named where it raises."""
+        """Evaluate a predicate on the values of the given ids; an error in it names `who`."""
         reads = tuple(reads)
         columns = self._columns.get(reads)
         if columns is None:
@@ -452,11 +452,11 @@ class Tables:
                 self.known.update({name for _, name in pairs})
 
     def step_laws_of(self, index: int) -> Sequence[tuple[int, StepLaw]]:
-        """Return the invariants that judge a step, each with its place."""
+        """Return the step invariants that apply to a step, each with its index."""
         return _laws_of(self.model.steps[index], self.model.step_laws)
 
     def count(self, index: int, verdicts: Verdicts, times: int) -> None:
-        """Count so many outcomes of a step, which the model's own search has judged."""
+        """Add `times` outcomes of a step, checked by the model's own search, to the statistics."""
         self.fired[index] = True
         for place, law in self.step_laws_of(index):
             self._judged[place] += times
@@ -471,7 +471,7 @@ class Tables:
 
     @property
     def judged(self) -> list[int]:
-        """How many outcomes each invariant of steps was shown."""
+        """For each step invariant, the number of outcomes on which it was evaluated."""
         counts = self._judged.copy()
         for group in (each for groups in self._together for each in groups):
             for place in group.places.values():
@@ -486,7 +486,7 @@ class Tables:
 
 
 class Question:
-    """A yes or no about a state, asked once for each combination of the ids it reads."""
+    """A predicate on states, cached for each combination of the ids that it reads."""
 
     def __init__(
         self, tables: Tables, who: str, question: Callable[..., bool], reads: Sequence[str]
@@ -498,7 +498,7 @@ class Question:
         self._said: dict[Key, bool] = {}
 
     def answer(self, row: Row) -> bool:
-        """Answer what is said of a state."""
+        """Evaluate the predicate on a state, with caching."""
         key = self._getter(row)
         said = self._said.get(key)
         if said is None:
@@ -508,7 +508,7 @@ class Question:
 
 
 def run_rule(step: Step, arguments: Sequence[Hashable]) -> Sequence[Outcome]:
-    """Call a rule and hold it to the shape of its answer."""
+    """Call a step's rule and return its outcomes. Raises ModelError if they are malformed."""
     try:
         outcomes: object = step.rule(*arguments)
     except (KeyboardInterrupt, MemoryError):
@@ -536,7 +536,7 @@ def run_rule(step: Step, arguments: Sequence[Hashable]) -> Sequence[Outcome]:
 
 
 def step_law_holds(law: StepLaw, step: Step, before: Parts, after: Parts) -> bool:
-    """Ask a step law about one outcome."""
+    """Return whether a step invariant holds for one outcome."""
     try:
         said = law.holds(step, before, after)
     except (KeyboardInterrupt, MemoryError):
@@ -547,19 +547,19 @@ def step_law_holds(law: StepLaw, step: Step, before: Parts, after: Parts) -> boo
 
 
 def judges_step(law: StepLaw, step: Step) -> bool:
-    """Answer whether a step law speaks of a step."""
+    """Return whether a step invariant applies to a step."""
     return not law.rule_names or step.rule_name in law.rule_names
 
 
 def truth(who: str, answer: object) -> bool:
-    """Answer what was said, if it was yes or no."""
+    """Return a predicate's result. Raises ModelError if it is not a bool."""
     if not isinstance(answer, bool):
         raise ModelError(f"{who} answers {answer!r}, neither True nor False")
     return answer
 
 
 def shut_out(name: str, outcomes: Sequence[Outcome]) -> str:
-    """Say that a guard spares a step what it would do."""
+    """Return the error message for a guard that disables a step whose rule has outcomes."""
     return f"the guard of step {name} shuts out what its rule answers: {labels(outcomes)}"
 
 

@@ -1,4 +1,4 @@
-"""Counterexamples: rebuilt from the rows of a search, and confirmed by the rules alone."""
+"""Rebuilds counterexamples from the rows of a search, and confirms them by replaying rules."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -29,9 +29,9 @@ from malachi_model.checker.search.tables import (
 def trace_along(
     tables: Tables, rows: Sequence[Row], broken: Law | StepLaw, last: tuple[int, int] | None
 ) -> Trace:
-    """Rebuild the moves along a chain of rows, then replay them without any table.
+    """Build the trace along a sequence of rows, and confirm it by replay without the caches.
 
-    `last` names step and outcome of one further move, where a step law is what broke.
+    If a step invariant failed, `last` names the step and outcome of one further move.
     """
     tables.watch.ask_again()
     path = [first_move(tables, before, after) for before, after in pairwise(rows)]
@@ -57,7 +57,7 @@ def trace_by(
     loop: int | None = None,
     remark: str = "",
 ) -> Trace:
-    """Answer the trace of some moves, each a step and the number of its outcome."""
+    """Build a trace from moves, each given as a step and the number of its outcome."""
     state, told = model.initial, []
     for place, number in moves:
         step = model.steps[place]
@@ -68,7 +68,7 @@ def trace_by(
 
 
 def replay(model: Model, trace: Trace, broken: Law | StepLaw) -> None:
-    """Run a trace through the rules alone; raise where they tell another story."""
+    """Replay a trace with the rules; raise InternalError unless it breaks the invariant."""
     states = confirm_moves(model, trace)
     last = trace.moves[-1].step if trace.moves else None
     step = next((step for step in model.steps if step.name == last), None)
@@ -77,7 +77,7 @@ def replay(model: Model, trace: Trace, broken: Law | StepLaw) -> None:
 
 
 def confirm_moves(model: Model, trace: Trace) -> list[Parts]:
-    """Hold each move of a trace to the rules alone; answer the states, from the initial one on."""
+    """Verify each move of a trace against the rules, and return all its states in order."""
     steps = {step.name: step for step in model.steps}
     states = [model.initial]
     if dict(trace.initial) != dict(model.initial):
@@ -108,7 +108,7 @@ def _holds_at_the_end(law: Law | StepLaw, trace: Trace, step: Step | None, befor
 
 
 def first_move(tables: Tables, before: Row, after: Row) -> tuple[int, int]:
-    """Answer the first step and outcome that lead from one row to the next."""
+    """Return the first step and outcome that lead from one row to the next."""
     for move, row in moves_from(tables, before):
         if row == after:
             return move
@@ -116,7 +116,7 @@ def first_move(tables: Tables, before: Row, after: Row) -> tuple[int, int]:
 
 
 def moves_from(tables: Tables, before: Row) -> Iterator[tuple[tuple[int, int], Row]]:
-    """Answer every step and outcome out of a row, in order, with the row it leads to."""
+    """Yield every step and outcome out of a row, in order, with the row it leads to."""
     for step, reads in enumerate(tables.step_reads):
         for number, change in enumerate(tables.again(step, tuple(before[part] for part in reads))):
             row = list(before)
@@ -140,36 +140,39 @@ def _apply(tables: Tables, row: Row, move: tuple[int, int]) -> Parts:
 
 @dataclass(frozen=True, slots=True)
 class Marks:
-    """What leads to a broken law in as few steps as can be."""
+    """The rows of each layer that lie on a shortest path to a broken invariant."""
 
     layers: Sequence[Callable[[], frozenset[Row]]]
-    """Each answers the rows of a layer that lead on; those of the last one break a law. Where rows
-    stand for others, some of these do."""
+    """For each layer, a function that returns its rows on a path to the violation.
+
+    The rows of the last layer break an invariant. Under symmetry reduction, this may be true only
+    of a renaming of a row.
+    """
     breaches: Sequence[Breach]
-    """The outcomes, out of the last layer but one, that break a step law."""
+    """The outcomes from the second-to-last layer that break a step invariant."""
     blind: set[tuple[int, Row]] = field(default_factory=set)
-    """Rows, with their layers, that lead on only where names are exchanged."""
+    """The (layer, row) pairs from which only a renamed row leads to the violation."""
 
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """Rows from the initial state on, and the law that breaks at their end."""
+    """A path of rows from the initial state, and the invariant that fails at its end."""
 
     rows: tuple[Row, ...]
     law: Law | StepLaw
     last: Choice | None
-    """The move behind the last row, where it breaks a step law."""
+    """The move after the last row, if that move breaks a step invariant."""
 
 
 def first_trace(tables: Tables, marks: Marks) -> Trace:
-    """Answer the shortest trace that is first in the order of the steps."""
+    """Return the shortest counterexample. Ties are broken by the order of the steps."""
     for way in _ways(tables, marks, (tables.initial,)):
         return trace_along(tables, way.rows, way.law, way.last)
     raise InternalError(f"{tables.model.name}: a law is broken, but no way leads there")
 
 
 def _ways(tables: Tables, marks: Marks, rows: tuple[Row, ...]) -> Iterator[Way]:
-    """Answer all ways that begin with these rows."""
+    """Yield each shortest path to the violation that begins with the given rows."""
     if len(rows) == len(marks.layers):
         law = _broken_law(tables, rows[-1])
         if law is not None:
@@ -200,11 +203,11 @@ def _broken_law(tables: Tables, row: Row) -> Law | None:
 
 
 STATES_LOOKED_AT = 2_000
-"""How many states are walked to confirm that none of them reaches a goal."""
+"""The maximum number of states explored to confirm that a goal is unreachable."""
 
 
 def confirm_dead_end(model: Model, trace: Trace, accepting: Accepting) -> None:
-    """Raise unless the trace ends where no step leads on and the world may not rest."""
+    """Raise InternalError unless the trace ends in a non-accepting state with no way out."""
     end = confirm_moves(model, trace)[-1]
     if any(can_change(step, end) for step in model.steps):
         raise InternalError(f"{model.name}: the trace ends where a step leads on")
@@ -213,7 +216,7 @@ def confirm_dead_end(model: Model, trace: Trace, accepting: Accepting) -> None:
 
 
 def confirm_lost(model: Model, trace: Trace, goal: ProgressGoal) -> None:
-    """Raise where a walk on from the end of the trace comes to the goal."""
+    """Raise InternalError if the goal is not due, or is reachable, at the end of the trace."""
     end = confirm_moves(model, trace)[-1]
     if not _is_owed(goal, end):
         raise InternalError(f"{model.name}: the trace ends where {goal.name} is not owed")
@@ -229,7 +232,7 @@ def confirm_lost(model: Model, trace: Trace, goal: ProgressGoal) -> None:
 
 
 def confirm_lasso(model: Model, trace: Trace, goal: ProgressGoal) -> None:
-    """Raise unless the trace closes, avoids the goal on its cycle and is fair."""
+    """Raise InternalError unless the trace ends in a fair cycle that avoids the goal."""
     states = confirm_moves(model, trace)
     loop = len(trace.moves) if trace.loop is None else trace.loop
     cycle = states[loop:]
@@ -254,7 +257,7 @@ def confirm_lasso(model: Model, trace: Trace, goal: ProgressGoal) -> None:
 
 
 def can_change(step: Step, state: Parts) -> bool:
-    """Answer whether some outcome of a step leads to another state."""
+    """Return whether some outcome of a step leads to another state."""
     return any(dict(after) != dict(state) for after in _outcomes(step, state))
 
 
@@ -279,14 +282,14 @@ def _is_owed(goal: ProgressGoal, state: Parts) -> bool:
 
 
 Ways = Mapping[int, list[int]]
-"""By state: the edges that a shortest way to the broken law takes from it."""
+"""For each state, its outgoing edges that lie on a shortest path to the broken invariant."""
 
 
 def all_shortest(model: Model, trace: Trace, most: int) -> tuple[Trace, ...]:
-    """Answer the shortest ways to break the law that a shortest trace breaks, `most` at most.
+    """Return up to `most` shortest counterexamples to the invariant that `trace` breaks.
 
-    They differ in what they tell, and come in the order of the steps; `trace` is one of them
-    unless there are more than `most`. A trace of a progress goal or a dead end stays alone.
+    They differ in their labels, and come in the order of the steps; `trace` is among them unless
+    there are more than `most`. For a progress goal or a dead end, only `trace` is returned.
     """
     laws: list[Law | StepLaw] = [*model.laws, *model.step_laws]
     law = next((law for law in laws if law.name == trace.law.name), None)
@@ -313,7 +316,7 @@ def _layer(graph: Recorded, depth: int) -> range:
 
 
 def _last_edges(graph: Recorded, depth: int, law: Law | StepLaw) -> dict[int, list[int]]:
-    """Answer by state, one step before the end, the edges that break the law."""
+    """Return the edges that break the invariant in the last step, by their source state."""
     if isinstance(law, Law):
         holds = graph.where(f"the law {law.name}", law.holds, law.reads)
         ends = {state for state in _layer(graph, depth) if not holds[state]}
@@ -355,7 +358,7 @@ def _edges_towards(graph: Recorded, depth: int, last: dict[int, list[int]]) -> W
 
 
 def _walk(graph: Recorded, ways: Ways, depth: int) -> Iterator[list[int]]:
-    """Answer each way of so many edges, in their order."""
+    """Yield each path of `depth` edges along `ways`, in the order of the edges."""
     stack: list[tuple[int, list[int]]] = [(0, [])]
     while stack:
         state, way = stack.pop()

@@ -1,4 +1,4 @@
-"""Which acts may begin in a state of the open search, and what the closing audit does there."""
+"""Lists the acts that may begin in a state of the open search, and the acts of its final audit."""
 
 from collections.abc import Iterator
 from functools import cached_property
@@ -27,15 +27,15 @@ LETTERS = ("abcde", "ijklm", "rstuv")
 
 
 class Used(NamedTuple):
-    """What names have been given so far."""
+    """Counts the record names and commit positions used so far, so that new ones are unique."""
 
     records: tuple[int, ...]
-    """How many each frontend has produced."""
+    """The number of records that each frontend has produced."""
     commits: int = 0
 
 
 class Situation:
-    """What an operator sees of the cluster. Each public method yields the acts of one kind."""
+    """Lists the acts possible in a cluster state. Each public method yields one kind, as lines."""
 
     def __init__(
         self, setup: Setup, control: View, disks: Disks, down: frozenset[Broker], used: Used
@@ -71,7 +71,7 @@ class Situation:
         return (each.replace("F", name) for each in acts for name in self.setup.frontends)
 
     def produce(self) -> Lines:
-        """Produce one record to a range."""
+        """Yield the acts that produce one record to a range."""
         for name, letters, made in zip(
             self.setup.frontends, LETTERS, self.used.records, strict=False
         ):
@@ -79,11 +79,11 @@ class Situation:
                 yield from (f"{name} produces {each}{key}" for each in letters[made : made + 1])
 
     def roll(self) -> Lines:
-        """Roll the heads by age, and send the fences that are due."""
+        """Yield the acts that roll the head segments by age and send the due fences."""
         yield from self._at_each("F rolls") if self._heads else ()
 
     def reshape(self) -> Lines:
-        """Split a range, or merge two buddies."""
+        """Yield the acts that split a range, or merge two buddy ranges."""
         for each, block in self._active:
             yield from self._at_each(f"F splits r{each.seq}") if is_splittable(block) else ()
         for (one, first), (other, second) in combinations(self._active, 2):
@@ -91,32 +91,32 @@ class Situation:
                 yield from self._at_each(f"F merges r{one.seq} and r{other.seq}")
 
     def refresh(self) -> Lines:
-        """Refresh the view, and recover in the same step."""
+        """Return the acts in which a frontend refreshes its view and recovers in the same step."""
         return self._at_each("F refreshes")
 
     def recover(self) -> Lines:
-        """Refresh the view alone, or recover alone."""
+        """Return the acts in which a frontend only refreshes its view, or only recovers."""
         return self._at_each("F refreshes its view", "F recovers")
 
     def restart(self) -> Lines:
-        """Restart a frontend."""
+        """Return the acts that restart a frontend."""
         return self._at_each("F restarts")
 
     def wait(self) -> Lines:
-        """Let the window of a fence pass."""
+        """Yield the act that lets a fence's timeout pass, if any segment is open."""
         yield from ["time passes"] if self._heads else ()
 
     def read(self) -> Lines:
-        """Let the consumer go on."""
+        """Return the acts in which the consumer continues reading through a frontend."""
         return self._at_each("the consumer reads through F")
 
     def expire(self) -> Lines:
-        """Remove all sealed segments of a range, or all but the last record."""
+        """Yield the acts that expire all sealed segments of a range, or all but the last record."""
         yield from self._at_each("F expires what is more than 0 records") if self._sealed else ()
         yield from self._at_each("F expires what is more than 1 record") if self._sealed[1:] else ()
 
     def stop(self) -> Lines:
-        """Stop a broker, or bring it back. One broker is down at a time."""
+        """Yield the acts that stop a broker or bring it back. At most one is down at a time."""
         if self.setup.options.replication_factor == 1:
             return
         yield from (f"{each} comes back" for each in sorted(self.down))
@@ -126,7 +126,7 @@ class Situation:
             yield from self._at_each(f"{primary} stops and F fails over") if self._heads else ()
 
     def failover(self) -> Lines:
-        """Fail over from a primary, dead or not, or seal a head that is fenced."""
+        """Yield the acts that fail over from a primary, dead or not, or seal a fenced head."""
         for primary in dict.fromkeys(one.replica_set[:1] for _, one in self._heads):
             if primary and self.setup.options.replication_factor > 1:
                 yield from self._at_each(f"F fails over from {primary[0]}")
@@ -134,7 +134,7 @@ class Situation:
             yield from self._at_each("F looks for orphaned fences")
 
     def heal(self) -> Lines:
-        """Replace a dead replica, or cut a copy that is too long."""
+        """Yield the acts that replace a dead replica, or truncate a copy that is too long."""
         if any(self.down.intersection(one.replica_set) for _, one in self._sealed):
             yield from self._at_each("F heals")
         if any(
@@ -156,12 +156,12 @@ class Situation:
                 yield from self._at_each(f"F tries to move {place(each)} to {replicas}")
 
     def membership(self) -> Lines:
-        """Let a frontend hear that the first broker has left."""
+        """Yield the acts in which a frontend learns that the first broker has left."""
         if others := self.setup.options.brokers[1:]:
             yield from self._at_each(f"F hears that the brokers are {' '.join(others)}")
 
     def commit(self) -> Lines:
-        """Commit the next position of a group, bind a policy, or ask for both."""
+        """Yield the acts that commit a group's next position, bind a policy, or look up both."""
         for each, _ in self._active:
             at = f"r{each.seq} at 0.{self.used.commits + 1}"
             yield from self._at_each(f"F commits {at} for {GROUPS[0]}")
@@ -171,7 +171,7 @@ class Situation:
         yield from self._at_each("F is asked")
 
     def topic(self) -> Lines:
-        """Delete the topic, create it again, or move it to a new vnode."""
+        """Yield the acts that delete the topic, create it again, or move it to a new vnode."""
         if TOPIC not in self.listed.topics:
             yield from self._at_each("F creates t")
             return
@@ -180,7 +180,7 @@ class Situation:
             yield "t moves to a new vnode"
 
     def audit(self) -> Lines:
-        """Yield the closing audit: the faults end, and then every frontend has to serve."""
+        """Yield the acts of the final audit: all faults end, and then every frontend must serve."""
         names = self.setup.frontends
         first, last = names[0], names[-1]
         keys = [block.key_start for _, block in self._active] or [Position(0)]

@@ -1,4 +1,4 @@
-"""The cluster while one task changes it, and how acts and messages are declared."""
+"""The mutable cluster that a task works on, and the decorators that declare acts and messages."""
 
 import re
 from collections import Counter
@@ -46,9 +46,9 @@ Function = TypeVar("Function", bound=Callable[..., None])
 
 TIMEOUT = Failed("timeout")
 TASKS: dict[str, Callable[..., None]] = {}
-"""Every act and message, by the name of its function."""
+"""The function of every act and message, by its name."""
 PHRASES: dict[str, str] = {}
-"""For each act, the pattern of the lines that name it."""
+"""For each act, the regular expression of the script lines that name it."""
 ARRIVING: set[str] = set()
 """The messages that go to a store or to the control plane, and so outlive their frontend."""
 CONTROL, DISKS, SURROUNDINGS, CALLERS = range(-len(SHARED), 0)
@@ -56,7 +56,10 @@ NO_COPIES: Copies = Map()
 
 
 def act(phrase: str) -> Callable[[Function], Function]:
-    """Declare an act. It is given the groups of its phrase, in which `F` is a frontend."""
+    """Declare a function as the act for script lines that match the pattern `phrase`.
+
+    The function receives the pattern's groups. `F` in the pattern matches a frontend.
+    """
 
     def keep(function: Function) -> Function:
         PHRASES[function.__name__] = re.sub(r"\bF\b", r"(?P<front>f\\d+)", phrase)
@@ -66,7 +69,7 @@ def act(phrase: str) -> Callable[[Function], Function]:
 
 
 def message(function: Function) -> Function:
-    """Declare a later step of an act. It is dropped if its frontend has restarted meanwhile."""
+    """Declare a function as a later step of an act; it is dropped if its frontend restarts."""
     assert function.__name__ not in TASKS, "each task has a name of its own"
     TASKS[function.__name__] = function
     return function
@@ -79,22 +82,22 @@ def arrival(function: Function) -> Function:
 
 
 class Cluster:
-    """The parts of a state while a task changes them."""
+    """A mutable copy of the cluster's state, which one task reads and changes."""
 
     def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
         self.setup, self.rules = setup, rules
         self.parts: list[Any] = list(parts)
-        """The frontends, then `SHARED`."""
+        """The state's parts: the frontends, then the parts named in `SHARED`."""
         self.name, self._own = "", 0
-        """The frontend that acts."""
+        """The name and index of the acting frontend."""
         self.is_whole = False
-        """Whether the act is one step with all its messages."""
+        """Whether the act and all its messages run as one atomic step."""
         self.is_stale = False
         """Whether the task's frontend has restarted since it sent this message."""
         self.fault_at: int | None = None
-        """Which chance of a fault is taken, from 1."""
+        """The number of the fault point at which a fault is injected, counted from 1."""
         self.scripted: list[str] = []
-        """The faults that a script asks for, until they have happened."""
+        """The faults that the script requests and that have not happened yet."""
         self.chances = 0
         self.possible: list[str] = []
         self.has_failed = False
@@ -106,7 +109,7 @@ class Cluster:
         self.facts: list[Fact] = []
 
     def perform(self, task: Task) -> None:
-        """Do a task."""
+        """Run one task, an act or a message, on this cluster."""
         self.turn_to(task.front)
         self.is_stale = task.incarnation is not None and not calling.is_heard(
             task.incarnation, self.incarnation
@@ -124,7 +127,7 @@ class Cluster:
                 self.report(facts.Refused(request.records, "restarted", is_excused=True))
 
     def turn_to(self, name: str) -> None:
-        """Let a frontend act."""
+        """Make the named frontend the acting one."""
         self.name, self._own = name, self.setup.frontends.index(name)
         self.report(facts.Acting(name))
 
@@ -144,7 +147,7 @@ class Cluster:
 
     @property
     def control(self) -> View:
-        """The control plane."""
+        """The true state of the control plane."""
         view: View = self.parts[CONTROL]
         return view
 
@@ -160,27 +163,27 @@ class Cluster:
 
     @property
     def surroundings(self) -> Surroundings:
-        """The clocks, and what is wrong with the nodes."""
+        """The environment: the clocks, and the current failures of nodes."""
         surroundings: Surroundings = self.parts[SURROUNDINGS]
         return surroundings
 
     @property
     def callers(self) -> Callers:
-        """What servers and consumers keep."""
+        """The state kept outside the frontends: held produces, reads under way and cursors."""
         callers: Callers = self.parts[CALLERS]
         return callers
 
     def surround(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
-        """Change the surroundings."""
+        """Set the given fields of `surroundings`: the clocks and the failures of nodes."""
         self.parts[SURROUNDINGS] = replace(self.surroundings, **changes)
 
     def remember(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
-        """Change what servers and consumers keep."""
+        """Set the given fields of `callers`, the state of the servers and consumers."""
         self.parts[CALLERS] = replace(self.callers, **changes)
 
     @property
     def now(self) -> Millis:
-        """What the clock of the acting frontend shows."""
+        """The current time on the acting frontend's clock, including its skew."""
         around = self.surroundings
         return Millis(max(0, around.now + around.skews.get(self.name, 0)))
 
@@ -190,7 +193,7 @@ class Cluster:
         return self.surroundings.incarnations.get(self.name, 0)
 
     def reincarnate(self) -> None:
-        """Note that the acting frontend restarts, and so waits for none of its messages."""
+        """Count a restart of the acting frontend, which makes its pending messages stale."""
         counts = self.surroundings.incarnations
         self.surround(incarnations=counts.set(self.name, self.incarnation + 1))
 
@@ -202,7 +205,7 @@ class Cluster:
         *given: Given.args,
         **_: Given.kwargs,
     ) -> None:
-        """Let the act go on with a message. Other acts may come in between."""
+        """Queue a message as the next step of the current act. Other acts may run before it."""
         incarnation = STALE if self.is_stale else self.incarnation
         self.following.append(Task(task.__name__, self.name, given, incarnation=incarnation))
 
@@ -212,12 +215,15 @@ class Cluster:
         *given: Given.args,
         **_: Given.kwargs,
     ) -> None:
-        """Send a message that the act does not wait for."""
+        """Queue a late message, which the current act does not wait for."""
         incarnation = None if task.__name__ in ARRIVING else self.incarnation
         self.late.append(Task(task.__name__, self.name, given, incarnation=incarnation))
 
     def goes_wrong(self, kind: str, phrase: str) -> bool:
-        """Whether a fault happens here. A search runs the task again for each place that asks."""
+        """Return whether a fault is injected at this point.
+
+        A search runs the task once more for each point that calls this.
+        """
         self.possible.append(phrase)
         if phrase in self.scripted:
             self.scripted.remove(phrase)
@@ -230,34 +236,34 @@ class Cluster:
         return True
 
     def chooses(self, _kind: str) -> bool:
-        """Whether this chance of a fault is the one that is taken."""
+        """Count a fault point, and return whether it is the one chosen for a fault."""
         self.chances += 1
         return self.chances == self.fault_at
 
     def report(self, fact: Fact) -> None:
-        """Report to the observer."""
+        """Report a fact to the observer."""
         self.facts.append(fact)
 
     def happen(self, happening: Happening) -> None:
-        """Report each hole that opens with something that has just happened."""
+        """Report to the observer each known protocol hole that an internal happening triggers."""
         for hole in opened_in(self, happening):
             self.report(facts.HoleOpened(hole))
 
     def disturb(self) -> None:
-        """Report that a fault has left something behind."""
+        """Report that a fault has a lasting effect, so requests may fail until things settle."""
         self.report(facts.Disturbed())
 
     def say(self, phrase: str) -> None:
-        """Tell the reader of a trace what came of the step."""
+        """Add a phrase to this step's description in the trace."""
         self.report(phrase)
 
     def detail(self, phrase: str) -> None:
-        """Tell the reader about a message, unless the whole act is one step."""
+        """Add a phrase about a message to the trace, unless the whole act is one step."""
         if not self.is_whole:
             self.say(phrase)
 
     def respond(self, reply: object, *, is_excused: bool = False, what: str = "it") -> bool:
-        """Answer a client's request, and return whether it succeeded."""
+        """Report the reply to a client's request, and return whether the request succeeded."""
         error = error_of(reply)
         self.report(facts.Responded(what, error, is_excused))
         if error:
@@ -267,7 +273,10 @@ class Cluster:
     # The control plane
 
     def was_read(self, view: View) -> View:
-        """Return a view that was just read. The simulator notes the moment."""
+        """Return a view that was just read, unchanged.
+
+        The simulator overrides this to note the time.
+        """
         return view
 
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
@@ -297,7 +306,7 @@ class Cluster:
         return came, reply
 
     def apply(self, command: Command, caller: str = "") -> CommandReply:
-        """Let the control plane judge a command, and report what that changes."""
+        """Apply a command at the control plane, report its effects, and return the reply."""
         before = self.control
         after, reply = self.rules.command(before, command)
         if after is not before and isinstance(command, commands.RegisterSegment):
@@ -309,12 +318,12 @@ class Cluster:
         return reply
 
     def enter(self, applied: Applied) -> None:
-        """Move the control plane past a command."""
+        """Set the control plane to its state after an applied command."""
         self.control = applied.after
         self.happen(applied)
 
     def _follow(self, command: Command, before: View) -> None:
-        """Report what a command did. A topic takes the copies of its segments with it."""
+        """Report a command's effects to the observer. Deleting a topic also deletes its copies."""
         match command:
             case commands.RegisterSegment(_, segment_id):
                 self.report(facts.Opened(segment_id, self.surroundings.now))
@@ -346,14 +355,14 @@ class Cluster:
         return self.disks.get(segment_id, NO_COPIES)
 
     def records_of(self, segment_id: SegmentId, view: View) -> tuple[Record, ...]:
-        """Return what any copy of a segment holds, below the edge that a view lists."""
+        """Return the records in any copy of a segment, below the sealed end that a view lists."""
         segment = listed_in(view, segment_id)
         edge = None if segment is None else edge_of(segment)
         held = (each for _, log in sorted(self.copies(segment_id).items()) for each in log.records)
         return tuple(dict.fromkeys(each for each in held if edge is None or each.offset < edge))  # type: ignore[operator]
 
     def keep(self, change: Copied) -> None:
-        """Change or remove one copy."""
+        """Store a change to one copy of a segment, or remove that copy."""
         self.happen(change)
         copies = self.copies(change.segment_id)
         if change.log is not None:
@@ -374,18 +383,18 @@ class Cluster:
         broker: Broker,
         log: Log | None,
     ) -> None:
-        """Replace the copy of one broker."""
+        """Replace one broker's copy of a segment by `log`, or remove it if that is None."""
         self.keep(Copied(action, broker, segment_id, self.copies(segment_id).get(broker), log))
 
     def remove(self, segment_id: SegmentId, brokers: Iterable[Broker]) -> None:
-        """Let brokers delete their copies of a segment."""
+        """Make the given brokers delete their copies of a segment."""
         for broker in brokers:
             held = self.copies(segment_id).get(broker)
             if (left := self.rules.remove(held)) != held:
                 self.put("drop", segment_id, broker, left)
 
     def count_copies(self) -> None:
-        """Report how many copies hold each record: when one is acknowledged, or may be lost."""
+        """Report how many copies hold each record. Called after an acknowledgement or a loss."""
         self._has_lost = False
         held = Counter(
             value
@@ -396,7 +405,7 @@ class Cluster:
         self.report(facts.OnDisks(Map(held)))
 
     def is_in_fenced_copy(self, record: Record) -> bool:
-        """Whether a fenced copy holds a record."""
+        """Return whether a fenced copy holds a record."""
         return any(
             log.fenced and any(each.value == record.value for each in log.records)
             for copies in self.disks.values()
@@ -404,7 +413,7 @@ class Cluster:
         )
 
     def is_up(self, broker: Broker) -> bool:
-        """Whether a broker answers."""
+        """Return whether a broker answers."""
         return broker not in self.surroundings.down
 
     @property
@@ -415,7 +424,7 @@ class Cluster:
     def close(
         self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
     ) -> tuple[Offset, ByteSize]:
-        """Fence one copy, and return its end and its bytes."""
+        """Fence one broker's copy of a segment, and return its end offset and its size in bytes."""
         log, end, size = self.rules.fence(self.copies(segment_id).get(broker, Log(start)))
         self.put("fence", segment_id, broker, log)
         self.report(facts.Fenced(who, segment_id))
@@ -427,7 +436,7 @@ class Cluster:
 
 @arrival
 def command_lands(cluster: Cluster, command: Command) -> None:
-    """Apply a command that nobody waits for. An operator's counts as one more request."""
+    """Apply a late command that nobody waits for; an operator's command counts as a new request."""
     reply = cluster.apply(command)
     cluster.disturb()
     cluster.say(f"a late {command.tag} is {'refused' if error_of(reply) else 'applied'}")
@@ -446,7 +455,7 @@ def listed_in(view: View, segment_id: SegmentId) -> Segment | None:
 
 
 def dated(view: View, segment_id: SegmentId, now: Millis) -> View:
-    """Give a new segment its opening time: the rules date it with 0."""
+    """Return the view with a new segment's opening time set to `now`; the rules set it to 0."""
     vnode, segment = vnodes.route(view, segment_id.range_id.topic), listed_in(view, segment_id)
     if vnode is None or segment is None or segment.opened_at != NOW:
         return view
@@ -456,7 +465,7 @@ def dated(view: View, segment_id: SegmentId, now: Millis) -> View:
 
 
 def error_of(reply: object) -> str:
-    """Return the error that a client is told for a reply; empty for a success."""
+    """Return the error that a client sees for a reply, or an empty string for a success."""
     match reply:
         case Failed(reason) | Unexpected(reason):
             return reason
@@ -467,5 +476,5 @@ def error_of(reply: object) -> str:
 
 
 def values_of(records: Iterable[Record]) -> str:
-    """Return the names of records."""
+    """Return the records' values as one string for a trace, or `nothing` if there are none."""
     return " ".join(each.value.decode(errors="replace") for each in records) or "nothing"

@@ -33,7 +33,7 @@ PAGE = Count(2)
 CONSUMER = "the consumer"
 
 Answers = Iterator[Page | Refusal]
-"""The answers to a consumer that asks until it is told that nothing is left."""
+"""The replies that a consumer gets when it reads pages until nothing is left."""
 Paging = Callable[[RangeId, ConsumeCursor], Answers]
 
 
@@ -43,7 +43,7 @@ Paging = Callable[[RangeId, ConsumeCursor], Answers]
 def consume(
     cluster: Cluster, consumer: str, is_once: str | None, budget: str | None, topic: str | None
 ) -> None:
-    """Go on from the consumer's cursors. In a range that took over it begins at the start."""
+    """Let a consumer read on from its cursors; it reads a new child range from the start."""
     most = Count(int(budget or 1))
     asked = facts.Consuming(consumer, TopicName(topic or TOPIC), (), most, is_once=bool(is_once))
     _read(cluster, asked, partial(_pages, cluster, most))
@@ -51,7 +51,7 @@ def consume(
 
 @act(r"a new consumer reads(?: (\w))?(?: in pages of (\d+))? through F")
 def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> None:
-    """Read every range from its start."""
+    """Let a new consumer read every range from its start."""
     most = Count(int(budget or PAGE))
     asked = facts.Consuming("", TopicName(topic or TOPIC), (), most)
     _read(cluster, asked, partial(_pages, cluster, most))
@@ -76,7 +76,7 @@ def page_history(cluster: Cluster, topic: str | None) -> None:
 
 @act("the whole history is read through F")
 def read_history(cluster: Cluster) -> None:
-    """Ask for the history of every range in one list."""
+    """Read the whole history of every range, with one call for each range."""
 
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         reads = iter(range(cluster.setup.most_pages))
@@ -96,7 +96,7 @@ def read_history(cluster: Cluster) -> None:
 
 @act("each offset is read through F")
 def read_offsets(cluster: Cluster) -> None:
-    """Read what each active range holds itself, without its ancestors."""
+    """Read each active range's own records by offset, without those of its ancestors."""
 
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         offset, serve = Offset(0), partial(read_copy, cluster)
@@ -115,7 +115,7 @@ def read_offsets(cluster: Cluster) -> None:
 
 @act(rf"{RANGE} is read at (\d+) in a page of (\d+) through F")
 def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
-    """Read once at an offset."""
+    """Read records from a range at one offset, and report them."""
     range_id, at, most = range_named(name), Offset(int(offset)), Count(int(budget))
     reply = cluster.rules.read(cluster.front, range_id, at, most, partial(read_copy, cluster))
     records = reply.records if isinstance(reply, Records) else ()
@@ -125,7 +125,7 @@ def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
 
 @act(rf"{RANGE} is read in pages of (\d) through F")
 def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
-    """Ask each call for its first page, to see whether the request is taken."""
+    """Request a first page through each read call, to check whether the request is accepted."""
     rules, asked = cluster.rules, (cluster.front, range_named(name))
     most, serve = Count(int(budget)), partial(read_copy, cluster)
     cluster.respond(rules.read_consume(*asked, START, most, serve), what="the page")
@@ -154,7 +154,7 @@ def _pages(cluster: Cluster, budget: Count, range_id: RangeId, cursor: ConsumeCu
 def read_copy(
     cluster: Cluster, broker: Broker, segment_id: SegmentId, offset: Offset, most: Count
 ) -> ReadReply:
-    """Return what a broker answers to a read."""
+    """Return a broker's reply to a read of its copy of a segment, which may fail."""
     if not cluster.is_up(broker) or cluster.goes_wrong("reads", "a read fails"):
         return Failed("unavailable")
     copies, listed = cluster.copies(segment_id), listed_in(cluster.front.view, segment_id)

@@ -45,14 +45,14 @@ def stop_and_fail_over(cluster: Cluster, broker: Broker) -> None:
 
 @act(r"(b\d) is cut off from its followers")
 def isolate(cluster: Cluster, broker: Broker) -> None:
-    """Let a broker take batches that it cannot copy."""
+    """Isolate a broker: it still accepts batches, but cannot copy them to its followers."""
     cluster.surround(isolated=cluster.surroundings.isolated | {broker})
     cluster.disturb()
 
 
 @act(r"(b\d) comes back")
 def come_back(cluster: Cluster, broker: Broker) -> None:
-    """[ROL-34] Start a broker again, with its disk and its connections."""
+    """[ROL-34] Bring a broker back, with its disk intact and its connections restored."""
     around = cluster.surroundings
     cluster.surround(down=around.down - {broker}, isolated=around.isolated - {broker})
     for segment_id, copies in sorted(cluster.disks.items()):
@@ -62,14 +62,14 @@ def come_back(cluster: Cluster, broker: Broker) -> None:
 
 @act("all brokers come back")
 def all_come_back(cluster: Cluster) -> None:
-    """Start every broker that is down or cut off."""
+    """Bring back every broker that is down or isolated."""
     for broker in sorted(cluster.surroundings.down | cluster.surroundings.isolated):
         come_back(cluster, broker)
 
 
 @act(r"the copies at (b\d) are damaged")
 def damage(cluster: Cluster, broker: Broker) -> None:
-    """Let a broker's copies answer as if they were empty. They are reported as failed."""
+    """Damage a broker's copies: they answer as if they were empty, and are reported as failed."""
     damaged = {(each, broker) for each in cluster.disks}
     cluster.surround(damaged=cluster.surroundings.damaged | damaged)
     cluster.disturb()
@@ -77,7 +77,7 @@ def damage(cluster: Cluster, broker: Broker) -> None:
 
 @act(r"F fails over(?: from (b\d))?")
 def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
-    """[HEA-8, HEA-25] Fence the heads whose primary is down, or is taken for dead."""
+    """[HEA-8, HEA-25] Begin to fence the head segments whose primary is down or presumed dead."""
     rules, metadata, damaged = cluster.rules, _begin(cluster), cluster.surroundings.damaged
     live = tuple(each for each in cluster.live if each != suspected)
     asked = tuple(
@@ -98,7 +98,7 @@ def fail_over(cluster: Cluster, suspected: Broker | None) -> None:
 
 @message
 def next_copy(cluster: Cluster, live: tuple[Broker, ...], asked: Asked, heard: Heard) -> None:
-    """Fence the next copy."""
+    """Fence the next copy in a failover; after the last, go on to the decision."""
     segment_id, broker, start = asked[0]
     if not cluster.is_up(broker):
         cluster.say(f"{COORDINATOR} finds {broker} down")
@@ -136,7 +136,7 @@ def decide_failover(cluster: Cluster, live: tuple[Broker, ...], heard: Heard) ->
 
 @act("F looks for orphaned fences")
 def seal_orphans(cluster: Cluster) -> None:
-    """[HEA-14, HEA-15] Seal the heads whose primary says that it is fenced."""
+    """[HEA-14, HEA-15] Seal the head segments whose primary reports that it is fenced."""
     metadata, answers = _begin(cluster), []
     for primary, segments in coordinating.orphaned_fence_candidates(metadata, cluster.live):
         for segment_id, _ in segments:
@@ -154,7 +154,7 @@ def seal_orphans(cluster: Cluster) -> None:
 
 
 def _fence_if_shut(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
-    """Fence the primary of a head, if the rules see a cause in its followers."""
+    """Fence a head segment's primary if `rules.is_shut` finds a reason in its followers' copies."""
     live = Map(pair for pair in cluster.copies(segment_id).items() if cluster.is_up(pair[0]))
     if cluster.rules.is_shut(segment.replica_set, live):
         cluster.close(COORDINATOR, segment_id, segment.replica_set[0], segment.start_offset)
@@ -163,7 +163,7 @@ def _fence_if_shut(cluster: Cluster, segment_id: SegmentId, segment: Segment) ->
 
 @act("F cuts overruns")
 def cut_overruns(cluster: Cluster) -> None:
-    """[HEA-18] Cut the copies that reach above a sealed edge."""
+    """[HEA-18] Truncate the copies that extend past their segment's sealed end."""
     ends = [
         (segment_id, broker, copies[broker].end)
         for segment_id, copies in sorted(cluster.disks.items())
@@ -177,7 +177,7 @@ def cut_overruns(cluster: Cluster) -> None:
 
 @act("F heals")
 def heal(cluster: Cluster) -> None:
-    """[HEA-17, HEA-27] Copy each sealed segment that lacks a replica, and list the new one."""
+    """[HEA-17, HEA-27] Re-replicate each sealed segment that lacks a replica; list the new copy."""
     metadata, live = _begin(cluster), cluster.live
     listed = () if vnodes.merged(cluster.control).migrating else sorted(metadata.segments.items())
     healable = [pair for pair in listed if _is_healable(cluster, *pair)]
@@ -201,7 +201,7 @@ def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> N
 
 
 def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> bool:
-    """Whether a sealed segment has lost one replica, and a live one holds all of it."""
+    """Return whether a sealed segment has lost one replica, and a live replica is complete."""
     edge, copies = edge_of(segment), cluster.copies(segment_id)
     live = [each for each in segment.replica_set if cluster.is_up(each)]
     wanted = cluster.setup.options.replication_factor
@@ -213,7 +213,7 @@ def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> b
 def _replace(
     cluster: Cluster, segment_id: SegmentId, segment: Segment, dead: Broker, spare: Broker
 ) -> None:
-    """[HEA-7, HEA-17] Copy a sealed segment to a broker, list that, and delete the old copy."""
+    """[HEA-7, HEA-17] Copy a sealed segment to `spare`, list that copy, and delete the old one."""
     rules, copies, start = cluster.rules, cluster.copies(segment_id), segment.start_offset
     work = Healing(segment_id, segment.replica_set, dead, spare, start, edge_of(segment) or start)
     logs = {each: copies.get(each, Log(start)) for each in filter(cluster.is_up, work.replica_set)}
@@ -231,7 +231,10 @@ def _replace(
 
 @act(r"F (expires|finds) what is (?:older than (\d+))?(?: or )?(?:more than (\d+) records?)?")
 def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) -> None:
-    """[HEA-19, HEA-20, HEA-23] Find what is too old or too much for its range, and remove it."""
+    """[HEA-19, HEA-20, HEA-23] Run retention: find the segments over the age or size limit.
+
+    They are removed if `verb` is `expires`.
+    """
     policy = RetentionPolicy(
         None if age is None else Millis(int(age)),
         None if records is None else ByteSize(int(records) * RECORD_SIZE),
@@ -252,7 +255,7 @@ def expire(cluster: Cluster, verb: str, age: str | None, records: str | None) ->
 
 @act(f"F drops {SEGMENT}")
 def drop(cluster: Cluster, *name: str) -> None:
-    """Remove one sealed segment as retention does, on whatever view the frontend has."""
+    """Remove one sealed segment as retention does, without refreshing the frontend's view first."""
     _remove(cluster, segment_named(*name))
 
 
@@ -268,7 +271,7 @@ def _remove(cluster: Cluster, segment_id: SegmentId) -> None:
 
 
 def _begin(cluster: Cluster) -> Metadata:
-    """Refresh within this step, and return what the frontend lists then."""
+    """Refresh the acting frontend within this step, and return the metadata in its new view."""
     refresh_quietly(cluster)
     return ranges.metadata(cluster.front)
 

@@ -1,6 +1,6 @@
-"""`Traced`: the cluster, with an event for everything that happens in it.
+"""`Traced`: a cluster that records an event for everything that happens in it.
 
-The events of a run are what the invariants of the table judge, and what is saved as a case.
+The events of a run are checked by the invariants of the table, and can be saved as a case.
 """
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
@@ -26,11 +26,11 @@ from malachi_model.spec.truth import Asking
 from malachi_model.spec.vocabulary import Broker, ByteSize, Dispatch, Offset, SegmentId
 
 ABORTED = object()
-"""The reply of a call that did not return."""
+"""The placeholder for the reply of a call that did not return."""
 
 
 class Happened(NamedTuple):
-    """One event of a run."""
+    """One event of a run, with the control plane and the stores after it."""
 
     event: AnyEvent
     after: Moment
@@ -39,7 +39,7 @@ class Happened(NamedTuple):
 
 
 class Traced(Cluster):
-    """A cluster that keeps its events in `events`. A refresh and a restart are one event each."""
+    """A cluster that records its events in `events`. A refresh or a restart is a single event."""
 
     def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
         self.plain = rules
@@ -55,10 +55,10 @@ class Traced(Cluster):
         self._events: list[Happened] = []
         self._moment = Moment(self.control, self.disks)
         self._depth = 0
-        """How many calls and decisions are under way, one inside the other."""
+        """The nesting depth of the calls and decisions that are under way."""
         self._commands: list[Effected] = []
         self._inner: list[Copied] = []
-        """What stores do during the call that is under way."""
+        """The changes that stores made to their copies during the current call."""
         self._decided: list[tuple[str, Arguments]] = []
         self._append: OuterEvent | None = None
         """An append whose followers may still be copying."""
@@ -72,12 +72,12 @@ class Traced(Cluster):
         return self._events
 
     def perform(self, task: Task) -> None:
-        """Do a task."""
+        """Run one task, and remember its name for the events that it causes."""
         self._task = task.name
         super().perform(task)
 
     def make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
-        """Make a call of the acting frontend."""
+        """Run one call on the acting frontend, and return the new frontend and the reply."""
         return run(self.plain, call, front, args, functions)
 
     def _add(self, event: AnyEvent, also: Sequence[AnyEvent] = ()) -> None:
@@ -108,7 +108,7 @@ class Traced(Cluster):
         function: Function,
         *given: object,
     ) -> Answered:
-        """Run a function that returns a frontend and a reply, and add its event."""
+        """Run a function that returns a frontend and a reply, and record the call as an event."""
         if self._depth:
             return function(*given)  # type: ignore[no-any-return]
         self._flush()
@@ -172,7 +172,7 @@ class Traced(Cluster):
         return plan
 
     def _carried_out(self, event: Event) -> Iterator[OuterEvent]:
-        """Yield the decisions whose commands a call has sent."""
+        """Yield an event for each coordinator decision whose commands a call has sent."""
         decided, self._decided = self._decided, []
         reply = next((it for _, it in heard_in(event) if is_unanswered(it)), OK)
         return (OuterEvent(call, args, reply) for call, args in decided)
@@ -180,13 +180,13 @@ class Traced(Cluster):
     # The control plane and the stores
 
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
-        """Send a command, and note it as an effect of the call that is under way."""
+        """Send a command, and record it as an effect of the call that is under way."""
         answer = super().tell(held, command)
         self._commands.append(Effected("command", (held, command), answer))
         return answer
 
     def enter(self, applied: Applied) -> None:
-        """Add the event of a command that no frontend waits for."""
+        """Apply a command's result, and record an event if no frontend's call is under way."""
         self._flush()
         super().enter(applied)
         if not self._depth:
@@ -195,12 +195,12 @@ class Traced(Cluster):
     def close(
         self, who: str, segment_id: SegmentId, broker: Broker, start: Offset
     ) -> tuple[Offset, ByteSize]:
-        """Fence one copy, and note who does."""
+        """Fence one copy of a segment, and remember the fence's sender for the event."""
         self._who = who
         return super().close(who, segment_id, broker, start)
 
     def keep(self, change: Copied) -> None:
-        """Change one copy. An append is one event with the copying to its followers."""
+        """Change one copy, and record the event. An append and its replication are one event."""
         is_follower = change.action == "copy" and change.dispatch is not None
         if not is_follower:
             self._flush()
@@ -233,7 +233,7 @@ class Traced(Cluster):
 def events_of_task(
     setup: Setup, rules: Rules, parts: Sequence[Hashable], task: Task, fault_at: int | None
 ) -> list[Happened]:
-    """Do a task of a script as one step of its search does, and return the events."""
+    """Run a script's task exactly as one step of the search does, and return its events."""
     cluster = Traced(setup, rules, parts)
     cluster.is_whole, cluster.fault_at = task.is_whole, fault_at
     cluster.scripted = task.fault.split(" and ") if task.fault else []

@@ -1,7 +1,7 @@
-"""Notices the moment at which a hole of the documented protocol opens in a run.
+"""Detects the moment at which a run triggers a hole: a known flaw of the documented protocol.
 
-Each function here looks at one kind of happening, and says whether it is what a repair forbids. A
-breach belongs to a hole only after that moment, and only while that repair is left out.
+Each function here looks at one kind of happening, and returns whether it is what a repair forbids.
+A violation is attributed to a hole only after that moment, and only while that repair is left out.
 """
 
 from collections.abc import Callable, Hashable, Iterator
@@ -36,20 +36,20 @@ RESHAPES = (commands.SplitRange, commands.MergeRanges)
 
 
 class Opening(NamedTuple):
-    """One way in which a hole opens."""
+    """One way to trigger a known hole of the protocol, with the function that detects it."""
 
     hole: str
     repair: str
-    """The repair with which it cannot, or does no harm."""
+    """The repair that prevents this trigger, or makes it harmless."""
     notices: Callable[[Any, "Cluster"], bool]
 
 
 OPENINGS: list[tuple[type, Opening]] = []
-"""Each with the class of the happenings that it looks at."""
+"""All triggers of holes, each with the class of happening that it inspects."""
 
 
 def opens(hole: str, repair: str) -> Callable[[Notices], Notices]:
-    """Declare a function that notices an opening."""
+    """Declare a function that detects a trigger of `hole`, unless `repair` is in use."""
 
     def keep(function: Notices) -> Notices:
         kind = get_type_hints(function, localns={"Cluster": object})["it"]
@@ -69,7 +69,7 @@ def _openings(repairs: frozenset[str], holes: frozenset[str] | None) -> dict[typ
 
 
 def opened_in(cluster: "Cluster", happening: object) -> Iterator[str]:
-    """Yield the holes that open with something that has just happened."""
+    """Yield the names of the known holes that a happening triggers."""
     for opening in _openings(cluster.rules.repairs, cluster.setup.holes).get(type(happening), ()):
         if opening.notices(happening, cluster):
             yield opening.hole
@@ -80,20 +80,23 @@ def opened_in(cluster: "Cluster", happening: object) -> Iterator[str]:
 
 @opens("refused-command", "fetch-topic")
 def refusal_is_believed(it: Replied, cluster: "Cluster") -> bool:
-    """A refused command changes the caller's view, to something that the log does not have."""
+    """Return whether a refused command left the caller's view different from the control plane.
+
+    It counts only if the command changed that view.
+    """
     is_applied = isinstance(it.reply, Refusal) and it.came != it.held
     return is_applied and not _is_like(it.came, cluster.control, vnodes.topic_of(it.command))
 
 
 @opens("split-ids", "fetch-topic")
 def children_are_misnamed(it: Replied, cluster: "Cluster") -> bool:
-    """After a split or a merge, the caller has other keys for some range than the log."""
+    """Return whether a split or merge left the caller with wrong key bounds for some range."""
     return isinstance(it.command, RESHAPES) and _has_other_blocks(it.came, cluster.control)
 
 
 @opens("stale-end", "fetch-topic")
 def parent_lacks_segments(it: Replied, cluster: "Cluster") -> bool:
-    """The caller's view takes a split or a merge, and lacks segments of a parent."""
+    """Return whether the caller's view applied a split or merge but lacks a parent's segments."""
     if not isinstance(it.command, RESHAPES) or it.came == it.held:
         return False
     listed = vnodes.merged(it.came).ranges
@@ -103,7 +106,7 @@ def parent_lacks_segments(it: Replied, cluster: "Cluster") -> bool:
 
 @opens("partial-view", "fetch-topic")
 def view_has_a_gap(it: Replied, cluster: "Cluster") -> bool:
-    """The log takes a registration or a seal, and the caller's view lacks a segment there."""
+    """Return whether a registration or seal succeeded while the caller's view lacks a segment."""
     if not isinstance(it.command, commands.RegisterSegment | commands.SealSegment):
         return False
     range_id = it.command.segment_id.range_id
@@ -113,13 +116,13 @@ def view_has_a_gap(it: Replied, cluster: "Cluster") -> bool:
 
 @opens("partial-view", "fetch-topic")
 def view_lacks_the_parent(it: Replied, _cluster: "Cluster") -> bool:
-    """The log takes a split or a merge, and the caller's view cannot."""
+    """Return whether a split or merge succeeded, but the caller's view could not apply it."""
     return isinstance(it.command, RESHAPES) and isinstance(it.reply, Created) and it.came == it.held
 
 
 @opens("stale-replay", "no-replay")
 def replay_invents(it: Installed, cluster: "Cluster") -> bool:
-    """After a replay, a topic is neither as the read had it nor as the log has it."""
+    """Return whether a replay left a topic matching neither the read nor the control plane."""
     topics = {vnodes.topic_of(each) for each in it.replayed}
     return any(
         not _is_like(it.view, it.read, each) and not _is_like(it.view, cluster.control, each)
@@ -136,7 +139,7 @@ def command_is_not_journaled(it: Replied, cluster: "Cluster") -> bool:
 
 @opens("older-read", "no-replay")
 def read_takes_back(it: Installed, cluster: "Cluster") -> bool:
-    """A refresh replaces a topic that a reply had brought up to the log by an older one."""
+    """Return whether a refresh replaced a topic that a reply had updated by an older version."""
     return any(
         _is_like(it.before, cluster.control, each) and not _is_like(it.view, it.before, each)
         for each in {vnodes.topic_of(each) for each in it.replayed}
@@ -145,7 +148,7 @@ def read_takes_back(it: Installed, cluster: "Cluster") -> bool:
 
 @opens("unread-vnode", "keep-topics")
 def topic_is_lost(it: Installed, cluster: "Cluster") -> bool:
-    """A refresh drops a topic that the log still has."""
+    """Return whether a refresh dropped a topic that the control plane still has."""
     lost = {*vnodes.merged(it.before).topics} - {*vnodes.merged(it.view).topics}
     return any(each in vnodes.merged(cluster.control).topics for each in lost)
 
@@ -155,14 +158,14 @@ def topic_is_lost(it: Installed, cluster: "Cluster") -> bool:
 
 @opens("closed-head", "pass-closed")
 def refusal_is_forgotten(it: TurnedAway, cluster: "Cluster") -> bool:
-    """A sealed segment refuses a batch, and the frontend's view still calls it active."""
+    """Return whether the frontend's view still lacks the seal of a segment that refused a batch."""
     listed = _listed(cluster.front.view, it.segment_id)
     return listed is None or listed.length is None
 
 
 @opens("counter-off-edge", "open-at-edge")
 def registration_misses_the_edge(it: Replied, _cluster: "Cluster") -> bool:
-    """A registration is refused for its start or its id, which the caller's own view refutes."""
+    """Return whether a refused registration's start or id contradicts the caller's own view."""
     if not isinstance(it.command, commands.RegisterSegment) or not isinstance(it.reply, Refusal):
         return False
     listed = segments_of(metadata_of(it.held, it.command.range_id.topic), it.command.range_id)
@@ -174,7 +177,7 @@ def registration_misses_the_edge(it: Replied, _cluster: "Cluster") -> bool:
 
 @opens("late-message", "steady-horizon")
 def counter_falls_back(it: Turned, cluster: "Cluster") -> bool:
-    """A counter falls below the records of a later segment."""
+    """Return whether a frontend's offset counter fell below the records of a later segment."""
     if it.after.offsets is it.before.offsets:
         return False
     return any(
@@ -187,7 +190,7 @@ def counter_falls_back(it: Turned, cluster: "Cluster") -> bool:
 
 @opens("moved-head", "listed-replicas")
 def head_moves_alone(it: Turned, cluster: "Cluster") -> bool:
-    """A cached head gets replicas that the log does not list."""
+    """Return whether a cached head segment got replicas that the control plane does not list."""
     return it.after.heads is not it.before.heads and any(
         listed.replica_set != head.replica_set
         for range_id, head in it.after.heads.items()
@@ -201,7 +204,10 @@ def head_moves_alone(it: Turned, cluster: "Cluster") -> bool:
 
 @opens("stale-end", "known-ends")
 def end_is_not_known(it: Paged, cluster: "Cluster") -> bool:
-    """A range is read while the counter of one of its sources is missing, or off its edge."""
+    """Return whether a range is read while its end, or an ancestor's, is not known correctly.
+
+    The range or an ancestor is unrecovered, or an ancestor's counter is not at its sealed end.
+    """
     front = cluster.front
     metadata = metadata_of(front.view, it.range_id.topic)
     return it.range_id in front.unrecovered or any(
@@ -213,13 +219,13 @@ def end_is_not_known(it: Paged, cluster: "Cluster") -> bool:
 
 @opens("stale-end", "steady-horizon")
 def counter_stays_behind(it: Promised, cluster: "Cluster") -> bool:
-    """A frontend acknowledges a record at its counter, or above it."""
+    """Return whether a frontend acknowledges a record at or above its own offset counter."""
     return any(cluster.front.offsets.get(each.range_id, 0) <= each.last for each in it.placements)
 
 
 @opens("uncommitted-read", "read-horizon")
 def minority_is_served(it: Served, cluster: "Cluster") -> bool:
-    """A broker serves a record of an active segment that no majority holds."""
+    """Return whether a broker serves a record of an active segment that no majority holds."""
     replicas = cluster.setup.options.replication_factor
     if not isinstance(it.reply, Records) or not it.reply.records or replicas == 1:
         return False
@@ -229,19 +235,19 @@ def minority_is_served(it: Served, cluster: "Cluster") -> bool:
 
 @opens("returning-primary", "any-replica")
 def short_copy_is_believed(it: Served, cluster: "Cluster") -> bool:
-    """A broker answers `eof` below the edge of a segment, as its copy is short."""
+    """Return whether a broker answers `eof` below a sealed end because its copy is too short."""
     return it.has_copy and _is_short(it, cluster)
 
 
 @opens("missing-copy", "any-replica")
 def missing_copy_is_believed(it: Served, cluster: "Cluster") -> bool:
-    """A broker answers `eof` below the edge of a segment, as it has no copy."""
+    """Return whether a broker answers `eof` below a sealed end because it has no copy."""
     return not it.has_copy and _is_short(it, cluster)
 
 
 @opens("missing-copy", "keep-latch")
 def missing_head_is_believed(it: Served, cluster: "Cluster") -> bool:
-    """A broker has deleted its copy of a segment that the view calls active, and answers `eof`."""
+    """Return whether a broker answers `eof` for a deleted copy that the view lists as active."""
     if it.has_copy or isinstance(it.reply, Refusal | Records):
         return False
     own, listed = (_listed(each, it.segment_id) for each in (cluster.front.view, cluster.control))
@@ -259,7 +265,7 @@ def _is_short(it: Served, cluster: "Cluster") -> bool:
 
 @opens("expired-range", "keep-edge")
 def end_is_forgotten(it: Applied, _cluster: "Cluster") -> bool:
-    """Retention removes the last segment that a range lists."""
+    """Return whether retention removes the last listed segment of a range."""
     if not isinstance(it.command, commands.DeleteSegment) or it.reply != Ok():
         return False
     return it.command.segment_id in _layout(it.before, it.command.segment_id.range_id)[-1]
@@ -267,19 +273,19 @@ def end_is_forgotten(it: Applied, _cluster: "Cluster") -> bool:
 
 @opens("recreated-topic", "new-range-ids")
 def ids_are_free_again(it: Applied, _cluster: "Cluster") -> bool:
-    """A topic is deleted, and nothing remembers the ids of its ranges."""
+    """Return whether a topic is deleted, after which nothing remembers the ids of its ranges."""
     return isinstance(it.command, commands.DeleteTopic) and it.after != it.before
 
 
 @opens("late-message", "commit-upward")
 def group_falls_back(it: Applied, _cluster: "Cluster") -> bool:
-    """A commit that nobody waits for changes a group's position."""
+    """Return whether a late commit, which nobody waits for, changes a group's position."""
     return isinstance(it.command, commands.CommitOffset) and not it.caller and it.after != it.before
 
 
 @opens("moved-head", "fixed-head")
 def head_is_moved(it: Applied, _cluster: "Cluster") -> bool:
-    """An active segment gets other replicas."""
+    """Return whether the replica set of an active segment is changed."""
     if not isinstance(it.command, commands.SetSegmentReplicas) or it.after == it.before:
         return False
     listed = _listed(it.after, it.command.segment_id)
@@ -288,14 +294,14 @@ def head_is_moved(it: Applied, _cluster: "Cluster") -> bool:
 
 @opens("late-move", "expected-replicas")
 def move_lands_late(it: Applied, _cluster: "Cluster") -> bool:
-    """A new replica set that nobody waits for replaces another."""
+    """Return whether a late command, which nobody waits for, replaces a replica set."""
     is_late = isinstance(it.command, commands.SetSegmentReplicas) and not it.caller
     return is_late and it.after != it.before
 
 
 @opens("unanswered-removal", "orphan-sweep")
 def removal_is_unanswered(it: Replied, _cluster: "Cluster") -> bool:
-    """The removal of a segment gets no answer."""
+    """Return whether the command that removes a segment gets no answer."""
     return isinstance(it.command, commands.DeleteSegment) and not it.is_answered
 
 
@@ -304,7 +310,7 @@ def removal_is_unanswered(it: Replied, _cluster: "Cluster") -> bool:
 
 @opens("forgotten-fence", "keep-latch")
 def deleted_copy_is_begun_again(it: Copied, cluster: "Cluster") -> bool:
-    """A primary begins a copy of a segment that the log has sealed, or does not list."""
+    """Return whether a primary starts a new copy of a segment that is sealed or not listed."""
     if it.action != "append" or it.before is not None:
         return False
     listed = _listed(cluster.control, it.segment_id)
@@ -313,7 +319,7 @@ def deleted_copy_is_begun_again(it: Copied, cluster: "Cluster") -> bool:
 
 @opens("returning-primary", "fence-primary")
 def fenced_follower_is_overlooked(it: Passed, cluster: "Cluster") -> bool:
-    """A pass of the coordinator leaves a head whose follower is fenced."""
+    """Return whether a coordinator pass leaves a head unsealed despite a fenced follower."""
     return any(
         broker in copies and copies[broker].fenced
         for segment_id, segment in _heads(it.view)
@@ -324,7 +330,7 @@ def fenced_follower_is_overlooked(it: Passed, cluster: "Cluster") -> bool:
 
 @opens("no-majority", "enough-fences")
 def half_is_down(it: Passed, cluster: "Cluster") -> bool:
-    """A pass of the coordinator leaves a head of which half the replicas are down."""
+    """Return whether a coordinator pass leaves a head unsealed with half of its replicas down."""
     return any(
         2 * sum(map(cluster.is_up, segment.replica_set)) == len(segment.replica_set)
         for _, segment in _heads(it.view)
@@ -340,13 +346,13 @@ def _listed(view: View, segment_id: SegmentId) -> Segment | None:
 
 
 def _layout(view: View, range_id: RangeId) -> list[tuple[Any, ...]]:
-    """Return the segments of a range, without their times."""
+    """Return the id, start, length and replicas of each segment that a view lists for a range."""
     listed = segments_of(metadata_of(view, range_id.topic), range_id)
     return [(each, one.start_offset, one.length, one.replica_set) for each, one in listed]
 
 
 def _is_like(one: View, other: View, topic: TopicName | None) -> bool:
-    """Whether two views say the same of a topic, but for times."""
+    """Return whether two views agree on a topic, ignoring timestamps."""
     return topic is None or _copy_of(one, topic) == _copy_of(other, topic)
 
 

@@ -1,4 +1,4 @@
-"""Makes a space a model: its moves are the outcomes of steps, judged by the invariants of harm."""
+"""Builds a searchable `Model` from a cluster's `Space`, checked by the invariants of harm."""
 
 from collections import Counter
 from collections.abc import Hashable, Mapping, Sequence
@@ -26,25 +26,25 @@ _CACHE_IGNORES = ("search_of",)  # like the general search, it is no part of a m
 
 
 class Tolerance(NamedTuple):
-    """Decides which breaches are let pass."""
+    """Decides which violations are tolerated because a known hole explains them."""
 
     holes: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """Each hole, with the invariants that it is known to break."""
 
     def hole_of(self, invariant: str, opened: frozenset[str]) -> str | None:
-        """Return the first hole that has opened and is known to break an invariant."""
+        """Return the first hole in `opened` that is known to break an invariant, or None."""
         return next((it for it, breaks in self.holes if it in opened and invariant in breaks), None)
 
 
 class Way(NamedTuple):
-    """An outcome of a step, and its move."""
+    """An outcome of a step, with the `Move` of the cluster that produced it."""
 
     outcome: Outcome
     move: Move
 
 
 class JudgedRule:
-    """The rule of a step. No state keeps what clients were answered, so the rule has to tell."""
+    """A step's rule that also keeps its last moves, since no state holds the answers to clients."""
 
     def __init__(self, space: Space, step: int) -> None:
         self.space, self.step = space, step
@@ -52,11 +52,14 @@ class JudgedRule:
         self._values: Sequence[Hashable] = ()
 
     def __reduce__(self) -> tuple[object, ...]:
-        """Pickle it without its memos, which change no answer. The audit compares pickles."""
+        """Pickle the rule without its memos, which change no result. The audit compares pickles."""
         return tuple, ((self.space.stepper.setup, self.space.stepper.rules, self.step),)
 
     def __call__(self, *values: Hashable) -> list[Outcome]:
-        """Return the outcomes. Those that read the same are numbered: a case names one by label."""
+        """Return the step's outcomes.
+
+        Equal labels are numbered, since a case names one by label.
+        """
         space, seen, ways = self.space, Counter[str](), []
         state = space.state_of(values)
         for move in space.moves(state, self.step):
@@ -68,7 +71,7 @@ class JudgedRule:
         return [each.outcome for each in ways]
 
     def answers(self, step: Step, before: Parts, after: Parts) -> list[Any]:
-        """Return what clients are answered on the way from one state to another."""
+        """Return the answers that clients get in a transition from `before` to `after`."""
         values = [before[each] for each in step.reads]
         state, written = self.space.state_of(values), tuple(after[each] for each in step.writes)
         moves = (each.move for each in self.ways_from(values) if each.outcome.values == written)
@@ -80,14 +83,14 @@ class JudgedRule:
         ]
 
     def ways_from(self, values: Sequence[Hashable]) -> Sequence[Way]:
-        """Return the ways from these values, without running the rule again if it just ran."""
+        """Return the outcomes and moves for a state, reusing the last result if it is the same."""
         if not self._values or not all(map(is_, values, self._values)):
             self(*values)
         return self._last
 
 
 class _Judge:
-    """Gives the verdicts of all invariants of harm on the outcomes of a step."""
+    """Evaluates all invariants of harm on the outcomes of a step."""
 
     def __init__(self, rules: Mapping[str, JudgedRule], tolerance: Tolerance) -> None:
         self._rules, self._tolerance = rules, tolerance
@@ -97,11 +100,11 @@ class _Judge:
         return _Judge, (self._rules, self._tolerance)
 
     def of_each(self, step: Step, values: Sequence[Hashable]) -> list[Verdicts]:
-        """Return the verdicts on each outcome, in order."""
+        """Return the invariants' verdicts for each outcome of a step, in order."""
         return [self.weighed(each.move[2]) for each in self._rules[step.name].ways_from(values)]
 
     def weighed(self, verdict: Verdict) -> Verdicts:
-        """Return a verdict in which the breaches that belong to a hole are let pass."""
+        """Return a verdict in which the violations that a known hole explains are tolerated."""
         if verdict not in self._known:
             holes = {
                 name: self._tolerance.hole_of(name, verdict.holes)
@@ -118,11 +121,11 @@ class _Judge:
         return [self.weighed(each.move[2]) for each in ways if each.outcome.values == written]
 
     def holds(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
-        """Whether an invariant holds on the way from one state to another."""
+        """Return whether the named invariant holds for a transition from `before` to `after`."""
         return not any(name in each.broken for each in self._between(step, before, after))
 
     def speaks(self, name: str, step: Step, before: Parts, after: Parts) -> bool:
-        """Whether its precondition is met there."""
+        """Return whether a transition meets the precondition of the named invariant."""
         return any(name in each.met for each in self._between(step, before, after))
 
 
@@ -133,7 +136,7 @@ def model_of(
     bounds: Mapping[str, str],
     tolerance: Tolerance,
 ) -> Model:
-    """Return the model of a space. Each step is given by its name, its rule's name and a guard."""
+    """Return the `Model` of a `Space`. Each of `steps` is a name, a rule name and a guard."""
     parts = space.names
     rules = {step: JudgedRule(space, at) for at, (step, _, _) in enumerate(steps)}
     made = tuple(Step(step, rule, parts, parts, rules[step], guard) for step, rule, guard in steps)
@@ -158,7 +161,7 @@ def model_of(
 
 @dataclass(frozen=True)
 class _OwnSearch:
-    """Begins the fast search of a model, unless its steps were replaced."""
+    """Creates the model's fast `ClusterSearch`, unless the model's steps were replaced."""
 
     space: Space
     steps: tuple[Step, ...]

@@ -1,8 +1,8 @@
-"""Remembers what a function did by the values that it really read.
+"""Memoises a function on only those values of a state that it actually read.
 
-A state is a row of numbers, one for each value. While a function runs, `Reads` notes the places
-that it looks at. Its result goes into a tree that branches on just those places, so it is found
-again in every state that agrees there.
+A state is a row of numbers, one for each value. While a function runs, `Reads` records the
+positions that it reads. Its result goes into a decision tree that branches on just those positions,
+so it is found again in every state that agrees there.
 """
 
 from collections.abc import Hashable, Iterable, Mapping, Sequence
@@ -10,32 +10,35 @@ from typing import Any, TypeVar
 
 Result = TypeVar("Result")
 Changes = tuple[tuple[int, int], ...]
-"""The place and the new number of each value that changed."""
+"""The position and the new number of each value of a state that changed."""
 Tree = dict[int | None, Any]
-"""Under None it has a result or a branch. A branch is a list: the place that is read next, and a
-dictionary with a result or a branch for each number found there."""
+"""A decision tree of memoised results. Its root, a result or a branch, is under the key None.
+
+A branch is a list: the position that is read next, and a dictionary with a result or a branch for
+each number found there.
+"""
 
 
 class Values(list[Any]):
-    """Every value that has occurred. Its place is its number."""
+    """An interning table: a list of all values seen, in which a value's index is its number."""
 
     def __init__(self) -> None:
         self._numbers: dict[Hashable, int] = {}
 
     def number(self, value: Hashable) -> int:
-        """Return the number of a value."""
+        """Return the number of a value, assigning the next number if the value is new."""
         found = self._numbers.setdefault(value, len(self))
         if found == len(self):
             self.append(value)
         return found
 
     def numbers(self, values: Iterable[Hashable]) -> tuple[int, ...]:
-        """Return the numbers of some values."""
+        """Intern each of the given values, and return their numbers."""
         return tuple(map(self.number, values))
 
 
 def recalled(tree: Tree, numbers: Sequence[int]) -> Any:  # noqa: ANN401 - any result
-    """Return the result for a state, or None if the function has to be run."""
+    """Return the memoised result for a state, or None if the function has to be run."""
     branch = tree.get(None)
     while type(branch) is list:
         branch = branch[1].get(numbers[branch[0]])
@@ -43,7 +46,7 @@ def recalled(tree: Tree, numbers: Sequence[int]) -> Any:  # noqa: ANN401 - any r
 
 
 def changed(numbers: Sequence[int], changes: Changes) -> tuple[int, ...]:
-    """Return a state after some changes."""
+    """Return a state's numbers with the given changes applied."""
     after = list(numbers)
     for place, number in changes:
         after[place] = number
@@ -51,27 +54,27 @@ def changed(numbers: Sequence[int], changes: Changes) -> tuple[int, ...]:
 
 
 class Reads:
-    """What one run of a function reads of a state."""
+    """Records which values of a state one call of a function reads."""
 
     __slots__ = ("numbers", "seen", "values")
 
     def __init__(self, values: Values, numbers: Sequence[int]) -> None:
         self.values, self.numbers = values, numbers
         self.seen: dict[int, Any] = {}
-        """The values that were read, by their places, in the order of reading."""
+        """The values that were read, by their positions, in the order of reading."""
 
     def read(self, place: int) -> Any:  # noqa: ANN401 - any value
-        """Return the value at a place."""
+        """Return the state's value at a position, and record the read."""
         value = self.seen[place] = self.values[self.numbers[place]]
         return value
 
     def changes(self, touched: Iterable[tuple[int, Hashable]]) -> Changes:
-        """Return the changes among the last values of some places."""
+        """Return the changes among (position, final value) pairs, omitting values left as read."""
         seen, number = self.seen, self.values.number
         return tuple([(at, number(last)) for at, last in touched if seen.get(at, seen) is not last])
 
     def remember(self, tree: Tree, result: Result) -> Result:
-        """Put the result of this run into a tree, and return it."""
+        """Store this call's result in a tree, under the values that were read, and return it."""
         children, edge = tree, None
         for place in self.seen:
             branch = children.get(edge) or children.setdefault(edge, [place, {}])
@@ -81,7 +84,7 @@ class Reads:
 
 
 class Fields:
-    """Stands for a value whose fields have places of their own. They are set through `vars`."""
+    """A proxy for an object that records reads field by field. Fields are set through `vars`."""
 
     __slots__ = ("__dict__", "_places", "_reads")
 
@@ -93,6 +96,6 @@ class Fields:
         return value
 
     def touched(self) -> list[tuple[int, Hashable]]:
-        """Return the place and the last value of each field that was read or set."""
+        """Return the position and the final value of each field that was read or set."""
         places = self._places
         return [(places[name], value) for name, value in self.__dict__.items()]

@@ -1,4 +1,4 @@
-"""Makes a script a model that can be searched."""
+"""Builds a searchable model from a script of acts."""
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -22,24 +22,27 @@ STRICT = Tolerance()
 def scripted(
     name: str, script: Script, faults: int, rules: Rules, tolerance: Tolerance = STRICT
 ) -> Model:
-    """Return the model of a script, in which so many faults may happen."""
+    """Return the model of a script, in which up to `faults` faults may happen."""
     stepper = Stepper(replace(script.setup, holes=frozenset(dict(tolerance.holes))), rules)
     space = (OpenSpace if script.acts else ScriptSpace)(script, faults, stepper)
     return model_of(name, space, space.steps, script.in_words(faults), tolerance)
 
 
 class ScriptSpace(Space):
-    """An agenda is the tasks that each actor has left, and then the number of faults left."""
+    """The state space of a script.
+
+    Its agenda is each actor's remaining tasks, and the faults left.
+    """
 
     def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
         actors = actors_of(script)
         super().__init__(stepper, {**actors, **({"faults": faults} if faults else {})})
         self._doers: list[tuple[int, bool]] = []
-        """For each step, the place of its actor, and whether it meets a fault."""
+        """For each step, the index of its actor, and whether the step injects a fault."""
         self.steps = tuple(self._steps(tuple(actors), faults))
 
     def _steps(self, actors: tuple[str, ...], faults: int) -> Iterator[tuple[str, str, Guard]]:
-        """Yield for each actor the step that does its next task, and the one with a fault in it."""
+        """Yield for each actor a step that runs its next task, and a step that adds a fault."""
         for place, name in enumerate(actors):
             earlier = actors[:place] if name == "last" else tuple({"first"} & {*actors[:place]})
             self._doers.append((place, False))
@@ -50,7 +53,7 @@ class ScriptSpace(Space):
                 yield f"{name} meets a fault", "act with a fault", guard
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return the next task of each actor that may go on."""
+        """Return an option for the next task of each actor that can proceed."""
         named = dict(zip(self.names, parts, strict=False))
         return [
             Option(
@@ -73,7 +76,7 @@ def _may_go_wrong(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ...]) 
 
 
 def _after(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
-    """Return the next agenda. A message that nobody waits for comes after the actor's last act."""
+    """Return the agenda after an actor's task. Late messages go after the actor's last act."""
     after: list[Any] = [sent.outdated(each) if isinstance(each, tuple) else each for each in parts]
     after[actor] = sent.following + after[actor][1:] + sent.late
     if is_faulty:
@@ -82,7 +85,7 @@ def _after(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
 
 
 def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Happened]:
-    """Return the events of the outcome of a step that has a label."""
+    """Return the events of the step's outcome that has the given label."""
     assert isinstance(step.rule, JudgedRule), "it is a step of the cluster"
     space, values = step.rule.space, [before[each] for each in step.reads]
     move = next(each.move for each in step.rule.ways_from(values) if each.outcome.label == label)
@@ -97,7 +100,7 @@ def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Ha
 
 
 def unmet_faults(script: Script, faults: int, rules: Rules) -> dict[Task, set[str]]:
-    """Return the acts `..., but FAULT` whose fault happens in no run, each with those that can."""
+    """Return the acts `..., but FAULT` whose fault never happens, each with its possible faults."""
     space = ScriptSpace(script, faults, Stepper(script.setup, rules))
     unmet = {task: set[str]() for each in actors_of(script).values() for task in each if task.fault}
     stack, seen = [space.first], {space.first}

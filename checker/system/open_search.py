@@ -1,6 +1,7 @@
-"""The open search: after a start, any act may begin at any time, within a budget.
+"""The open search: after a fixed start, any act may begin at any time, within a budget.
 
-Whenever no message is under way, a closing audit brings the cluster to rest and tries it.
+Whenever no message is under way, a final audit lets the cluster settle and checks that it serves
+clients.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
@@ -29,30 +30,33 @@ from malachi_model.checker.system.stepping import (
 
 Tasks = tuple[Task, ...]
 AUDIT, MESSAGE, ACT, START = range(4)
-"""The places of the model's steps."""
+"""The indices of the model's four steps."""
 _seen = itemgetter(PLANE, COPIES, DOWN)
-"""What the choice of acts depends on."""
+"""Extracts the values of a node that decide which acts are possible."""
 
 
 class Budget(NamedTuple):
-    """What may still happen."""
+    """The acts and faults that an open search has left, and the names that it has used."""
 
     acts: int
     faults: int
     used: Used
     start: Tasks = ()
-    """The acts of the start that have not happened yet."""
+    """The acts of the fixed start that have not happened yet."""
     begun: tuple[str, ...] = ()
     """In a part of a search: the acts so far, sorted, until they decide which part has the run."""
 
 
 class Audit(NamedTuple):
-    """The rest of an audit."""
+    """The remaining tasks of a final audit, as a linked list with cached results."""
 
     work: Work
     rest: "Audit | None"
     found: dict[tuple[Node, Notes], tuple[Node, Notes, Verdict]]
-    """By the state before it: the verdict, and the state in which an invariant breaks."""
+    """The cached result for each starting state: the state where the audit ends, and its verdict.
+
+    The audit ends early at the first state in which an invariant breaks.
+    """
 
 
 def _is_starting(_messages: Tasks, budget: Budget | None) -> bool:
@@ -72,7 +76,10 @@ def _has_acts(_messages: Tasks, budget: Budget | None) -> bool:
 
 
 class OpenSpace(Space):
-    """An agenda is the messages under way, and the budget: None once an invariant is broken."""
+    """The state space of the open search. Its agenda is the messages under way, and the budget.
+
+    The budget is None once an invariant is broken.
+    """
 
     def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
         start = tuple(task_of(line, is_whole=True) for line in script.first)
@@ -104,7 +111,7 @@ class OpenSpace(Space):
     # Acts and messages
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return the next act of the start, or else each message."""
+        """Return an option for the next act of the fixed start, or else for each message."""
         messages, budget = parts
         if _is_starting(*parts):
             left = partial(self._after, messages, budget._replace(start=budget.start[1:]))
@@ -117,7 +124,7 @@ class OpenSpace(Space):
         ]
 
     def options(self, agenda: Agenda, node: Node) -> Sequence[Option]:
-        """Return the messages, and the acts that may begin at a node."""
+        """Return an option for each pending message, and each act that may begin in this state."""
         fixed = super().options(agenda, node) if agenda.options is None else agenda.options
         messages, budget = agenda.parts
         if budget is None or not budget.acts or budget.start:
@@ -153,13 +160,16 @@ class OpenSpace(Space):
         return self._ways(ACT, task, messages, after)
 
     def _ways(self, step: int, task: Task, messages: Tasks, budget: Budget) -> Iterator[Option]:
-        """Yield a task without a fault, and with one. An act that changes nothing is free."""
+        """Yield the options to run a task without a fault and, if the budget allows, with one.
+
+        An act that changes nothing uses no budget.
+        """
         for is_faulty in (False, True)[: 1 + bool(budget.faults)]:
             left = partial(self._after, messages, budget._replace(faults=budget.faults - is_faulty))
             yield Option(step, self.stepper.work(task, is_faulty=is_faulty), left, step == ACT)
 
     def _after(self, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
-        """Return the next agenda. The order in which its messages were sent means nothing."""
+        """Return the agenda after a task. Its messages are sorted, as their order is irrelevant."""
         under_way = sent.outdated(messages) + sent.following + sent.late
         return tuple(sorted(under_way, key=self._rank)) if under_way[1:] else under_way, budget
 
@@ -169,7 +179,7 @@ class OpenSpace(Space):
     # The audit
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
-        """Return every move out of a state. An audit that breaks nothing leaves it as it is."""
+        """Return every move out of a state. An audit that finds no violation is a self-loop."""
         agenda, node, notes = state
         found = super().moves(state, step)
         if not agenda.parts[0] and _is_quiet(*agenda.parts) and step in {None, AUDIT}:
@@ -192,7 +202,7 @@ class OpenSpace(Space):
         return self._audits[lines]
 
     def _audited(self, audit: Audit, node: Node, notes: Notes) -> tuple[Node, Notes, Verdict]:
-        """Do the rest of an audit. The audits of different states soon run together."""
+        """Run the remaining tasks of an audit, with caching: different states soon converge."""
         found = audit.found.get((node, notes))
         if found is None:
             ((after, done),) = self.stepper.effects(node, audit.work)
@@ -217,7 +227,7 @@ class OpenSpace(Space):
             audit = None if verdict.broken else audit.rest
 
     def label(self, state: State, move: Move) -> str:
-        """Return what the reader of a trace is told of a move."""
+        """Return the description of a move for a trace."""
         if move[0] != AUDIT:
             return super().label(state, move)
         if not move[2].broken:
@@ -226,7 +236,7 @@ class OpenSpace(Space):
         return "the audit: " + " / ".join([*(each for each in earlier if ": " in each), last])
 
     def doings(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the tasks that a move does, one after the other."""
+        """Return the tasks that a move runs, in order, each with its fault point."""
         if move[0] != AUDIT:
             return super().doings(state, move)
         return [(task, None) for task, _ in self._steps_of_audit(state)] if move[2].broken else []

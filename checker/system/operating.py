@@ -39,16 +39,16 @@ SEGMENT = r"(r\d+)\.s(\d+)( of \w)?"
 BROKERS = r"(b\d(?: b\d)*|nobody)"
 AT = r" at (?:start|\d+\.\d+)"
 POSITIONS = "|".join(rf"r\d+{of}{AT}(?:, r\d+{of}{AT})*" for of in ("(?: of t)?", " of u"))
-"""The positions of one commit, which are all in one topic."""
+"""The pattern for the positions of one commit, which are all in one topic."""
 
 
 def segment_named(name: str, seq: str, topic: str | None = None) -> SegmentId:
-    """Return the segment that the groups of `SEGMENT` name."""
+    """Return the segment id for the groups that the pattern `SEGMENT` matched."""
     return SegmentId(range_named(name + (topic or "")), Sequence(int(seq)))
 
 
 def brokers_named(names: str) -> tuple[Broker, ...]:
-    """Return the brokers `b1 b2`, or none for `nobody`."""
+    """Parse a list of brokers such as `b1 b2`; `nobody` is the empty list."""
     return tuple(Broker(each) for each in names.split() if each != "nobody")
 
 
@@ -62,7 +62,7 @@ def create(cluster: Cluster, topic: TopicName, bits: str | None) -> None:
 
 @act(r"F (seals|deletes) (\w+)")
 def end_topic(cluster: Cluster, verb: str, topic: TopicName) -> None:
-    """Seal or delete a topic: no key is served any more."""
+    """Seal or delete a topic, after which none of its keys is served."""
     if verb == "seals":
         _set(cluster, _command(cluster, commands.SealTopic(topic)), {(topic, "keys"): None})
     else:
@@ -89,7 +89,7 @@ def bind(cluster: Cluster, topic: TopicName, name: str) -> None:
 
 @act(f"F commits ({POSITIONS}) for ([gh])")
 def commit(cluster: Cluster, said: str, group: Group) -> None:
-    """Commit positions such as `r1 at 0.2, r2 at start`: a cursor is a source and an offset."""
+    """Commit a group's positions, written as `r1 at 0.2, r2 at start` (source.offset)."""
     positions: dict[RangeId, commands.CommittedPosition] = {}
     for name, at in (each.split(" at ") for each in said.split(", ")):
         source, _, offset = at.partition(".")
@@ -114,7 +114,10 @@ def delete_segment(cluster: Cluster, *name: str) -> None:
 
 @act(f"F (moves|tries to move) {SEGMENT} to {BROKERS}")
 def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
-    """Give a segment other replicas. To give it none is a fault. A try may be refused."""
+    """Change a segment's replica set. An empty set counts as a fault.
+
+    With the verb `tries to move`, the request is allowed to fail.
+    """
     segment_id, brokers = segment_named(*given[:-1]), brokers_named(given[-1])
     reply = _command(cluster, commands.SetSegmentReplicas(segment_id, brokers))
     cluster.respond(reply, is_excused=verb != "moves")
@@ -124,13 +127,13 @@ def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
 
 @act("F sends an unknown command")
 def send_unknown(cluster: Cluster) -> None:
-    """Send what a later version of Malachi might."""
+    """Send a command that the control plane does not know, as a later Malachi version might."""
     cluster.respond(_command(cluster, commands.OtherCommand('["later"]')))
 
 
 @act(f"F hears that the brokers are {BROKERS}")
 def hear_of_brokers(cluster: Cluster, names: str) -> None:
-    """Take over the membership."""
+    """Tell the acting frontend the current list of brokers."""
     heard = cluster.rules.set_brokers(cluster.front, brokers_named(names))
     cluster.respond(heard)
     if isinstance(heard, Frontend):
@@ -140,14 +143,14 @@ def hear_of_brokers(cluster: Cluster, names: str) -> None:
 
 @act("F hears that the racks are (.+)")
 def hear_of_racks(cluster: Cluster, names: str) -> None:
-    """Take over which rack each broker is in."""
+    """Tell the acting frontend which rack each broker is in."""
     cluster.front = cluster.rules.set_broker_attributes(cluster.front, racks_named(names))
     cluster.report(facts.Informed(racks=racks_named(names)))
 
 
 @act("([tu]) (begins to move|moves|does not move) to a new( first)? vnode")
 def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -> None:
-    """[RNG-44] Split the vnode of a topic. Requests may fail until things have settled."""
+    """[RNG-44] Move a topic by splitting its vnode. Requests may fail until things have settled."""
     view = cluster.control
     new = (VnodeId("v3"), hashing.position_of(moved.encode(), 1 << view.ring_bits))
     if is_first:
@@ -167,7 +170,7 @@ def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -
 
 @act(r"([tu]) is (held|released) by its vnode")
 def hold_topic(cluster: Cluster, topic: TopicName, stage: str) -> None:
-    """[RNG-35] Set or clear the mark of a migration, during which a topic takes no command."""
+    """[RNG-35] Begin or end a topic's migration, during which the topic accepts no command."""
     command = commands.BeginMigration(topic) if stage == "held" else commands.EndMigration(topic)
     if (holder := vnodes.route(cluster.control, topic)) is not None:
         mark(cluster, holder, command)
@@ -184,7 +187,7 @@ def mark(cluster: Cluster, holder: VnodeId, command: commands.Command) -> None:
 
 @act("F is asked")
 def look_up(cluster: Cluster) -> None:
-    """Ask for every topic, policy and position, and for the segments that are placed thinly."""
+    """Query the frontend for all topics, policies, positions, and segments on too few racks."""
     cluster.report(facts.Shown(tuple(_settings(cluster))))
     listed = sorted(vnodes.merged(cluster.control).segments.items())
     placed = tuple((each.range_id.topic, one.replica_set) for each, one in listed)
@@ -193,7 +196,7 @@ def look_up(cluster: Cluster) -> None:
 
 @act("F is inspected")
 def inspect(cluster: Cluster) -> None:
-    """Make the queries that only a dashboard makes. No promise is judged by them."""
+    """Make the queries that only a dashboard makes. No invariant of harm checks their results."""
     rules, front = cluster.rules, cluster.front
     rules.due_rolls(front)
     rules.metadata(front)
@@ -210,14 +213,14 @@ def _command(cluster: Cluster, command: commands.Command) -> CommandReply:
 
 
 def _set(cluster: Cluster, reply: CommandReply, values: Mapping[Setting, Hashable]) -> None:
-    """Answer a request, and report the new settings unless it certainly failed."""
+    """Report a request's reply, and also the new settings unless it certainly failed."""
     is_confirmed = cluster.respond(reply)
     if not (isinstance(reply, Refusal) and reply.is_definite):
         cluster.report(facts.Set(tuple(values.items()), is_confirmed))
 
 
 def _settings(cluster: Cluster) -> Iterator[tuple[Setting, Hashable]]:
-    """Yield what the acting frontend answers for each setting."""
+    """Yield each setting with the value that the acting frontend reports for it."""
     rules, front = cluster.rules, cluster.front
     blocks = ranges.metadata(front).ranges
     for topic in (TOPIC, OTHER):

@@ -1,4 +1,4 @@
-"""The acts of producers: a planned produce with its messages, and one that sends by itself."""
+"""The acts of producers: `produce_plan` followed by messages, and the blocking `produce`."""
 
 from collections.abc import Iterator
 
@@ -34,19 +34,19 @@ from malachi_model.spec.vocabulary import (
 )
 
 RECORDS = r"([a-z]+[0-9_-](?: [a-z]+[0-9_-])*)(?: to (\w+))?"
-"""Such as `a0 b3 to u`: see `record_named`."""
+"""The pattern for a list of records and a topic, such as `a0 b3 to u`: see `record_named`."""
 
 
 @act(f"F produces {RECORDS}")
 def produce(cluster: Cluster, names: str, topic: str | None) -> None:
-    """Plan the records, and send a batch to each range."""
+    """Begin a produce: reserve offsets for the records, and send a batch to each range."""
     for request in _requests(cluster, names, topic):
         plan(cluster, request)
 
 
 @act(f"F produces {RECORDS} and waits")
 def produce_and_wait(cluster: Cluster, names: str, topic: str | None) -> None:
-    """[PRD-20] Call `produce`, which sends each batch by itself."""
+    """[PRD-20] Produce records with the blocking call `produce`, which sends each batch itself."""
     for request in _requests(cluster, names, topic):
         _send_and_wait(cluster, request)
 
@@ -81,7 +81,10 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
 
 @message
 def plan(cluster: Cluster, request: Request) -> None:
-    """Reserve offsets. Records that a successful plan sends nowhere are acknowledged at once."""
+    """Call `produce_plan` to reserve offsets for a request, and send the planned batches.
+
+    Records that a successful plan sends nowhere are acknowledged at once.
+    """
     cluster.front, reply = cluster.rules.produce_plan(
         cluster.front, request.topic, request.records, cluster.tell, POLICIES.get
     )
@@ -108,7 +111,7 @@ def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
 
 @arrival
 def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
-    """Let the primary take or refuse a batch."""
+    """Deliver a batch to its primary, which stores or refuses it, and queue the reply."""
     reply = _store(cluster, sent)
     if cluster.goes_wrong("duplicates", "the batch is duplicated"):
         cluster.later(batch_arrives_again, request, sent)
@@ -117,7 +120,7 @@ def batch_arrives(cluster: Cluster, request: Request, sent: Dispatch) -> None:
 
 @arrival
 def batch_arrives_again(cluster: Cluster, _request: Request, sent: Dispatch) -> None:
-    """Let the primary take a duplicate, which it cannot tell from a new batch."""
+    """Deliver a duplicate of a batch to its primary, which cannot tell it from a new batch."""
     cluster.detail(f"{values_of(sent.records)} comes again")
     if cluster.is_up(sent.primary):
         _append(cluster, sent, is_duplicate=True)
@@ -167,7 +170,7 @@ def _hold(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
 
 @message
 def release(cluster: Cluster) -> None:
-    """[ROL-42] Plan again, or fail, each produce that the frontend no longer has to hold."""
+    """[ROL-42] Retry or fail each held produce that no longer has to wait for a fence."""
     rules = cluster.rules
     for held in cluster.callers.held:
         name, segment_id, request = held
@@ -212,7 +215,7 @@ def _is_taken(cluster: Cluster, request: Request) -> bool:
 
 
 def _store(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
-    """Take a batch to its primary, and return what the frontend hears."""
+    """Deliver a batch to its primary, and return the reply that reaches the frontend."""
     if not cluster.is_up(sent.primary):
         cluster.say(f"{values_of(sent.records)} finds {sent.primary} down")
         return TIMEOUT
@@ -224,7 +227,7 @@ def _store(cluster: Cluster, sent: Dispatch) -> ReplicateReply:
 
 
 def _append(cluster: Cluster, sent: Dispatch, *, is_duplicate: bool = False) -> ReplicateReply:
-    """Let the primary store a batch and copy it to the followers, and report that."""
+    """Store a batch at its primary, copy it to the followers, and return the reply."""
     names, segment_id, primary = values_of(sent.records), sent.segment_id, sent.primary
     before, reached = cluster.copies(segment_id), _reached(cluster, sent)
     copies, reply = _stored(cluster, sent, reached)

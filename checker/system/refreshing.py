@@ -18,7 +18,7 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Offset, RangeId, Sequence
 
 AT_ONCE = -1
-"""The number of a recovery that is answered in the step in which it begins."""
+"""The number given to a recovery that is answered in the same step in which it begins."""
 
 
 @act("F refreshes")
@@ -40,12 +40,15 @@ def refresh_quietly(cluster: Cluster) -> None:
 
 @act("F refreshes its view")
 def refresh_view(cluster: Cluster) -> None:
-    """Read the control plane, and later install the read. Pages are served before a recovery."""
+    """Read the control plane now, and install the read later without a recovery.
+
+    The frontend may thus serve pages before it has recovered.
+    """
     cluster.then(install, begin_read(cluster), False)
 
 
 def begin_read(cluster: Cluster) -> int:
-    """Read the control plane, and return the number of the read."""
+    """Begin a read of the control plane, and return the number that identifies the read."""
     view, refreshes = cluster.control, cluster.callers.refreshes
     unread = frozenset(
         each for _, each in view.ring if cluster.goes_wrong("vnodes", f"{each} does not answer")
@@ -66,7 +69,7 @@ def begin_read(cluster: Cluster) -> int:
 
 @message
 def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
-    """[RFR-3, RFR-4] Install a read, unless a later one was installed."""
+    """[RFR-3, RFR-4] Install a control plane read as the view, unless a later one is installed."""
     rules, name, refreshes = cluster.rules, cluster.name, cluster.callers.refreshes
     journal = cluster.front.journal or ()
     (own,) = (each for each in refreshes[name] if each.number == number)
@@ -105,7 +108,7 @@ def _with_journal(refresh: Refresh, journal: tuple[Command, ...]) -> PendingRead
 
 @act("F recovers")
 def recover(cluster: Cluster) -> None:
-    """Ask the primaries where the ranges end. Their answers may be old when they come."""
+    """Ask the primaries where the ranges end. Their answers may be stale when they arrive."""
     under_way = cluster.callers.recoveries
     number = _free({number for name, number in under_way if name == cluster.name})
     cluster.remember(recoveries=under_way | {(cluster.name, number)})
@@ -128,7 +131,7 @@ def probes_are_answered(cluster: Cluster, number: int, ends: Ends, marks: Ends) 
 
 @message
 def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
-    """Take the answers of the primaries. A range that listed no segment is seeded with 0."""
+    """Set the ranges' counters from the primaries' answers; a range with no segment gets 0."""
     cluster.detail(f"{cluster.name} hears where its ranges ended")
     cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
     listed = {each.range_id for each, _ in ends}
@@ -141,7 +144,10 @@ def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
 
 @act("F restarts")
 def restart(cluster: Cluster) -> None:
-    """[RFR-28] Forget all but the options, fail what was held, read and recover."""
+    """[RFR-28] Restart a frontend: fail its held produces, read the control plane, and recover.
+
+    The frontend keeps only its options.
+    """
     name, callers = cluster.name, cluster.callers
     for who, _, request in callers.held:
         if who == name:
@@ -156,7 +162,7 @@ def restart(cluster: Cluster) -> None:
 
 
 def start(cluster: Cluster) -> None:
-    """Open the frontend on a fresh read, and recover."""
+    """Start the acting frontend from a fresh read of the control plane, and recover its ranges."""
     cluster.front = cluster.rules.restart(cluster.front, cluster.was_read(cluster.control))
     heads = (
         each for each, one in vnodes.merged(cluster.control).segments.items() if one.length is None

@@ -31,7 +31,7 @@ def send_fences(cluster: Cluster) -> None:
 
 @arrival
 def fence_arrives(cluster: Cluster, roll: Roll) -> None:
-    """Close the primary's log, unless something goes wrong."""
+    """Deliver a roll's fence to the primary, which closes its log, unless a fault prevents it."""
     ended = facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False)
     if not cluster.is_up(roll.primary) or cluster.goes_wrong("fences", "the fence fails"):
         cluster.detail(f"{cluster.name} hears that {place(roll.segment_id)} was not fenced")
@@ -49,7 +49,7 @@ def fence_arrives(cluster: Cluster, roll: Roll) -> None:
 
 @message
 def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -> None:
-    """[ROL-46] Record the answer, and go on with the produces that waited for it."""
+    """[ROL-46] Record the seal that a fence returned, and resume the produces held for it."""
     cluster.say(f"{cluster.name} records that {place(roll.segment_id)} ends at {end}")
     record = cluster.rules.record_fence
     cluster.front, _ = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
@@ -69,7 +69,7 @@ def _fence(cluster: Cluster, who: str, roll: Roll) -> tuple[Offset, ByteSize] | 
 
 @act(r"F sweeps(?: what is (\d+) old)?(?: in (\w))?")
 def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) -> None:
-    """[HEA-24] Ask for a roll of each head of a topic that has this age."""
+    """[HEA-24] Request a roll of each head segment of a topic that has reached the given age."""
     if cluster.setup.is_today and len(cluster.control.ring) == 1:
         refresh_quietly(cluster)  # with one vnode, today's sweep sees only what its frontend lists
     name, limit, now = TopicName(topic or TOPIC), Millis(int(age or 0)), cluster.now
@@ -80,7 +80,7 @@ def sweep(cluster: Cluster, age: str | None = None, topic: str | None = None) ->
 
 @act("F rolls")
 def sweep_and_fence(cluster: Cluster) -> None:
-    """Sweep, and send the fences."""
+    """Request a roll of every head segment of the topic, and send the fences."""
     sweep(cluster)
     send_fences(cluster)
 
@@ -96,7 +96,7 @@ def reshape(cluster: Cluster, *names: str | None) -> None:
 
 @message
 def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited: bool) -> None:
-    """Fence the next head, or send the command when none is left."""
+    """Fence the next parent's head segment, or send the split or merge once all are sealed."""
     if cluster.rules.is_due(parents, ready):
         names = " and ".join(f"r{each.seq}" for each in parents)
         cluster.detail(f"{cluster.name} asks to retire {names}")
@@ -120,7 +120,7 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited
 def parent_is_closed(
     cluster: Cluster, parents: RangeIds, ready: RangeIds, roll: Roll, end: Offset, size: ByteSize
 ) -> None:
-    """[ROL-48] Record the seal. If that fails, so does the split or the merge."""
+    """[ROL-48] Record the seal of a parent's head. If that fails, so does the split or merge."""
     cluster.detail(f"{cluster.name} records that {place(roll.segment_id)} ends at {end}")
     record = cluster.rules.record_seal
     cluster.front, reply = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
@@ -135,7 +135,7 @@ def parent_is_closed(
 
 @act("time passes")
 def pass_time(cluster: Cluster) -> None:
-    """Let the window of every fence pass."""
+    """Advance the clock by the fence timeout, and release the produces that were held."""
     cluster.surround(now=cluster.surroundings.now + cluster.setup.window)
     cluster.report(facts.WindowPassed())
     for name in sorted({name for name, _, _ in cluster.callers.held}):
@@ -154,7 +154,7 @@ def jump(cluster: Cluster, by: str) -> None:
 
 @act("things settle")
 def settle(cluster: Cluster) -> None:
-    """Let the timers of all frontends run. Earlier faults excuse nothing from then on."""
+    """Let the cluster settle: run all frontends' timers. Earlier faults then excuse no failure."""
     pass_time(cluster)
     for task in (send_fences, refresh):
         for name in cluster.setup.frontends:
@@ -165,5 +165,5 @@ def settle(cluster: Cluster) -> None:
 
 @message
 def has_settled(cluster: Cluster) -> None:
-    """Report that there was time for all that is owed."""
+    """Report that the cluster has settled: there was time for all pending work."""
     cluster.report(facts.Settled(cluster.surroundings.now))

@@ -1,4 +1,4 @@
-"""Reads the lines that name acts. A line that would not do what it says is refused."""
+"""Parses the lines of a script into acts, and refuses a line that would not do what it says."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -12,13 +12,21 @@ from malachi_model.checker.system.settings import Script
 from malachi_model.checker.system.state import Task
 
 LINE = re.compile(r"(?P<act>.+?)(?P<whole> at once)?(?P<wrong> in vain)?(?:, but (?P<fault>.+))?")
-"""An act may be one step, may have to be refused, and may meet a fault, named by its phrase."""
+"""The pattern of a script line: an act, and its optional modifiers.
+
+`at once` makes the act one step, `in vain` says that it must be refused, and `, but` names a fault
+by its phrase.
+"""
 
 Tasks = tuple[Task, ...]
 
 
 def audit(frontends: Sequence[str]) -> tuple[str, ...]:
-    """Return what `the audit` stands for: at rest, each frontend takes and serves every record."""
+    """Return the script lines for `the audit`.
+
+    They let the cluster settle, and then check that each frontend accepts records and that every
+    record is served.
+    """
     first, last = frontends[0], frontends[-1]
     lines = ["things settle", f"the consumer reads through {last}"]
     lines.append(f"{first} produces x0 x_ and waits")
@@ -54,7 +62,7 @@ def task_of(line: str, *, is_whole: bool) -> Task:
 
 
 def _hint(line: str) -> str:
-    """Return the first word that no act has, with the nearest one that some act has."""
+    """Return a spelling suggestion for a line's first unknown word, or an empty string."""
     known = re.findall("[a-z]{2,}", " ".join([*PHRASES.values(), LINE.pattern, "audit"]))
     for word in line.partition(", but")[0].split():
         if word not in known and (near := get_close_matches(word.lower(), known, 1, 0.75)):
@@ -67,7 +75,7 @@ def _spelled_out(line: str, script: Script) -> tuple[str, ...]:
 
 
 def actors_of(script: Script) -> Mapping[str, Tasks]:
-    """Return the tasks of each list of a script, by the name of the part that holds them."""
+    """Return the tasks of each actor of a script, by the name of the state part that holds them."""
     together = {f"actor {number}": lines for number, lines in enumerate(script.together, 1)}
     return {
         name: tuple(
@@ -81,7 +89,7 @@ def actors_of(script: Script) -> Mapping[str, Tasks]:
 
 
 def mistakes_in(script: Script) -> Iterator[tuple[str, str]]:
-    """Yield each wrong line with the reason."""
+    """Yield each invalid line of a script, with the reason."""
     produced: dict[str, str] = {}
     frontends = script.setup.frontends
     for line in chain(script.first, *script.together, script.last):

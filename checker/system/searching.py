@@ -1,7 +1,7 @@
-"""The breadth-first search of the cluster, on the states of a space.
+"""A breadth-first search that is specialised for the cluster's state space.
 
-It finds the states, counts and counterexamples of the general search. It is faster because it
-writes no labels, and looks the cluster and the observer up apart from each other.
+It finds the same states, counts and counterexamples as the general search. It is faster because it
+builds no labels, and caches the steps of the cluster and of the observer separately.
 """
 
 from collections import Counter
@@ -26,7 +26,7 @@ from malachi_model.checker.system.space import Move, Space, State
 from malachi_model.checker.system.stepping import PLANE, Verdict
 
 WATCHED = "control"
-"""The one part that invariants other than those of harm may read."""
+"""The only state part that invariants other than those of harm may read."""
 
 Case = tuple[int, Verdict, int, int]
 """A step, its verdict, and the numbers of the control plane before and after it."""
@@ -35,7 +35,7 @@ Case = tuple[int, Verdict, int, int]
 def search_of(
     model: Model, limits: Limits, space: Space, weighed: Callable[[Verdict], Verdicts]
 ) -> "ClusterSearch | None":
-    """Return the search of a model; None if it asks for what only the general search can do."""
+    """Return the fast search of a model, or None if the model needs the general search."""
     if model.goals or model.limits or progress_goals(model):
         return None
     if any(law.reads != (WATCHED,) for law in model.laws):
@@ -44,7 +44,7 @@ def search_of(
 
 
 class ClusterSearch:
-    """A search that is under way."""
+    """A running breadth-first search of the cluster's state space."""
 
     def __init__(
         self, model: Model, limits: Limits, space: Space, weighed: Callable[[Verdict], Verdicts]
@@ -77,7 +77,7 @@ class ClusterSearch:
         return self._report()
 
     def _is_broken(self) -> bool:
-        """Judge each control plane that is new in the last layer."""
+        """Check each new control plane value in the last layer; return whether any check failed."""
         start = len(self._planes)
         for state in self.layer if self.model.laws else ():
             if state[1].numbers[PLANE] not in self._rows:
@@ -112,12 +112,12 @@ class ClusterSearch:
         return True
 
     def _blame(self, state: State) -> None:
-        """Run the rules as the general search does, which names the step that raises."""
+        """Re-run a state's rules as the general search does, so that an error names its step."""
         for step in self.model.steps:
             run_rule(step, self.space.values_of(state))
 
     def _judge(self, states: list[State], cases: list[Case]) -> None:
-        """Count the moves out of some states, and note the first that breaks an invariant."""
+        """Count the moves out of the given states; record the first that breaks an invariant."""
         known = len(self._cases)
         self._cases.update(cases)
         if len(self._cases) == known:
@@ -129,7 +129,7 @@ class ClusterSearch:
             self._breach = next(pair for pair in moves if self._said[_case_of(*pair)].broken)
 
     def _verdicts(self, case: Case) -> Verdicts:
-        """Return what those invariants of steps say that the model has."""
+        """Return the verdicts of the model's step invariants for one kind of move."""
         step, verdict, before, after = case
         key = self.model.steps[step].rule_name, before, after
         if key not in self._of_changes:
@@ -178,7 +178,7 @@ class ClusterSearch:
         )
 
     def _trace(self) -> Trace | None:
-        """Return the shortest run to a broken invariant that comes first in the order of steps."""
+        """Return the shortest counterexample, or None. Ties are broken by the order of steps."""
         found = min(((at, law) for law, at in self.judges.violations.items()), default=None)
         if self._breach is not None:
             state, move = self._breach
@@ -202,7 +202,7 @@ class ClusterSearch:
         return self._place(parent, state)
 
     def _place(self, state: State, after: State) -> tuple[int, int]:
-        """Return where a move comes in the order of the search."""
+        """Return a move's rank in the search order: its state's index, then its own index."""
         for at, each in enumerate(self.parents):
             if each == state:
                 return at, [*map(itemgetter(1), self.space.moves(state))].index(after)

@@ -18,34 +18,37 @@ UNRELIABLE = (
     *("batches", "followers", "fences", "commands", "replies", "vnodes", "recoveries", "reads"),
     *("stray answers", "late commands", "duplicates"),
 )
-"""The kinds of faults that a message can meet."""
+"""The kinds of faults that can hit a message."""
 IN_OPEN = tuple(each for each in UNRELIABLE if each != "stray answers")
-"""Those of the widest open search. No caller of Malachi gives the coordinator stray answers."""
+"""The kinds of faults in the widest open search.
+
+Stray answers are left out, since no caller of Malachi gives them to the coordinator.
+"""
 KINDS_OF_ACTS = (
     *("produce", "roll", "reshape", "refresh", "recover", "restart", "wait", "read", "expire"),
     *("stop", "failover", "heal", "move", "membership", "commit", "topic"),
 )
-"""What an open script may allow. Each is a method of `choices.Situation`."""
+"""The kinds of acts that an open script may allow. Each is a method of `choices.Situation`."""
 CHOICES = {"callers": ("documented", "today"), "leaders": ("first", "alternating")}
 """The settings that are a word, each with its words."""
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
-"""The topic `u` lives on v1. `t` hashes above both tokens, and so goes round to v2."""
+"""The hash ring. The topic `u` is on v1; `t` hashes above both tokens, and wraps round to v2."""
 
 
 @dataclass(frozen=True, slots=True)
 class Script:
-    """What clients, operators and timers do, and in which cluster."""
+    """A scenario: the acts of clients, operators and timers, and the settings of the cluster."""
 
     first: tuple[str, ...] = ()
     together: tuple[tuple[str, ...], ...] = ()
-    """Lists of acts, whose messages come in every order."""
+    """Lists of acts that run concurrently: their messages interleave in every order."""
     last: tuple[str, ...] = ("the audit",)
     unreliable: tuple[str, ...] = ()
-    """The kinds of `UNRELIABLE` that may happen in `together`."""
+    """The kinds of faults, from `UNRELIABLE`, that may hit the acts in `together`."""
     brokers: int = 1
     replicas: int = 1
     roll_at: int = 0
-    """How many records of one frontend fill a segment; 0 where size rolls nothing."""
+    """The number of records from one frontend that fill a segment; 0 turns off rolling by size."""
     vnodes: int = 1
     racks: str = ""
     """The rack of each broker, as `a a b`. The replicas of a segment then need different racks."""
@@ -53,7 +56,10 @@ class Script:
     """Whether a segment is refused if its replicas cannot have different racks."""
     frontends: int = 2
     acts: int = 0
-    """If not 0, the script is open: after `first`, any so many acts may begin at any time."""
+    """If not 0, the script is open: after `first`, any acts up to this number may happen.
+
+    They may begin at any time.
+    """
     anytime: tuple[str, ...] = ()
     """The kinds of acts that an open script allows; empty for all of `KINDS_OF_ACTS`."""
     callers: str = "documented"
@@ -63,12 +69,12 @@ class Script:
 
     @property
     def broker_names(self) -> tuple[Broker, ...]:
-        """b1, b2 and so on."""
+        """The names of the brokers: b1, b2 and so on."""
         return tuple(Broker(f"b{number}") for number in range(1, self.brokers + 1))
 
     @property
     def setup(self) -> Setup:
-        """The cluster that the script runs in."""
+        """The settings of the cluster that the script runs in."""
         options = Options(
             brokers=self.broker_names,
             replication_factor=self.replicas,
@@ -85,7 +91,7 @@ class Script:
         return Setup(names, options, ring, unreliable, is_today=self.callers == "today")
 
     def in_words(self, faults: int) -> Mapping[str, str]:
-        """Return the bounds, for the report."""
+        """Return a description of each of the script's bounds, for the report."""
         size = f"at {self.roll_at} record{'' if self.roll_at == 1 else 's'}"
         written = {
             "together": " | ".join(map("; ".join, self.together)) or "none",

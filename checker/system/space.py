@@ -25,21 +25,21 @@ from malachi_model.checker.system.stepping import (
 
 @dataclass(slots=True, eq=False)
 class Option:
-    """Some work that an agenda allows."""
+    """A task that an agenda allows next, with the model step that runs it."""
 
     step: int
-    """The place of the model's step that does it."""
+    """The index of the model's step that runs the task."""
     work: Work
     leaves: Callable[[Sent], Parts]
-    """Returns the parts of the agenda after it."""
+    """Takes the messages that the task sent, and returns the parts of the next agenda."""
     is_free: bool = False
-    """Whether the agenda stays as it is if the work changes nothing."""
+    """Whether the agenda stays unchanged if the task changes nothing."""
     agendas: dict[Sent, "Agenda"] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
 class Agenda:
-    """What may still happen. It exists once for each value."""
+    """The acts, messages and faults that may still happen. Equal agendas are one object."""
 
     parts: Parts
     options: tuple[Option, ...] | None = None
@@ -47,16 +47,16 @@ class Agenda:
 
 State = tuple[Agenda, Node, Notes]
 Move = tuple[int, State, Verdict, Option | None, Done | None]
-"""The place of the step, the next state, the verdict, and what was chosen and done."""
+"""A transition: the step's index, the next state, the verdict, the option and its result."""
 Doing = tuple[Task, int | None]
-"""A task, and which of its chances of a fault is taken, from 1."""
+"""A task, and the number of the fault point at which it gets a fault, from 1, or None."""
 
 
 class Space(ABC):
-    """All states that one agenda leads to."""
+    """The state space of the cluster: all states that are reachable from an initial agenda."""
 
     ended: Agenda | None = None
-    """The agenda after a step that breaks an invariant, if nothing is to happen then."""
+    """The agenda that ends a run after a broken invariant; None if runs go on."""
 
     def __init__(self, stepper: Stepper, agenda: dict[str, Any]) -> None:
         self.stepper = stepper
@@ -67,10 +67,10 @@ class Space(ABC):
 
     @abstractmethod
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return what an agenda allows in every state, in the order of the model's steps."""
+        """Return the options that an agenda allows in every state, in the order of the steps."""
 
     def options(self, agenda: Agenda, _node: Node) -> Sequence[Option]:
-        """Return what an agenda allows at a node."""
+        """Return the options that an agenda allows in one state of the cluster."""
         if agenda.options is None:
             agenda.options = tuple(self.options_of(agenda.parts))
         return agenda.options
@@ -98,7 +98,7 @@ class Space(ABC):
         return option.agendas.setdefault(sent, self.agenda(option.leaves(sent)))
 
     def agenda(self, parts: Parts) -> Agenda:
-        """Return the agenda with these parts."""
+        """Return the interned agenda that has these parts."""
         return self._agendas.setdefault(parts, Agenda(parts))
 
     def state_of(self, values: Sequence[Hashable]) -> State:
@@ -113,14 +113,14 @@ class Space(ABC):
         return (*agenda.parts, *self.stepper.parts_of(node), self.stepper.history_of(notes))
 
     def label(self, state: State, move: Move) -> str:
-        """Return what the reader of a trace is told of a move."""
+        """Return the description of a move for a trace."""
         _, _, _, option, done = move
         assert option is not None, "it is the move of an option"
         assert done is not None, "it is the move of an option"
         return self.stepper.label(option.work.task, state[2], done)
 
     def doings(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the tasks that a move does, one after the other."""
+        """Return the tasks that a move runs, in order, each with its fault point."""
         _, _, _, option, done = move
         assert option is not None, "it is the move of an option"
         dones = [each for _, each in self.stepper.effects(state[1], option.work)]

@@ -28,26 +28,26 @@ from malachi_model.spec.vocabulary import (
 TOPIC, OTHER = TopicName("t"), TopicName("u")
 GROUPS = (Group("g"), Group("h"))
 BITS = 2
-"""A topic has four positions, so a range can be split twice in a row."""
+"""The bits of a topic's keyspace: with four positions, a range can be split twice in a row."""
 BEGINNING = Millis(10)
-"""The clock does not start at 0, where a time and an age are the same."""
+"""The initial time. It is not 0, where a time and an age would be indistinguishable."""
 POLICIES = Map(
     {PolicyName("anywhere"): TopicPolicy(None), PolicyName("zones"): TopicPolicy("zone")}
 )
 """The policies that are defined. No broker has a zone."""
 RECORD_SIZE = 52
-"""The bytes of a record such as `a0` (PRD-1)."""
+"""The encoded size in bytes of a record such as `a0` (PRD-1)."""
 STALE = -1
-"""The incarnation of a message whose frontend has restarted since."""
+"""The `incarnation` that marks a message whose frontend has restarted since sending it."""
 SHARED = ("control", "disks", "surroundings", "callers")
-"""The parts of a state that follow the frontends. The observer's `history` follows them."""
+"""The names of the state parts after the frontends. The observer's `history` comes last."""
 
 Disks = Map[SegmentId, Map[Broker, Log]]
 """Every copy of every segment."""
 
 
 def position_of(key: bytes | None, size: int) -> Position:
-    """Return where a key falls: at the number that it spells; if empty at 0, if None at the end."""
+    """Return a key's position: its value as an integer; 0 if empty, and the last for None."""
     return Position(size - 1 if key is None else int(key or 0) % size)
 
 
@@ -62,16 +62,17 @@ def rank_in_turns(segment_id: SegmentId, broker: Broker) -> int:
 
 
 def record_named(name: str) -> Record:
-    """Return the record `a0`: letters, then the key. `_` is no key, and `-` the empty one.
+    """Return the record for a name such as `a0`: letters, then one character for the key.
 
-    Clocks of producers mean nothing, so a later letter has an earlier timestamp.
+    `_` means no key, and `-` the empty key. A later letter gets an earlier timestamp, because the
+    clocks of producers must not matter.
     """
     key = {"_": None, "-": b""}.get(name[-1], name[-1].encode())
     return Record(key, name.encode(), ((b"h", b"v"),), Millis(ord("z") - ord(name[0])))
 
 
 def range_named(name: str) -> RangeId:
-    """Return the range `r1`, or `r0 of u`."""
+    """Parse the name of a range, such as `r1` or `r0 of u`."""
     number, _, topic = name.partition(" of ")
     return RangeId(TopicName(topic or TOPIC), Sequence(int(number[1:])))
 
@@ -88,7 +89,10 @@ def place(segment_id: SegmentId) -> str:
 
 
 def racks_named(names: str) -> Map[Broker, Attributes]:
-    """Return each broker's rack from `a a b`. One with `?` has none, one with `-` is unknown."""
+    """Parse each broker's rack from a string such as `a a b`.
+
+    A broker with `?` has no rack, and one with `-` is unknown.
+    """
     return Map(
         (Broker(f"b{number}"), Map({"shelf" if each == "?" else "rack": each}))
         for number, each in enumerate(names.split(), 1)
@@ -100,15 +104,15 @@ class Task(NamedTuple):
     """An act that is about to begin, or a message of one."""
 
     name: str
-    """The name of the function that does it."""
+    """The name of the function that runs the task."""
     front: str
     given: tuple[Any, ...]
     words: str = ""
     """The line that names the act; empty for a message."""
     is_whole: bool = False
-    """Whether the act is one step with all its messages."""
+    """Whether the act and all its messages run as one atomic step."""
     fault: str = ""
-    """The faults that the line asks for."""
+    """The faults that the script line requests."""
     is_wrong: bool = False
     """Whether the request has to be refused."""
     incarnation: int | None = None
@@ -116,7 +120,7 @@ class Task(NamedTuple):
 
 
 class Request(NamedTuple):
-    """A produce that has no answer yet."""
+    """A produce request that has no answer yet."""
 
     topic: TopicName
     records: tuple[Record, ...]
@@ -128,14 +132,14 @@ class Refresh(NamedTuple):
 
     number: int
     read: PendingRead | None
-    """None once a later read was installed."""
+    """The result of the read; None once a later read was installed."""
     journaled: int = 0
     """How many commands of the journal are older than the read."""
 
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """The clocks, and what is wrong with the nodes."""
+    """The environment of the frontends: the clocks, and the current failures of nodes."""
 
     now: Millis = BEGINNING
     down: frozenset[Broker] = frozenset()
@@ -144,14 +148,14 @@ class Surroundings:
     damaged: frozenset[tuple[SegmentId, Broker]] = frozenset()
     """Copies that answer as if they were empty."""
     skews: Map[str, int] = Map()
-    """By how much the clock of a frontend is ahead."""
+    """For each frontend, how far its clock is ahead."""
     incarnations: Map[str, int] = Map()
     """How often each frontend has restarted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Callers:
-    """What the servers around the frontends, and the consumers, keep."""
+    """The state kept outside the frontends, by their servers and by the consumers."""
 
     held: tuple[tuple[str, SegmentId, Request], ...] = ()
     """Produces that wait for their frontend's own fence."""
@@ -159,26 +163,26 @@ class Callers:
     recoveries: frozenset[tuple[str, int]] = frozenset()
     """The recoveries under way, by frontend and number."""
     cursors: Map[tuple[str, RangeId], ConsumeCursor] = Map()
-    """By consumer and range."""
+    """The cursor of each consumer in each range."""
 
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """What a cluster is made of."""
+    """The fixed settings of a cluster: its frontends, options, hash ring, topics and faults."""
 
     frontends: tuple[str, ...]
     options: Options
     ring: tuple[tuple[VnodeId, int], ...]
     unreliable: frozenset[str] = frozenset()
-    """The kinds of messages that may meet a fault."""
+    """The kinds of messages that a fault may hit."""
     topics: tuple[TopicName, ...] = (TOPIC,)
     window: Millis = WINDOW
-    """How long a fence is awaited."""
+    """The timeout for the answer to a fence."""
     first_offset: int = 0
     most_pages: int = 40
-    """A consumer that needs more pages than this is taken to read for ever."""
+    """A consumer that needs more pages than this is assumed never to finish."""
     holes: frozenset[str] | None = None
-    """The holes whose opening is reported; None for all."""
+    """The known holes whose triggers are reported; None for all."""
     is_today: bool = False
     """Whether the callers are those of today's Malachi. Their rules are `today.as_today`."""
 

@@ -1,10 +1,10 @@
-"""Runs steps of the cluster, and remembers them.
+"""Runs the steps of the cluster, with memoisation.
 
-A step has two halves. First its tasks change the cluster and report facts; then the observer takes
-the facts. Each half is remembered by the values that it really read, so most steps of a search are
-looked up and not run.
+A step has two halves. First its tasks change the cluster and report facts; then the observer
+processes the facts. Each half is memoised on the values that it actually read, so most steps of a
+search are looked up and not run.
 
-The classes here exist once for each value, and are compared by identity.
+Instances of the classes here are interned, and are compared by identity.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -50,7 +50,7 @@ from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
 
 Parts = tuple[Any, ...]
-"""The values of `Setup.names`, in that order."""
+"""The values of a state's parts, in the order of `Setup.names`."""
 
 _CACHE_IGNORES = ("STEPPERS",)  # the list of memos
 
@@ -58,12 +58,12 @@ UNMET = "that fault does not come about"
 
 
 def configuration_of(setup: Setup) -> Configuration:
-    """Return what the observer knows of a cluster."""
+    """Return the cluster's settings in the form that the observer uses."""
     return Configuration(setup.options, POLICIES, 1 << BITS, setup.first_offset)
 
 
 def first_parts(setup: Setup) -> Parts:
-    """Return the parts before anything happened: all frontends know the empty topics."""
+    """Return the parts of the initial state, in which all frontends know the empty topics."""
     view = vnodes.sharded(setup.ring)
     for topic in setup.topics:
         view, _ = vnodes.command(view, CreateTopic(topic, BITS), NOW)
@@ -74,17 +74,17 @@ def first_parts(setup: Setup) -> Parts:
 
 @dataclass(slots=True, eq=False)
 class Told:
-    """The facts of a step, without its phrases."""
+    """The facts that a step reports to the observer, without the phrases for the trace."""
 
     facts: tuple[Fact, ...]
     is_wrong: bool
     tree: Tree = field(default_factory=dict)
-    """What the observer has made of them: changes, and the names for a `Verdict`."""
+    """The observer's memoised results for these facts: changes, and the names for a `Verdict`."""
 
 
 @dataclass(slots=True, eq=False)
 class Sent:
-    """What a step leaves to be done."""
+    """The messages that a step has sent, and the frontends that it has restarted."""
 
     following: tuple[Task, ...]
     late: tuple[Task, ...]
@@ -93,7 +93,7 @@ class Sent:
     """The frontends that have restarted. A search does not count how often: see `outdated`."""
 
     def outdated(self, tasks: tuple[Task, ...]) -> tuple[Task, ...]:
-        """Return earlier tasks, with a mark on each message whose frontend has restarted now."""
+        """Return the tasks, marking as stale each message whose frontend restarted in this step."""
         return (
             tuple(
                 each._replace(incarnation=STALE)
@@ -108,15 +108,15 @@ class Sent:
 
 @dataclass(slots=True, eq=False)
 class Done:
-    """What one task did, or a whole act with all its messages."""
+    """The result of running one task, or a whole act with all its messages."""
 
     changes: Changes
     sent: Sent
     told: Told
     facts: tuple[Fact, ...]
-    """With the phrases."""
+    """The reported facts, including the phrases for the trace."""
     chances: int
-    """How often something could have gone wrong."""
+    """The number of points at which a fault could have been injected."""
     possible: tuple[str, ...]
     """The faults that a script could ask for."""
     scripted: tuple[str, ...]
@@ -133,35 +133,35 @@ class Work:
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """The cluster in one state, without the observer's notes."""
+    """One state of the cluster, without the observer's history."""
 
     numbers: tuple[int, ...]
-    """The numbers of its values: `OF_SURROUNDINGS`, `OF_CALLERS`, then the other parts."""
+    """The interned numbers of its values: `OF_SURROUNDINGS`, `OF_CALLERS`, then the other parts."""
     effects: dict[Work, tuple[tuple["Node", Done], ...]] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
 class Verdict:
-    """What the invariants of harm say of the answers in one step, by their names."""
+    """The results of the invariants of harm for one step, as sets of invariant names."""
 
     broken: frozenset[str]
     met: frozenset[str]
-    """Those whose precondition is met."""
+    """The invariants whose precondition is met."""
     holes: frozenset[str]
-    """If one is broken, the holes that have opened in the run."""
+    """The known holes that the run has triggered; filled only if an invariant is broken."""
 
 
 @dataclass(slots=True, eq=False)
 class Notes:
-    """The observer's notes in one state."""
+    """The observer's history in one state, in interned form."""
 
     numbers: tuple[int, ...]
-    """The numbers of the values of the flattened history."""
+    """The interned numbers of the values of the flattened history."""
     after: dict[Told, tuple["Notes", Verdict]] = field(default_factory=dict)
 
 
 class _Call(NamedTuple):
-    """A task, with the faults that it is to meet."""
+    """A task, with the faults to inject into it."""
 
     task: Task
     is_whole: bool
@@ -177,12 +177,12 @@ OF_SURROUNDINGS = _places((each.name for each in fields(Surroundings)), 0)
 OF_CALLERS = _places((each.name for each in fields(Callers)), len(OF_SURROUNDINGS))
 FIELDS = len(OF_SURROUNDINGS) + len(OF_CALLERS)
 PLANE, COPIES, DOWN = -2, -1, OF_SURROUNDINGS["down"]
-"""The places of the control plane, the disks, and the brokers that are down, in a node."""
+"""The positions in `Node.numbers` of the control plane, the disks and the stopped brokers."""
 HOLES = OF_HISTORY.index("holes")
 
 
 class _Parts(dict[int, Any]):
-    """The parts of a cluster, each of which is read when it is first asked for."""
+    """The parts of a cluster, loaded lazily so that each first access is recorded as a read."""
 
     __slots__ = ("reads",)
     reads: Reads
@@ -196,11 +196,11 @@ class _Parts(dict[int, Any]):
         return value
 
     def place(self, at: int) -> int:
-        """Return the place of a part in a node."""
+        """Return the position of a part in `Node.numbers`."""
         return FIELDS + at if at >= 0 else len(self.reads.numbers) + at - SURROUNDINGS
 
     def changes(self) -> Changes:
-        """Return what has changed."""
+        """Return the position and new number of each value that the task changed."""
         touched: list[tuple[int, Hashable]] = []
         for at, value in self.items():
             touched += value.touched() if type(value) is Fields else [(self.place(at), value)]
@@ -208,7 +208,7 @@ class _Parts(dict[int, Any]):
 
 
 class _Watched(Cluster):
-    """A cluster that notes what a task reads. Surroundings and callers count field by field."""
+    """A cluster that records what a task reads; `surroundings` and `callers` field by field."""
 
     restarted: tuple[str, ...] = ()
 
@@ -238,7 +238,7 @@ class Stepper:
         self.setup, self.rules = setup, rules
         self.values = Values()
         self.runs = 0
-        """How many tasks were really run."""
+        """The number of tasks that were actually run, and not found in a memo."""
         self._configuration = configuration_of(setup)
         self._of_history = _places(OF_HISTORY, 0)
         self._of_exposures = {
@@ -248,17 +248,17 @@ class Stepper:
         self._nodes: dict[tuple[int, ...], Node] = {}
         self._notes: dict[tuple[int, ...], Notes] = {}
         self._kept: dict[tuple[Any, ...], Any] = {}
-        """The one object for each class and its arguments."""
+        """The interned object for each class and its constructor arguments."""
         self._trees: dict[_Call, Tree] = {}
         self._calls: dict[Hashable, tuple[_Call, Tree]] = {}
         self._made: dict[Node | Notes, Any] = {}
-        """The values that nodes and notes stand for, where somebody has asked."""
+        """A cache of the decoded values of nodes and notes, filled on demand."""
         self._wholes: dict[tuple[Done, ...], Done] = {}
         self._phrases: dict[tuple[Notes, Done], str] = {}
         STEPPERS.add(self)
 
     def forget(self) -> None:
-        """Forget every step, so that the rules are run again."""
+        """Clear all memoised steps, so that the rules are run again."""
         for memo in (self._trees, self._calls, self._wholes):
             memo.clear()
         for node in self._nodes.values():
@@ -267,7 +267,7 @@ class Stepper:
     # One object for each value
 
     def node_of(self, parts: Sequence[Any]) -> Node:
-        """Return the node with the values of all parts but the history."""
+        """Return the interned node for the values of all parts except the history."""
         around = [getattr(parts[SURROUNDINGS], name) for name in OF_SURROUNDINGS]
         callers = [getattr(parts[CALLERS], name) for name in OF_CALLERS]
         return self._node(self.values.numbers((*around, *callers, *parts[:SURROUNDINGS])))
@@ -281,11 +281,11 @@ class Stepper:
         return self._made[node]  # type: ignore[no-any-return]
 
     def notes_of(self, history: History) -> Notes:
-        """Return the notes with a history."""
+        """Return the interned `Notes` for an observer's history."""
         return self._noted(self.values.numbers(flattened(history)))
 
     def history_of(self, notes: Notes) -> History:
-        """Return the history that some notes stand for."""
+        """Decode interned `Notes` into the observer's history."""
         if notes not in self._made:
             held = [self.values[each] for each in notes.numbers]
             self._made[notes] = history_of(held, self.setup.frontends)
@@ -298,11 +298,11 @@ class Stepper:
         return self._notes.get(numbers) or self._notes.setdefault(numbers, Notes(numbers))
 
     def work(self, task: Task, *, is_faulty: bool = False) -> Work:
-        """Return the work of a task."""
+        """Return the interned `Work` for a task, with or without a fault."""
         return self._one(Work, task, is_faulty)  # type: ignore[no-any-return]
 
     def verdict(self, broken: frozenset[str], met: frozenset[str], notes: Notes) -> Verdict:
-        """Return the verdict of a step that leads to these notes."""
+        """Return the interned `Verdict` of a step; its holes come from the notes after the step."""
         holes = self.values[notes.numbers[HOLES]] if broken else frozenset()
         return self._one(Verdict, broken, met, holes)  # type: ignore[no-any-return]
 
@@ -313,7 +313,7 @@ class Stepper:
     # The cluster
 
     def effects(self, node: Node, work: Work) -> tuple[tuple[Node, Done], ...]:
-        """Return each way in which some work can end: the next node, and what was done."""
+        """Return each possible result of a task in a state: the next node, and what was done."""
         found = node.effects.get(work)
         if found is None:
             if work.is_faulty:
@@ -329,7 +329,7 @@ class Stepper:
         return self._kept.get(key) or self._kept.setdefault(key, self.work(work.task))  # type: ignore[no-any-return]
 
     def _step(self, node: Node, work: Work, fault_at: int | None) -> tuple[Node, Done]:
-        """Do a task, and all its messages too if it is whole. `fault_at` picks a fault, from 1."""
+        """Run a task, with all its messages if it is atomic. `fault_at` picks a fault, from 1."""
         task, now = work.task, list(node.numbers)
         scripted = tuple(task.fault.split(" and ")) if task.fault else ()
         if not task.is_whole:
@@ -363,7 +363,7 @@ class Stepper:
         return self._wholes.get(key) or self._wholes.setdefault(key, self._joined(pieces))
 
     def _joined(self, pieces: list[Done]) -> Done:
-        """Return the tasks of a whole act as one. Its changes have been made already."""
+        """Merge the results of an atomic act's tasks. Their changes are already applied."""
         facts = tuple([fact for each in pieces for fact in each.facts])
         late = tuple([task for each in pieces for task in each.sent.late])
         key = (Told, *[each.told for each in pieces])
@@ -383,7 +383,10 @@ class Stepper:
     def _tree(
         self, source: Work | Sent, place: int, fault_at: int | None, scripted: tuple[str, ...]
     ) -> tuple[_Call, Tree]:
-        """Return a call and its tree. The task is a work's, or one that was sent."""
+        """Return the `_Call` for a task, and its tree of memoised results.
+
+        The task belongs to a `Work`, or is a message that an earlier task sent.
+        """
         key = (source, place, fault_at, scripted)
         found = self._calls.get(key)
         if found is None:
@@ -430,7 +433,7 @@ class Stepper:
     # The observer
 
     def judged(self, notes: Notes, told: Told) -> tuple[Notes, Verdict]:
-        """Return the notes after some facts, and the verdict on what clients were answered."""
+        """Apply a step's facts to the observer's notes; return the new notes and the verdict."""
         found = notes.after.get(told)
         if found is None:
             changes, broken, met, plain = recalled(told.tree, notes.numbers) or self._observe(
@@ -454,12 +457,12 @@ class Stepper:
         return reads.remember(told.tree, (reads.changes(touched), broken, plain.met, plain))
 
     def answers(self, notes: Notes, done: Done) -> Sequence[Any]:
-        """Return what clients were answered in a step, as the invariants of harm get it."""
+        """Return the answers that clients got in a step, for the invariants of harm."""
         history, told = self.history_of(notes), done.told
         return observe(self._configuration, history, told.facts, is_wrong=told.is_wrong).answers
 
     def label(self, task: Task, notes: Notes, done: Done) -> str:
-        """Return what the reader of a trace is told of a step."""
+        """Return the description of a step for a trace."""
         said = self._phrases.get((notes, done))
         if said is None:
             observed = observe(
@@ -474,6 +477,6 @@ STEPPERS: WeakSet[Stepper] = WeakSet()
 
 
 def forget_steps() -> None:
-    """Let every stepper forget its steps, so that the rules are run again."""
+    """Clear the memoised steps of every stepper, so that the rules are run again."""
     for stepper in STEPPERS:
         stepper.forget()

@@ -1,11 +1,11 @@
-"""A process in which every test is collected, and which forks for each mutant.
+"""The worker process of mutation testing: it collects all tests, and forks for each mutant.
 
-It is asked by lines of JSON on standard input, one after the other, and answers each with a line on
-standard output. What a fork does to itself, no other sees.
+It reads requests as lines of JSON on standard input, one at a time, and answers each with a line on
+standard output. Forks cannot affect each other.
 
-Everybody has imported the functions of the reference by name, so a changed module would reach
-nobody. The functions therefore stay the objects that they are, and get the code of the changed
-ones; constants are exchanged wherever they were imported under their name.
+Other modules have imported the reference's functions by name, so replacing a module would have no
+effect. Each function object therefore stays, and gets the code of its mutated version. Constants
+are replaced in every module that imported them by name.
 """
 
 import ast
@@ -36,13 +36,13 @@ from malachi_model.checker.world.scopes import scope_named
 from malachi_model.spec.maps import Map
 
 PLAIN = (int, str, bytes, tuple, frozenset, re.Pattern, Map, itemgetter)
-"""What constants are made of."""
+"""The types of the constants that a mutant can replace."""
 REFERENCE = "malachi_model.reference"
 PACKAGES = {"malachi_model", "tests"}
 
 
 def install_mutant(name: str, code: CodeType) -> None:
-    """Let a module of the reference do what other code says. Raises what the code raises."""
+    """Patch a module of the reference in place with mutated code. Raises what that code raises."""
     real = import_module(f"{REFERENCE}.{name}")
     other = ModuleType(real.__name__)
     other.__file__ = real.__file__
@@ -60,7 +60,7 @@ def install_mutant(name: str, code: CodeType) -> None:
 
 
 def function_of(value: object) -> FunctionType | None:
-    """The function that a value is, or that it remembers the answers of."""
+    """Return the plain function behind a function, property or cache wrapper, or None."""
     if isinstance(value, property):
         value = value.fget
     inner = getattr(value, "__wrapped__", value)
@@ -68,7 +68,7 @@ def function_of(value: object) -> FunctionType | None:
 
 
 def clear_caches() -> None:
-    """Empty whatever the functions of the project remember."""
+    """Clear the cache of every cached function in the project and its tests."""
     for name, module in sorted(sys.modules.items()):
         if name.split(".")[0] in PACKAGES:
             for value in list(vars(module).values()):
@@ -93,14 +93,14 @@ def _install_function(old: FunctionType, new: FunctionType | None) -> None:
 
 
 def _exchange(key: str, old: object, new: object) -> None:
-    """Give a constant another value for everybody who imported it under its name."""
+    """Replace a constant in every module that holds its old value under the name `key`."""
     for module in list(sys.modules.values()):
         if type(vars(module).get(key)) is type(old) and vars(module)[key] == old:
             setattr(module, key, new)
 
 
 def imports(name: str, code: CodeType) -> bool:
-    """Whether a changed module of the reference can be loaded at all."""
+    """Return whether a mutated module of the reference can be loaded without an exception."""
     try:
         exec(code, ModuleType(f"{REFERENCE}.{name}").__dict__)  # noqa: S102 - a mutant
     except Exception:  # noqa: BLE001 - whatever the change raises
@@ -110,19 +110,19 @@ def imports(name: str, code: CodeType) -> bool:
 
 BODIES = ("body", "orelse", "finalbody")
 HITS = "_hits"
-"""The name under which a module finds its probes."""
+"""The name of the global array in which a module's probes record their hits."""
 
 Probe = tuple[str, int]
-"""A module's name, and the line of a statement of it."""
+"""Identifies a statement by its module's name and its line."""
 
 
 def probes(page: Page) -> tuple[Probe, ...]:
-    """The probes of a module, in the order of the text."""
+    """Return one probe for each statement in a module's functions, in source order."""
     return tuple((page.name, node.lineno) for node in _statements(page.tree))
 
 
 def probe_of(mutant: Mutant) -> Probe | None:
-    """The innermost statement that a mutant changes; none outside of functions."""
+    """Return the probe of the innermost statement that a mutant changes; None outside functions."""
     if mutant.name.split(":")[1] == OUTSIDE:
         return None
     page, edit = mutant.page, mutant.edit
@@ -135,7 +135,7 @@ def probe_of(mutant: Mutant) -> Probe | None:
 
 
 class Probing:
-    """The reference with all its probes in place, in a process that ends soon."""
+    """Adds a probe to each statement of the reference. It cannot be undone, so use it in a fork."""
 
     def __init__(self, pages: Sequence[Page]) -> None:
         self.known = [probe for page in pages for probe in probes(page)]
@@ -147,12 +147,12 @@ class Probing:
             first += len(probes(page))
 
     def start(self) -> None:
-        """Forget what was reached so far, and what was remembered on the way."""
+        """Reset the probes' hits, and clear all function caches."""
         self.hits[:] = bytes(len(self.hits))
         clear_caches()
 
     def reached(self) -> list[Probe]:
-        """What was reached since the start."""
+        """Return the probes that were hit since `start`."""
         return [probe for probe, hit in zip(self.known, self.hits, strict=True) if hit]
 
 
@@ -162,7 +162,7 @@ def _statements(tree: ast.Module) -> Iterator[ast.stmt]:
 
 
 def _inside(body: list[ast.stmt]) -> Iterator[ast.stmt]:
-    """Every statement of a body, docstrings left out."""
+    """Yield every statement of a body, including nested ones, but not docstrings."""
     for node in body:
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             continue
@@ -177,7 +177,7 @@ def _bodies(node: ast.stmt) -> Iterator[list[ast.stmt]]:
 
 
 def _with_probes(page: Page, first: int) -> ast.Module:
-    """A module's tree with its probes, numbered from the first on."""
+    """Return a module's syntax tree with probes inserted, numbered from `first`."""
     tree = ast.parse(page.source)
     numbers = {id(node): first + place for place, node in enumerate(_statements(tree))}
     for _, function in functions(tree):
@@ -195,27 +195,27 @@ def _put_in(body: list[ast.stmt], numbers: dict[int, int]) -> None:
 
 
 How = Literal["assertion", "law", "size", "goal", "exception", "time"]
-"""What noticed a mutant. An exception or a lapse of time is not a judgement about what it does."""
+"""How a mutant was noticed. An exception or a timeout does not show that its result is wrong."""
 JUDGEMENTS = {"assertion", "law", "size", "goal"}
 BASE = ("reference", "checker", "spec")
-"""Whose assertions are no judgements: they are exceptions like others."""
+"""The folders whose failed assertions count as exceptions, not as a test killing the mutant."""
 SLOWER = 6
-"""A mutant may take so many times as long as the reference."""
+"""The factor by which a mutant may be slower than the reference."""
 PATIENCE = 2
-"""After so many tests that did not end, no other is begun."""
+"""The number of timed-out tests after which no further test is started for a mutant."""
 
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """Who noticed a mutant, and how."""
+    """The test or scope that noticed a mutant, and how it did."""
 
     by: str
-    """The name of a test, or of a scope with what is wrong in it."""
+    """The name of the test, or the name of the scope followed by what failed in it."""
     how: How
 
     @property
     def is_judgement(self) -> bool:
-        """Whether it says that what the mutant does is wrong."""
+        """Whether this shows a wrong result, and not only an exception or a timeout."""
         return self.how in JUDGEMENTS
 
 
@@ -224,7 +224,7 @@ class Overtime(BaseException):
 
 
 class Failures:
-    """A plugin that keeps what the tests of this process raised."""
+    """A pytest plugin that records how each test in this process failed."""
 
     def __init__(self, root: Path) -> None:
         self.base = tuple(str(root / name) for name in BASE)
@@ -241,7 +241,7 @@ class Failures:
         return report
 
     def how(self, raised: pytest.ExceptionInfo[BaseException] | None) -> How:
-        """Whether a test judged, or was only cut short."""
+        """Classify a test's failure as a failed assertion, a timeout or another exception."""
         if raised is None or isinstance(raised.value, pytest.fail.Exception):
             return "assertion"
         if isinstance(raised.value, Overtime):
@@ -254,7 +254,7 @@ class Failures:
 def by_tests(
     items: Sequence[pytest.Item], limits: Sequence[float], failures: Failures
 ) -> Iterator[Notice]:
-    """What the tests notice, in their order."""
+    """Run tests in order, each with its time limit, and yield a notice for each failure."""
     late = 0
     for place, item in enumerate(items):
         following = items[place + 1] if place + 1 < len(items) else None
@@ -273,7 +273,11 @@ def by_tests(
 
 
 def by_scope(scope: Scope, limit: float) -> Notice | None:
-    """What a search of a scope notices: a broken law, another size, a goal that is not reached."""
+    """Search a scope with a mutant installed, and return how it notices the mutant, or None.
+
+    It may find a broken invariant, a changed size or an unreached goal, or it may raise or time
+    out.
+    """
     assert scope.size is not None, "a scope that judges mutants has a size"
     most = scope.size.states
     options = Options(workers=1, expected_states=most)
@@ -300,7 +304,7 @@ def _pinned(scope: Scope) -> tuple[int, int, int]:
 
 
 def first_judgement(notices: Iterator[Notice]) -> Notice | None:
-    """The first that judges; else the first of all."""
+    """Return the first notice that shows a wrong result, or else the first notice, or None."""
     first: Notice | None = None
     for notice in notices:
         if notice.is_judgement:
@@ -311,7 +315,7 @@ def first_judgement(notices: Iterator[Notice]) -> Notice | None:
 
 @contextmanager
 def within(seconds: float) -> Iterator[None]:
-    """Raise Overtime where more processor time than this is taken."""
+    """Raise Overtime inside the `with` block if it uses more than `seconds` of CPU time."""
 
     def end(_number: int, _frame: FrameType | None) -> None:
         raise Overtime
@@ -329,7 +333,7 @@ Answer = dict[str, Any]
 
 
 class Server:
-    """A plugin that takes the place of the loop over the tests."""
+    """A pytest plugin that replaces the test loop with a loop that answers requests."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -340,7 +344,7 @@ class Server:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
 
     def pytest_sessionstart(self, session: pytest.Session) -> None:
-        """Look for no simpler example where one is found: nobody reads it."""
+        """Register the failure plugin, and turn off Hypothesis's shrinking, which nobody reads."""
         from hypothesis import Phase, settings  # noqa: PLC0415 - pytest wants to import it first
 
         session.config.pluginmanager.register(self.failures)
@@ -353,7 +357,7 @@ class Server:
         settings.load_profile("mutants")
 
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
-        """Answer until nothing more is asked."""
+        """Report the collected tests, and then answer each request until the input ends."""
         self.items = {item.nodeid: item for item in session.items}
         self.say({"tests": list(self.items), "failed": session.testsfailed})
         for line in self.requests:
@@ -366,7 +370,7 @@ class Server:
         self.answers.flush()
 
     def answer(self, request: Request) -> Answer:
-        """Answer one request, in a process of its own."""
+        """Answer one request: measure tests, measure a search, or try a mutant. Runs in a fork."""
         match request:
             case {"probe": list(names)}:
                 return self.probed(names)
@@ -376,7 +380,7 @@ class Server:
                 return self.tried(request)
 
     def probed(self, names: Sequence[str]) -> Answer:
-        """Which statements each test runs, how long it takes, and which tests fail."""
+        """Run the named tests, and return each one's time, failure flag and executed statements."""
         probing = Probing(pages(self.root / "reference"))
         found: list[Answer] = []
         for name in names:
@@ -391,7 +395,7 @@ class Server:
         return {"probed": found}
 
     def searched(self, name: str) -> Answer:
-        """Which statements the search of a scope runs, how long it takes, and whether it holds."""
+        """Search a scope, and return its time, its failure flag and the statements it executed."""
         probing = Probing(pages(self.root / "reference"))
         probing.start()
         begun = time.process_time()
@@ -401,7 +405,7 @@ class Server:
         return {"probed": [entry | {"reached": probing.reached()}]}
 
     def tried(self, request: Request) -> Answer:
-        """What becomes of one mutant."""
+        """Install a mutant, run the requested tests and scopes, and return its verdict."""
         page = next(p for p in pages(self.root / "reference") if p.name == request["module"])
         try:
             install_mutant(page.name, compile(request["source"], str(page.path), "exec"))
@@ -419,14 +423,14 @@ class Server:
 
 
 def verdict(notice: Notice | None) -> Answer:
-    """What a mutant came to, and who says so."""
+    """Return a mutant's verdict (`survived`, `killed` or `raised`), and what noticed it."""
     if notice is None:
         return {"verdict": "survived", "by": None, "how": None}
     return {"verdict": "killed" if notice.is_judgement else "raised", **asdict(notice)}
 
 
 def in_a_fork(action: Callable[[Request], Answer], request: Request) -> Answer:
-    """Answer in a process that ends with the answer."""
+    """Run `action` on a request in a forked process, and return its answer."""
     source, sink = os.pipe()
     child = os.fork()
     if child == 0:
@@ -461,7 +465,7 @@ def _scope(name: str) -> Scope:
 
 
 def main() -> None:
-    """Serve the tests that are named on the command line."""
+    """Collect the tests named on the command line, and answer requests to run them."""
     server = Server(Path.cwd())
     quiet = ["-p", "no:cacheprovider", "-p", "no:xdist", "--tb=native"]
     sys.exit(pytest.main([*quiet, *sys.argv[1:]], plugins=[server]))

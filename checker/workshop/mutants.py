@@ -1,7 +1,8 @@
-"""All the mutants of the reference: each operator at each site of each function.
+"""Generates all mutants of the reference: each operator at each site of each function.
 
-A mutant's name is its module, function, operator and place among those of that operator in that
-function: `rolling:record_seal:off_by_one:1`. It stays as it is while the function does.
+A mutant's name consists of its module, function, operator and index among that operator's mutants
+in that function: `rolling:record_seal:off_by_one:1`. The name is stable as long as the function is
+unchanged.
 """
 
 import ast
@@ -32,7 +33,7 @@ from malachi_model.checker.workshop.operators import (
 )
 
 OUTSIDE = "constants"
-"""Where a mutant stands that is in no function."""
+"""The function name that is used for a mutant outside any function."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +43,7 @@ class Mutant:
     name: str
     page: Page
     function: Function | None
-    """The function that it is in; none for a constant or a default."""
+    """The mutated function; None for a constant or a default value."""
     edit: Edit
 
     @property
@@ -67,11 +68,11 @@ class Mutant:
 
 
 _made: dict[tuple[Path, str], tuple[Mutant, ...]] = {}
-"""The mutants of each module by its path and text: to make them, each has to be parsed."""
+"""A cache of each module's mutants by its path and source, as making them needs parsing."""
 
 
 def mutants_of(folder: Path) -> tuple[Mutant, ...]:
-    """Every mutant of every module, in the order of the text, each source once."""
+    """Return every distinct mutant of every module in a folder."""
     found: list[Mutant] = []
     for page in pages(folder):
         key = page.path, page.source
@@ -82,7 +83,7 @@ def mutants_of(folder: Path) -> tuple[Mutant, ...]:
 
 
 def sampled(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
-    """So many of them, spread by their names alone: a change elsewhere moves no other one."""
+    """Choose `count` mutants by a hash of their names, so the sample survives other edits."""
     ranked = sorted(mutants, key=lambda mutant: _rank(mutant, seed))
     chosen = ranked if count is None else ranked[:count]
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
@@ -110,14 +111,14 @@ def _of_page(page: Page) -> Iterator[Mutant]:
 
 
 def _meaning(page: Page, place: str, function: Function, edit: Edit) -> str:
-    """What the changed function says, whatever its layout."""
+    """Return a key for a mutated function that ignores layout, to detect duplicate mutants."""
     if place == OUTSIDE:
         return f"{edit}"
     return ast.dump(ast.parse(dedent(changed_function(page, function, edit))))
 
 
 def changed_function(page: Page, function: Function, edit: Edit) -> str:
-    """The text of one function with an edit in it, from the margin on."""
+    """Return the source of one function with an edit applied, including its indentation."""
     start, end = page.start(function), page.end(function)
     margin = start - function.col_offset
     inner = Edit(edit.start - margin, edit.end - margin, edit.text)
@@ -125,7 +126,7 @@ def changed_function(page: Page, function: Function, edit: Edit) -> str:
 
 
 def _stretches(page: Page) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
-    """What can change together: the constants and defaults of a module, then each function."""
+    """Yield a module's units of mutation: its constants and defaults, then each function."""
     nobody = ast.FunctionDef("", ast.arguments([], [], None, [], [], None, []), [], [])
     constants = [node for each in _constants(page) for node in ast.walk(each)]
     yield OUTSIDE, nobody, list(constants), CONSTANTS
@@ -153,12 +154,12 @@ class Survivor:
 
     name: str
     change: str
-    """The lines before and after: another change under the same name is another mutant."""
+    """The changed lines, before and after, to detect when the name means a different mutant."""
     reason: str
 
 
 def survivors() -> tuple[Survivor, ...]:
-    """All that are listed."""
+    """Return the known surviving mutants that `survivors.toml` lists."""
     return tuple(
         Survivor(**entry)
         for entry in shipped_toml("malachi_model.checker.workshop", "survivors.toml").get(
@@ -168,7 +169,7 @@ def survivors() -> tuple[Survivor, ...]:
 
 
 def misnamed(listed: Iterable[Survivor], mutants: Iterable[Mutant]) -> list[str]:
-    """Those that are listed and are no mutants, or are others by now."""
+    """Return the names of listed survivors that no longer exist, or now mean another change."""
     changes = {mutant.name: mutant.change for mutant in mutants}
     return [each.name for each in listed if changes.get(each.name) != each.change]
 
@@ -181,9 +182,9 @@ class NoTypesError(CommandError):
 
 
 def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
-    """The names of those mutants that mypy finds no fault with.
+    """Return the names of the mutants that pass mypy.
 
-    Raises NoTypesError where mypy is missing, or complains about the reference itself.
+    Raises NoTypesError if mypy is missing, or reports an error in the reference itself.
     """
     if find_spec("mypy") is None:
         raise NoTypesError("mypy is not installed: it sorts out what no test need look at")
@@ -205,7 +206,7 @@ def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
 
 
 def _write_copies(copy: Path, page: Page, mutants: Iterable[Mutant]) -> dict[int, str]:
-    """Write a module with the changed copies behind it; answer whose each line is."""
+    """Write a module with each mutated definition appended, and map each line to its mutant."""
     lines = page.source.splitlines()
     owners: dict[int, str] = {}
     for number, mutant in enumerate(mutants):
@@ -217,7 +218,7 @@ def _write_copies(copy: Path, page: Page, mutants: Iterable[Mutant]) -> dict[int
 
 
 def renamed(mutant: Mutant, number: int) -> str:
-    """The statement of the module that a mutant changes, changed, under another name."""
+    """Return the top-level definition that a mutant changes, mutated and with a unique name."""
     page = mutant.page
     for node in page.tree.body:
         if page.end(node) >= mutant.edit.end:
@@ -234,7 +235,7 @@ def renamed(mutant: Mutant, number: int) -> str:
 
 
 def _complaints(copied: Path, config: Path, owners: Mapping[str, Mapping[int, str]]) -> set[str]:
-    """The names of the mutants that mypy complains about."""
+    """Run mypy, and return the names of the mutants in which it reports errors."""
     command = [sys.executable, "-m", "mypy", "--config-file", str(config), "--no-error-summary"]
     command += ["--no-color-output", "--show-absolute-path", "--cache-dir", str(copied / "cache")]
     command += ["--no-pretty", "malachi_model"]

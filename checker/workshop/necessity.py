@@ -1,8 +1,8 @@
-"""That each invariant is needed, and that each can fail.
+"""Shows that each invariant is needed, and that each can fail.
 
-For each law that judges a world `necessity.toml` lists a fault that this law alone notices, or says
-why the law stays without one. And each law falls where it is negated: where its premise is met, its
-conclusion is denied.
+For each invariant that judges a scope, `necessity.toml` lists a defect that only this invariant
+catches, or says why the invariant stays without one. Each invariant must also fail when it is
+negated: where its precondition holds, its conclusion is denied.
 """
 
 import json
@@ -32,9 +32,9 @@ HEAD = """\
 # although none is known. `malachi-model defects --only` tries each again, `--look` writes the list.
 """
 MOST_STATES = 2_000_000
-"""A world that has more without the law shows nothing."""
+"""The limit of each search. A scope with more states proves nothing about an invariant."""
 UNCOUNTED = -1
-"""Stands for the states of a world with a fault that is not on the list yet."""
+"""The placeholder for the number of states of an entry that is not yet in the file."""
 
 
 # A fault that one law alone notices
@@ -42,22 +42,25 @@ UNCOUNTED = -1
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One law of the list."""
+    """An entry of `necessity.toml`: an invariant, and a defect that only it catches."""
 
     law: str
     change: str = ""
-    """The name of the fault that nothing else notices; empty where none is known."""
+    """The name of the defect that no other invariant catches; empty if none is known."""
     scope: str = ""
-    """The world that it is put into."""
+    """The scope that the defect is seeded into."""
     states: int = 0
-    """How many states that world has, with the fault and without the law, if somebody counted."""
+    """The scope's number of states with the defect and without the invariant, if counted."""
     stays: str = ""
-    """Why the law stays all the same."""
+    """Why the invariant is kept although no such defect is known."""
 
 
 @cache
 def entries() -> Mapping[str, Entry]:
-    """All that are listed, by law. One that is not has the first fault that was seeded for it."""
+    """Return the entries of `necessity.toml`, by invariant.
+
+    An unlisted invariant gets the first defect that was seeded for it.
+    """
     content = shipped_toml("malachi_model.checker.workshop", PAGE.name)
     found = [Entry(**each) for each in content.get("law", [])]
     assert len({each.law for each in found}) == len(found), "a law is listed once"
@@ -68,10 +71,10 @@ def entries() -> Mapping[str, Entry]:
 
 
 def to_list() -> tuple[KnownLaw, ...]:
-    """The laws that judge a world of ours, in the order of their clauses.
+    """Return the invariants that `necessity.toml` must list, in the order of their clauses.
 
-    Left out are the invariants of FenceCore, which is a benchmark, and those marked `@tempting`,
-    which serve findings alone.
+    These are all that judge a scope of the broker. Left out are the invariants of FenceCore, which
+    is a benchmark, and those marked `@tempting`, which serve findings alone.
     """
 
     def order(law: KnownLaw) -> tuple[str, int, str]:
@@ -84,12 +87,12 @@ def to_list() -> tuple[KnownLaw, ...]:
 
 
 def is_ours(scope: str) -> bool:
-    """Whether a world is one of the broker's."""
+    """Return whether a scope models the broker, and is not a FenceCore benchmark."""
     return not scope.startswith("fencecore")
 
 
 def written(found: Iterable[Entry]) -> str:
-    """The list as the text of its page."""
+    """Serialize entries as the text of `necessity.toml`."""
     lines = [HEAD.rstrip()]
     for each in found:
         lines += ["", "[[law]]", f'law = "{each.law}"']
@@ -102,7 +105,7 @@ def written(found: Iterable[Entry]) -> str:
 
 
 def problems() -> Iterator[str]:
-    """What is wrong with the list, without running anything."""
+    """Yield each inconsistency in `necessity.toml` that can be found without a search."""
     known = {each.name for each in to_list()}
     for law in sorted(known - entries().keys()):
         yield f"{law} is not listed"
@@ -119,18 +122,18 @@ def problems() -> Iterator[str]:
 
 @dataclass(frozen=True, slots=True)
 class Tried:
-    """What came of an entry of the list."""
+    """The result of checking one entry of `necessity.toml`."""
 
     entry: Entry
     falls: bool
-    """Whether the law breaks in the world with the fault."""
+    """Whether the invariant breaks in the scope with the defect."""
     others: str | None
-    """The law that breaks as well; none where all others hold."""
+    """Another invariant that the defect also breaks; None if all others hold."""
     states: int
     is_whole: bool
 
     def problems(self) -> Iterator[str]:
-        """What is not as it is listed."""
+        """Yield a message for each way in which the result contradicts the entry."""
         entry = self.entry
         where = f"{entry.law}: {entry.change} in {entry.scope}"
         if not self.falls:
@@ -144,7 +147,7 @@ class Tried:
 
 
 def tried(entry: Entry) -> Tried:
-    """Put the fault of an entry into its world, and search that by the law and without it."""
+    """Seed an entry's defect, and search its scope twice: with only its invariant, and without."""
     model = FAULTS[entry.change].put_into(entry.scope)
     alone = search(judged_by(model, {entry.law}), max_states=MOST_STATES)
     rest = search(judged_by(model, names_of(model) - {entry.law}), max_states=MOST_STATES)
@@ -158,7 +161,10 @@ def tried(entry: Entry) -> Tried:
 
 
 def found(fault: Defect, scope: str) -> Entry | None:
-    """The law that alone notices a fault in a world; none where no law does, or several do."""
+    """Return an entry for the only invariant that catches a defect in a scope.
+
+    Returns None if no invariant catches it, or if several do.
+    """
     model = fault.put_into(scope)
     every = names_of(model)
     first = search(judged_by(model, every), max_states=MOST_STATES).trace
@@ -172,7 +178,7 @@ def found(fault: Defect, scope: str) -> Entry | None:
 
 
 def worlds_of(fault: Defect) -> Iterator[str]:
-    """Where a fault may be put: its own world first, then the small ones of the same kind."""
+    """Yield the scopes to try a defect in: its own first, then the small ones of the same kind."""
     own = world_named(fault.scope)
     assert own is not None, f"{fault.scope} names a world"
     yield fault.scope
@@ -184,7 +190,7 @@ def worlds_of(fault: Defect) -> Iterator[str]:
 
 
 def first_of_each(entries: Sequence[Entry]) -> Mapping[str, Entry]:
-    """By law the smallest world in which a fault shows it; defects before what has no number."""
+    """Choose one entry for each invariant: a numbered defect first, then the fewest states."""
     chosen: dict[str, Entry] = {}
     for each in sorted(
         entries, key=lambda one: (not one.change[1:].isdigit(), one.states, one.change)
@@ -198,13 +204,13 @@ def first_of_each(entries: Sequence[Entry]) -> Mapping[str, Entry]:
 
 @dataclass(frozen=True, slots=True)
 class Negated:
-    """A law that is to be negated in a world."""
+    """An invariant, and the scope in which its negation is searched."""
 
     law: str
     scope: Scope
 
     def search(self) -> Report:
-        """Search the world, judged by the opposite of the law and by nothing else."""
+        """Search the scope, checking only the negation of the invariant."""
         model = self.scope.build()
         bare = replace(judged_by(model, ()), accepting=None)
         (law,) = (each for each in judging(model) if each.name == self.law)
@@ -219,9 +225,9 @@ class Negated:
 
 
 def to_negate() -> Iterator[Negated]:
-    """Each law of the default worlds, in the smallest of those in which it speaks.
+    """Yield each default invariant with the smallest scope in which its precondition is met.
 
-    One that says itself where it may not speak is taken where its fault is found.
+    An invariant that declares that it may be idle gets the scope of its defect instead.
     """
     found: dict[str, Scope] = {}
     for fault in FAULTS.values():
@@ -244,7 +250,7 @@ def to_negate() -> Iterator[Negated]:
 
 
 def opposite_of(law: Law) -> Law:
-    """A law that denies the conclusion of another where its premise is met."""
+    """Return the negation of a state invariant: under its precondition, it must not hold."""
     speaks = law.speaks
     assert speaks is not None, f"the law {law.name} does not say when it speaks"
 
@@ -255,7 +261,7 @@ def opposite_of(law: Law) -> Law:
 
 
 def opposite_of_steps(law: StepLaw) -> StepLaw:
-    """The same of a law of steps."""
+    """Return the negation of a step invariant: under its precondition, it must not hold."""
     speaks = law.speaks
     assert speaks is not None, f"the law {law.name} does not say when it speaks"
 
@@ -266,5 +272,5 @@ def opposite_of_steps(law: StepLaw) -> StepLaw:
 
 
 def states_of(scope: Scope) -> int:
-    """How many states a world is known to have."""
+    """Return the recorded number of states of a scope, or 0 if it has none."""
     return 0 if scope.size is None else scope.size.states

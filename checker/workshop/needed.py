@@ -1,4 +1,4 @@
-"""Whether each invariant is needed: a fault that no other one notices, and its opposite."""
+"""Runs and reports the checks that each invariant is needed, and that each can fail."""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict, dataclass
@@ -36,17 +36,17 @@ MEASURE = "it is a law of FenceCore, the measure of other checkers, which has a 
 
 @dataclass(frozen=True, slots=True)
 class Apart:
-    """An invariant that is not in the list, since no fault has to be noticed by it alone."""
+    """An invariant that is exempt from `necessity.toml`: it needs no defect of its own."""
 
     law: str
     why: str
-    """The rule by which it stands apart."""
+    """The reason for the exemption."""
     see: str
-    """What shows that it is no idle law, as a command."""
+    """A command that shows that the invariant is still useful."""
 
 
 def apart(names: Sequence[str] = ()) -> Iterator[Apart]:
-    """Every invariant that is not in the list, in order, or those of these names."""
+    """Yield each invariant that is exempt from `necessity.toml`, or only the named ones."""
     listed = {law.name for law in to_list()}
     broken = {finding.law: finding.name for finding in reversed(FINDINGS)}
     for name in sorted((laws().keys() | set(laws_written())) - listed):
@@ -65,23 +65,23 @@ def apart(names: Sequence[str] = ()) -> Iterator[Apart]:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One invariant of the report."""
+    """One invariant in the report of `defects --only`."""
 
     law: KnownLaw
     entry: Entry | None
     tried: Tried | None
-    """What came of it; none where there is no change to try, or nobody got to it."""
+    """The result of checking the entry; None if it has no defect, or was not reached."""
 
     @property
     def problems(self) -> tuple[str, ...]:
-        """What is not as it is listed."""
+        """The ways in which this invariant contradicts `necessity.toml`."""
         if self.entry is None:
             return (f"{self.law.name} is not listed",)
         return () if self.tried is None else tuple(self.tried.problems())
 
     @property
     def words(self) -> str:
-        """The change, or why the invariant stays without."""
+        """A line that describes the invariant's defect, or why it is kept without one."""
         if self.entry is None:
             return "NOT LISTED"
         if self.entry.stays:
@@ -89,7 +89,7 @@ class Row:
         return f"{self.entry.change} in {self.entry.scope}: {FAULTS[self.entry.change].change}"
 
     def as_json(self) -> dict[str, object]:
-        """The same, for machines."""
+        """Return the row as a JSON object."""
         entry = self.entry or Entry(self.law.name)
         return {
             "law": self.law.name,
@@ -103,7 +103,7 @@ class Row:
 
 
 def show_only(names: Sequence[str], form: str) -> Exit:
-    """Try again what is listed for these invariants, or for all of them."""
+    """Recheck and report the entries of `necessity.toml` for the named invariants, or all."""
     known, standing = {law.name: law for law in to_list()}, tuple(apart(names))
     refuse_unknown(names, {*known, *(each.law for each in standing)}, "--only")
     chosen = [known[name] for name in dict.fromkeys(names or known) if name in known]
@@ -129,7 +129,7 @@ def show_only(names: Sequence[str], form: str) -> Exit:
 def only_lines(
     rows: Sequence[Row], wrong: Sequence[str], standing: Sequence[Apart]
 ) -> Iterator[str]:
-    """The report of `--only`, for people."""
+    """Yield the lines of the text report of `--only`."""
     for row in rows:
         yield f"[{row.law.clause}] {row.law.name}"
         yield f"  {row.words}"
@@ -145,7 +145,7 @@ def only_lines(
 
 
 def look() -> Exit:
-    """Look for a change for each invariant that none is listed for, and write the list anew."""
+    """Search for a defect that only one invariant catches, for each, and rewrite the list."""
     if not is_checkout():
         raise CommandError("--look writes a page of a checkout, and this is none")
     tasks = [(each, scope) for each in FAULTS.values() for scope in worlds_of(each)]
@@ -167,24 +167,24 @@ def _found(task: tuple[Defect, str]) -> tuple[Entry | None]:
 
 @dataclass(frozen=True, slots=True)
 class Fell:
-    """What came of one invariant that was negated."""
+    """The result of searching for a violation of one negated invariant."""
 
     law: str
     scope: str
     steps: int | None
-    """How many steps led to where it broke; none where it did not."""
+    """The length of the counterexample to the negation; None if there is none."""
     states: int
 
     @property
     def words(self) -> str:
-        """The same, in words."""
+        """The result as a phrase for the text report."""
         if self.steps is None:
             return f"NOT CAUGHT in {self.scope}"
         return f"{counted(self.steps, 'step')}, {counted(self.states, 'state')} in {self.scope}"
 
 
 def show_negated(names: Sequence[str], form: str) -> Exit:
-    """Negate these invariants, or all of the default worlds, and see each fall."""
+    """Check and report that the negation of each named invariant, or each default one, fails."""
     known = {each.law: each for each in to_negate()}
     refuse_unknown(names, known, "--negated")
     chosen = [known[name] for name in dict.fromkeys(names or known)]
@@ -210,7 +210,7 @@ def _fell(negated: Negated) -> Fell:
 
 
 def refuse_unknown(names: Sequence[str], known: Collection[str], option: str) -> None:
-    """Refuse a name that no invariant has."""
+    """Raise an error for a name that is not among the `known` invariants."""
     for name in names:
         if name not in known:
             raise unknown_name("law", name, sorted(known), f"malachi-model defects {option}")

@@ -15,30 +15,30 @@ from pathlib import Path
 from malachi_model.spec import replies
 
 Function = ast.FunctionDef
-"""The reference has no coroutines."""
+"""The node of a function definition. The reference has no coroutines."""
 Node = ast.expr | ast.stmt | ast.pattern
-"""What stands somewhere in a text."""
+"""A syntax node that has a position in the source."""
 
 
 @dataclass(frozen=True, slots=True)
 class Edit:
-    """One stretch of text put in the place of another."""
+    """A replacement of the source text between `start` and `end`."""
 
     start: int
     end: int
     text: str
 
     def applied(self, source: str) -> str:
-        """The source with the edit made."""
+        """Return the source with this edit applied."""
         return source[: self.start] + self.text + source[self.end :]
 
 
 class Page:
-    """The text of a module, and where its nodes stand in it."""
+    """The source and syntax tree of a module, with helpers to locate nodes in the source."""
 
     def __init__(self, name: str, path: Path) -> None:
         self.name = name
-        """`rolling`."""
+        """The module's short name, such as `rolling`."""
         self.path = path
         self.source = path.read_text("utf-8")
         assert self.source.isascii(), "columns count characters as well as bytes"
@@ -49,29 +49,29 @@ class Page:
         return [0, *(found.end() for found in re.finditer("\n", self.source))]
 
     def start(self, node: Node) -> int:
-        """Where a node begins."""
+        """Return the index in the source at which a node starts."""
         return self._lines[node.lineno - 1] + node.col_offset
 
     def end(self, node: Node) -> int:
-        """Where a node ends."""
+        """Return the index in the source just after a node's end."""
         assert node.end_lineno is not None
         assert node.end_col_offset is not None
         return self._lines[node.end_lineno - 1] + node.end_col_offset
 
     def text(self, node: Node) -> str:
-        """What a node says."""
+        """Return the source text of a node."""
         return self.source[self.start(node) : self.end(node)]
 
     def line_of(self, place: int) -> int:
-        """The line of a place in the text, counted from 1."""
+        """Return the line number, from 1, of an index in the source."""
         return bisect_right(self._lines, place)
 
     def replaced(self, node: ast.expr | ast.stmt, text: str) -> Edit:
-        """An edit that puts a text in the place of a node."""
+        """Return an edit that replaces a node with `text`."""
         return Edit(self.start(node), self.end(node), text)
 
     def token(self, left: ast.expr, right: ast.expr, words: str) -> tuple[int, int]:
-        """Where an operator stands between two operands, whatever brackets are around it."""
+        """Return the start and end index of the operator `words` between two operands."""
         pattern = r"\s+".join(re.escape(word) for word in words.split())
         if words[0].isalpha():
             pattern = rf"\b{pattern}\b"
@@ -82,23 +82,23 @@ class Page:
 
     @cached_property
     def functions(self) -> list[tuple[str, Function]]:
-        """Every function, and every method by `Class.name`."""
+        """Every function with its name, and every method with `Class.name`."""
         return list(functions(self.tree))
 
     def function_around(self, node: ast.expr | ast.stmt) -> Function:
-        """The function, or the method, that a node stands in."""
+        """Return the function or method that contains a node."""
         line = node.lineno
         found = (each for _, each in self.functions if each.lineno <= line <= last_line(each))
         return next(found)
 
 
 def last_line(function: Function) -> int:
-    """Where a function ends."""
+    """Return the number of a function's last line."""
     return function.end_lineno or function.lineno
 
 
 def functions(tree: ast.Module) -> Iterator[tuple[str, Function]]:
-    """Every function of a tree, and every method by `Class.name`, in the order of the text."""
+    """Yield each function with its name, and each method with `Class.name`, in source order."""
     for node in tree.body:
         if isinstance(node, ast.FunctionDef):
             yield node.name, node
@@ -109,13 +109,13 @@ def functions(tree: ast.Module) -> Iterator[tuple[str, Function]]:
 
 
 def pages(folder: Path) -> tuple[Page, ...]:
-    """The modules of the reference, by name."""
+    """Return the modules in the reference's folder, sorted by name."""
     found = sorted(path for path in folder.glob("*.py") if path.stem != "__init__")
     return tuple(Page(path.stem, path) for path in found)
 
 
 def executed(function: Function) -> Iterator[ast.AST]:
-    """What of a function runs when it is called: no annotation, no decorator, no docstring."""
+    """Yield the nodes that run when a function is called: no annotation, decorator or docstring."""
     waiting: list[ast.AST] = list(reversed(function.body))
     while waiting:
         node = waiting.pop()
@@ -142,7 +142,7 @@ COMPARED: Mapping[type[ast.cmpop], tuple[str, tuple[str, ...]]] = {
     ast.In: ("in", ("not in",)),
     ast.NotIn: ("not in", ("in",)),
 }
-"""How each comparison is written, and what stands in its place: the edge moved, or the reverse."""
+"""Each comparison's operator, and its mutations: a shifted boundary, or the negation."""
 COMPUTED: Mapping[type[ast.operator], tuple[str, str]] = {
     ast.Add: ("+", "-"),
     ast.Sub: ("-", "+"),
@@ -156,11 +156,11 @@ COMPUTED: Mapping[type[ast.operator], tuple[str, str]] = {
     ast.BitXor: ("^", "|"),
 }
 INTEGERS = {"ByteSize", "Count", "Millis", "Offset", "Position", "Sequence"}
-"""The names of integers."""
+"""The names of the integer types."""
 WORDS = {"hard": "soft", "soft": "hard", "little": "big"}
 TWINS: Mapping[str, str] = {"min": "max", "max": "min", "any": "all", "all": "any"}
 CHANGES = {"delete", "set", "update"}
-"""The methods of a map that answer a changed one."""
+"""The methods of a map that return a changed copy."""
 MEMBERS: Mapping[str, Mapping[str, str]] = {
     "State": {"ACTIVE": "SEALED", "SEALED": "ACTIVE"},
     "Origin": {"CURSOR": "START", "START": "CURSOR"},
@@ -170,7 +170,7 @@ LEAVES = (ast.Return, ast.Continue, ast.Break, ast.Raise)
 
 
 def comparison_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`<` becomes `<=` or `>=`, `is` becomes `is not`."""
+    """Mutate a comparison: `<` becomes `<=` or `>=`, and `is` becomes `is not`."""
     if isinstance(node, ast.Compare):
         pairs = pairwise([node.left, *node.comparators])
         for (left, right), operator in zip(pairs, node.ops, strict=True):
@@ -180,14 +180,14 @@ def comparison_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def connective_swapped(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`and` becomes `or`."""
+    """Mutate `and` to `or`, and `or` to `and`."""
     if isinstance(node, ast.BoolOp):
         other = "or" if isinstance(node.op, ast.And) else "and"
         yield page.replaced(node, f"({f' {other} '.join(operands(page, node))})")
 
 
 def operand_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`a and b` becomes `a`, or `b`."""
+    """Mutate `a and b` to `a`, or to `b`."""
     if isinstance(node, ast.BoolOp):
         word = "and" if isinstance(node.op, ast.And) else "or"
         for kept in all_but_one(operands(page, node)):
@@ -195,7 +195,7 @@ def operand_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def operands(page: Page, node: ast.BoolOp) -> list[str]:
-    """The texts of what a connective joins, with the brackets around each."""
+    """Return the source of each operand of an `and` or `or`, including its parentheses."""
     word = "and" if isinstance(node.op, ast.And) else "or"
     start, texts = page.start(node), list[str]()
     for left, right in pairwise(node.values):
@@ -206,18 +206,18 @@ def operands(page: Page, node: ast.BoolOp) -> list[str]:
 
 
 def all_but_one(texts: list[str]) -> Iterator[list[str]]:
-    """The same texts, each time without another one."""
+    """Yield a copy of the list for each of its items, with that item left out."""
     return (texts[:place] + texts[place + 1 :] for place in range(len(texts)))
 
 
 def not_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`not a` becomes `a`."""
+    """Mutate `not a` to `a`."""
     if isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.Not):
         yield Edit(page.start(node), page.start(node) + len("not"), "")
 
 
 def condition_negated(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`if a` becomes `if not a`, where no comparison is there to change."""
+    """Mutate `if a` to `if not a`, if the condition is a call, a name or an attribute."""
     match node:
         case ast.If(test=test) | ast.IfExp(test=test):
             if isinstance(test, ast.Call | ast.Name | ast.Attribute):
@@ -225,7 +225,7 @@ def condition_negated(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def branch_taken(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`a if c else b` becomes `a`, or `b`."""
+    """Mutate `a if c else b` to `a`, or to `b`."""
     if isinstance(node, ast.IfExp):
         at, _ = page.token(node.body, node.test, "if")
         _, after = page.token(node.test, node.orelse, "else")
@@ -234,7 +234,7 @@ def branch_taken(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def filter_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`for a in b if c` becomes `for a in b`."""
+    """Mutate `for a in b if c` to `for a in b`."""
     if isinstance(node, ast.comprehension):
         for before, condition in pairwise([node.iter, *node.ifs]):
             at, after = page.token(before, condition, "if")
@@ -243,7 +243,7 @@ def filter_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def sum_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`a + b` becomes `a - b`, or `a`."""
+    """Mutate a binary operation: `a + b` becomes `a - b`, or `a`."""
     if isinstance(node, ast.BinOp) and type(node.op) in COMPUTED:
         written, other = COMPUTED[type(node.op)]
         start, end = page.token(node.left, node.right, written)
@@ -252,7 +252,7 @@ def sum_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def off_by_one(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`1` becomes `2`, and `0`; the integer that is named by `Offset(a)` becomes one more."""
+    """Mutate an integer by one: `1` becomes `2` or `0`, and `Offset(a)` becomes `Offset(a + 1)`."""
     match node:
         case ast.Constant(value=int(value)) if not isinstance(value, bool):
             yield page.replaced(node, str(value + 1))
@@ -264,7 +264,7 @@ def off_by_one(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def last_for_first(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`a[0]` becomes `a[-1]`."""
+    """Mutate `a[0]` to `a[-1]`, and `a[-1]` to `a[0]`."""
     match node:
         case ast.Subscript(slice=ast.Constant(value=0) as place):
             yield page.replaced(place, "-1")
@@ -273,7 +273,7 @@ def last_for_first(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def word_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`True` becomes `False`, `"hard"` becomes `"soft"`."""
+    """Mutate a constant to its opposite: `True` to `False`, or `"hard"` to `"soft"`."""
     match node:
         case ast.Constant(value=bool(value)):
             yield page.replaced(node, str(not value))
@@ -282,14 +282,14 @@ def word_changed(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def min_for_max(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`min` becomes `max`, `any` becomes `all`."""
+    """Swap `min` with `max`, and `any` with `all`."""
     match node:
         case ast.Call(func=ast.Name(id=name) as function) if name in TWINS:
             yield page.replaced(function, TWINS[name])
 
 
 def order_reversed(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`sorted(a)` becomes `sorted(a, reverse=True)`."""
+    """Mutate `sorted(a)` to `sorted(a, reverse=True)`."""
     match node:
         case ast.Call(func=ast.Name(id="sorted") | ast.Attribute(attr="sort")):
             if "reverse" not in {keyword.arg for keyword in node.keywords}:
@@ -302,9 +302,10 @@ def order_reversed(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def field_not_updated(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`replace(a, b=c)` becomes `a`, and so does `a.set(b, c)`; one field of several is left out.
+    """Drop an update: `replace(a, b=c)` and `a.set(b, c)` become `a`.
 
-    A field of a new value keeps its default.
+    In other calls one keyword argument is left out, so that a field keeps its old value or its
+    default.
     """
     match node:
         case ast.Call(func=ast.Attribute(value=changed, attr=method), args=[_, *_]):
@@ -320,14 +321,14 @@ def field_not_updated(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def union_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`(*a, b)` becomes `(*a,)`, or `(b,)`."""
+    """Mutate `(*a, b)` to `(*a,)`, or to `(b,)`."""
     if isinstance(node, ast.Tuple) and any(isinstance(each, ast.Starred) for each in node.elts):
         for kept in all_but_one([page.text(each) for each in node.elts]):
             yield page.replaced(node, f"({', '.join(kept)},)")
 
 
 def argument_swapped(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`f(a, b)` becomes `f(b, a)`, where the types allow it."""
+    """Mutate `f(a, b)` to `f(b, a)`. The type check later discards the ill-typed swaps."""
     for left, right in pairwise(node.args) if isinstance(node, ast.Call) else ():
         first, second = page.text(left), page.text(right)
         if first != second and not isinstance(left, ast.Starred | ast.GeneratorExp):
@@ -337,7 +338,7 @@ def argument_swapped(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def wrong_parameter(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """One parameter is read in the place of another of the same type."""
+    """Replace a use of one parameter by another parameter of the same type."""
     if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load):
         given = page.function_around(node).args
         types = {
@@ -351,7 +352,10 @@ def wrong_parameter(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def stale_value(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """What was changed is forgotten: a call takes, or a return answers, the first parameter."""
+    """Replace a returned value or a call's first argument by the function's first parameter.
+
+    This mimics using a value from before it was updated.
+    """
     used: list[ast.expr] = []
     match node:
         case ast.Return(value=ast.Tuple(elts=answered)):
@@ -369,7 +373,7 @@ def stale_value(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def wrong_member(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`State.ACTIVE` becomes `State.SEALED`; a history that is done begins again."""
+    """Swap an enum member, such as `State.ACTIVE` for `State.SEALED`, or `DONE` for start."""
     match node:
         case ast.Name(id="DONE", ctx=ast.Load()):
             yield page.replaced(node, '"start"')
@@ -380,7 +384,7 @@ def wrong_member(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def wrong_reply(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """One reply without facts becomes another one, and a refusal becomes ok."""
+    """Replace a reply that has no fields by another such reply, or by `Ok`."""
     if not isinstance(node, ast.Call) or node.args or node.keywords:
         return
     prefix, _, name = page.text(node.func).rpartition(".")
@@ -403,7 +407,7 @@ def wrong_reply(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 @cache
 def plain_replies() -> tuple[str, ...]:
-    """The replies that carry no facts, by name."""
+    """Return the sorted names of the reply classes that have no fields."""
     return tuple(
         sorted(
             name
@@ -419,13 +423,13 @@ def plain_replies() -> tuple[str, ...]:
 
 
 def guard_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`if a: return b` is left out."""
+    """Remove a guard such as `if a: return b`."""
     if isinstance(node, ast.If) and not node.orelse and isinstance(node.body[-1], LEAVES):
         yield page.replaced(node, "pass")
 
 
 def condition_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """What is done on a condition is never done, or always."""
+    """Mutate an `if` statement so that its body runs never, or always."""
     if isinstance(node, ast.If) and not isinstance(node.body[-1], LEAVES):
         if not node.orelse:
             yield page.replaced(node, "pass")
@@ -435,7 +439,7 @@ def condition_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def step_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """A call for its effect, or the renewal of a name, is left out."""
+    """Remove a call statement, or an assignment to a name that already has a value."""
     match node:
         case ast.Expr(value=ast.Call()):
             yield page.replaced(node, "pass")
@@ -444,7 +448,7 @@ def step_dropped(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def _is_bound(function: Function, node: ast.Assign | ast.AugAssign) -> bool:
-    """Whether every name that a statement gives a value to has one before it."""
+    """Return whether every name that a statement assigns to was already bound before it."""
     targets = node.targets if isinstance(node, ast.Assign) else [node.target]
     names = {each.id for target in targets for each in _stored(target)}
     bound = {each.arg for each in (*function.args.args, *function.args.kwonlyargs)}
@@ -453,14 +457,14 @@ def _is_bound(function: Function, node: ast.Assign | ast.AugAssign) -> bool:
 
 
 def _stored(tree: ast.AST) -> Iterator[ast.Name]:
-    """The names in a tree that are given a value."""
+    """Yield each name that is assigned to in a syntax tree."""
     for each in ast.walk(tree):
         if isinstance(each, ast.Name) and isinstance(each.ctx, ast.Store):
             yield each
 
 
 def sum_assigned_otherwise(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`a += b` becomes `a -= b`."""
+    """Mutate `a += b` to `a -= b`, and the reverse."""
     if isinstance(node, ast.AugAssign) and isinstance(node.op, ast.Add | ast.Sub):
         written, other = ("+=", "-=") if isinstance(node.op, ast.Add) else ("-=", "+=")
         start, end = page.token(node.target, node.value, written)
@@ -468,7 +472,7 @@ def sum_assigned_otherwise(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def loop_left_early(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """A loop ends after its first round."""
+    """Mutate a loop so that it stops after its first iteration."""
     if isinstance(node, ast.For | ast.While):
         last = node.body[-1]
         indent = " " * last.col_offset
@@ -476,7 +480,7 @@ def loop_left_early(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def case_as_before(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """A case does what the case before it does, where it knows the same names."""
+    """Replace the body of a `case` by the previous one's, if it binds the names that are needed."""
     for earlier, later in pairwise(node.cases) if isinstance(node, ast.Match) else ():
         used = {n.id for each in earlier.body for n in ast.walk(each) if isinstance(n, ast.Name)}
         if captured(earlier.pattern) & used <= captured(later.pattern):
@@ -485,7 +489,7 @@ def case_as_before(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def captured(pattern: ast.pattern) -> set[str]:
-    """The names that a pattern gives a value to."""
+    """Return the names that a `match` pattern binds."""
     return {
         each.name
         for each in ast.walk(pattern)
@@ -494,7 +498,10 @@ def captured(pattern: ast.pattern) -> set[str]:
 
 
 def alternative_moved(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`case A() | B()` and `case C()` become `case A()` and `case B() | C()`."""
+    """Move an alternative of an or-pattern to another `case`.
+
+    `case A() | B()` and `case C()` become `case A()` and `case B() | C()`.
+    """
     if not isinstance(node, ast.Match):
         return
     for giver, taker in permutations([each.pattern for each in node.cases], 2):
@@ -511,7 +518,7 @@ def alternative_moved(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def repeats_kept(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """`set(a)` becomes `a`."""
+    """Mutate `set(a)` to `a`, which keeps duplicates."""
     match node:
         case ast.Call(func=ast.Name(id="set"), args=[given, *_]):
             yield page.replaced(node, f"({page.text(given)})")
@@ -549,4 +556,4 @@ OPERATORS: tuple[Operator, ...] = (
     repeats_kept,
 )
 CONSTANTS = (off_by_one, word_changed)
-"""The operators for what stands outside of functions: constants and defaults."""
+"""The operators that apply outside function bodies, to constants and default values."""

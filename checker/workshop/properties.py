@@ -1,4 +1,4 @@
-"""What shows that each property holds: invariants of some world, or replies that tests pin."""
+"""Lists the invariants, goals and tests that check each property of the specification."""
 
 import ast
 import re
@@ -20,28 +20,27 @@ from malachi_model.spec.clauses import clauses
 
 Kind = Literal["always", "step", "possible", "inevitable", "pinned"]
 KINDS: tuple[Kind, ...] = ("always", "step", "possible", "inevitable", "pinned")
-"""A law of every state, a law of every step, what stays possible, what comes in the end, and what
-tests pin."""
+"""The kinds of checks: state invariant, step invariant, possible goal, inevitable goal, test."""
 NAMED = re.compile(r"\b[SP]\d+\b")
 
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A property, and what keeps it."""
+    """A property of the specification, with the checks that cover it."""
 
     name: str
-    """`S6`."""
+    """The property's id, such as `S6`."""
     sentence: str
     by: Mapping[Kind, tuple[str, ...]] = field(default_factory=dict)
-    """For each kind of check the laws, goals or tests, by name."""
+    """The names of the invariants, goals or tests that check the property, by kind of check."""
 
     @property
     def kinds(self) -> tuple[Kind, ...]:
-        """The kinds that there are, in order."""
+        """The kinds of checks that this property has, in the order of `KINDS`."""
         return tuple(kind for kind in KINDS if self.by.get(kind))
 
     def holes(self) -> Iterator[str]:
-        """What is missing: any check, or for what comes in the end one that looks so far."""
+        """Yield a message if the property is unchecked, or is a liveness one with only tests."""
         if not self.kinds:
             yield f"{self.name}: nothing checks it"
         elif self.name.startswith("P") and self.kinds == ("pinned",):
@@ -49,7 +48,7 @@ class Kept:
 
 
 def table(root: Path = ROOT) -> tuple[Kept, ...]:
-    """A row for each property, in order. Raises `NoCheckoutError` where tests are missing."""
+    """Return each property with its checks. Raises `NoCheckoutError` if the tests are missing."""
     needs_checkout("spec --properties", root)
     pinned = by_tests(pages_of(root, "tests"))
     return tuple(
@@ -60,10 +59,10 @@ def table(root: Path = ROOT) -> tuple[Kept, ...]:
 
 @cache
 def by_laws() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
-    """For each property the laws of all scopes that speak of it.
+    """Return, for each property, the invariants and goals of all scopes that check it.
 
-    A law speaks of the properties that its sentence names, and where it names none, of those that
-    its clause follows from.
+    An invariant checks the properties that its sentence names or, if it names none, those that its
+    clause follows from.
     """
     follows = {each.id: each.properties for each in clauses()}
     found: defaultdict[str, defaultdict[Kind, list[str]]] = defaultdict(lambda: defaultdict(list))
@@ -79,14 +78,14 @@ def by_laws() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
 
 
 def kind_of(law: object) -> Kind:
-    """What kind of check a law is."""
+    """Return the kind of check that an invariant or a progress goal is."""
     if isinstance(law, ProgressGoal):
         return law.kind
     return "always" if isinstance(law, Law) else "step"
 
 
 def by_tests(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
-    """For each property the tests that name it."""
+    """Return, for each property, the tests whose docstrings name it."""
     found: defaultdict[str, list[str]] = defaultdict(list)
     for page in pages:
         source = page.read_text("utf-8")
@@ -98,7 +97,7 @@ def by_tests(pages: Iterable[Path]) -> Mapping[str, tuple[str, ...]]:
 
 
 def as_text(kept: Iterable[Kept]) -> str:
-    """Lines for a terminal: a property, and below it what keeps it."""
+    """Format the properties for a terminal, each followed by the checks that cover it."""
     lines: list[str] = []
     for each in kept:
         lines.append(f"{each.name} {each.sentence}")
@@ -107,7 +106,7 @@ def as_text(kept: Iterable[Kept]) -> str:
 
 
 def shown(kept: Kept, kind: Kind) -> tuple[str, ...]:
-    """The checks of a kind; of tests only how many, and the first, where laws judge it too."""
+    """Return a property's checks of one kind. Several tests are shown as the first and a count."""
     checks = kept.by[kind]
     if kind != "pinned" or len(checks) == 1:
         return checks
@@ -115,7 +114,7 @@ def shown(kept: Kept, kind: Kind) -> tuple[str, ...]:
 
 
 def keep_properties(wanted: Sequence[str], form: str) -> Exit:
-    """Show what keeps each property that is named, or all of them. A hole fails the run."""
+    """Print the checks of the named properties, or of all. An unchecked property fails the run."""
     if form != "text":
         raise CommandError("--properties has no other form than text")
     kept = table()

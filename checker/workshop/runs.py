@@ -1,7 +1,7 @@
-"""A run of mutants: which tests and scopes could notice each, and what came of it.
+"""Runs mutation testing: finds the tests and scopes that reach each mutant, and runs them.
 
-What is found so far stands in a file that only grows, so that a run which was stopped goes on from
-it. A line that was cut off by the end of a process counts as not written.
+Results are appended to a journal file, so that a stopped run can resume from it. A line that was
+truncated when a process died is ignored.
 """
 
 import hashlib
@@ -35,15 +35,15 @@ from malachi_model.checker.world.kinds import Level, Scope
 from malachi_model.checker.world.scopes import SCOPES
 
 Kind = Literal["sources", "refused", "probed", "tried"]
-"""The lines: what the run is about, which mutants never ran, what tests reach, what came of one."""
+"""The kinds of journal lines: source hash, rejected mutants, coverage, and a mutant's result."""
 
 
 class JournalError(CommandError):
-    """A journal that a run cannot go on from."""
+    """A run cannot be resumed from this journal."""
 
 
 class Journal:
-    """Lines that are kept in a file, if there is one."""
+    """The append-only record of a mutation run, saved in a file if a path is given."""
 
     def __init__(self, path: Path | None, sources: str, *, resume: bool) -> None:
         self.path = path
@@ -62,11 +62,11 @@ class Journal:
             self.keep("sources", sources)
 
     def of(self, kind: Kind) -> list[Any]:
-        """What the lines of one kind say, oldest first."""
+        """Return the content of all journal lines of one kind, oldest first."""
         return [said for each, said in self.lines if each == kind]
 
     def keep(self, kind: Kind, said: Mapping[str, Any] | list[str] | str) -> None:
-        """Add a line."""
+        """Append a line to the journal, and sync it to disk."""
         self.lines.append((kind, said))
         if self.path is not None:
             with self.path.open("a", encoding="utf-8") as stream:
@@ -88,7 +88,7 @@ def _read(path: Path) -> list[tuple[Kind, Any]]:
 
 
 def _rewrite(path: Path, lines: list[tuple[Kind, Any]]) -> None:
-    """Let nothing stand behind a line that was cut off."""
+    """Rewrite the journal file atomically, so that new lines do not follow a truncated one."""
     beside = path.with_name(f"{path.name}.new")
     beside.write_text("".join(json.dumps(line) + "\n" for line in lines), "utf-8")
     beside.replace(path)
@@ -99,11 +99,11 @@ Answer = dict[str, Any]
 
 
 class PoolError(CommandError):
-    """The tests cannot be served."""
+    """The test workers cannot run the tests, or a test fails without any mutant."""
 
 
 class Pool:
-    """Some servers of the same tests. Every one answers one request at a time."""
+    """A pool of worker processes that run the same tests. Each handles one request at a time."""
 
     def __init__(self, root: Path, files: Sequence[str], workers: int) -> None:
         command = [sys.executable, "-m", "malachi_model.checker.workshop.judging", *files]
@@ -143,7 +143,7 @@ class Pool:
         self.close()
 
     def close(self) -> None:
-        """End every server, at work or not, with what it has forked."""
+        """Kill every worker and its forks, even if they are busy."""
         for server in self.servers:
             with suppress(ProcessLookupError, PermissionError):  # macOS, if all have ended
                 os.killpg(server.pid, signal.SIGKILL)
@@ -153,7 +153,7 @@ class Pool:
                     stream.close()
 
     def ask(self, requests: Iterable[Request]) -> Iterator[tuple[Request, Answer]]:
-        """Have every request answered, as each server comes to it."""
+        """Distribute requests to idle workers, and yield each request with its answer."""
         waiting = iter(requests)
         with selectors.DefaultSelector() as selector:
             for server in self.servers:
@@ -193,7 +193,7 @@ class Pool:
 
 
 def _collected(answer: Answer) -> tuple[str, ...]:
-    """The names of the tests that a server has collected."""
+    """Return the names of the tests that a worker collected. Raises PoolError if it failed."""
     if answer["failed"] or not answer["tests"]:
         raise PoolError("the tests cannot be collected: see what `make test` says")
     return tuple(answer["tests"])
@@ -202,7 +202,7 @@ def _collected(answer: Answer) -> tuple[str, ...]:
 ROOT = Path(__file__).resolve().parent.parent.parent
 FLOORS = ("spec", "reference", "checker", "tests")
 REACHES = ("malachi_model.reference", "tests.oracles", "oracles", "malachi_model.checker.cases")
-"""What a test file speaks of that could notice a mutant."""
+"""The modules that a test file must import one of, to be run against mutants."""
 OTHERS = (
     "test_mutants",
     "test_search",
@@ -216,46 +216,49 @@ OTHERS = (
     "test_harm",
     "test_modes",
 )
-"""How files begin whose tests are about the checker: what searches notice, scopes notice sooner."""
+"""The name prefixes of the checker's own test files, which are not run against mutants.
+
+The scopes notice sooner whatever the searches in these tests would notice.
+"""
 CHUNK = 40
-"""So many tests are probed at a time."""
+"""The number of tests whose coverage is measured in one request."""
 MOST_STATES = 150_000
-"""Larger scopes judge no mutants: each would take longer than all the tests."""
+"""The size limit of scopes used on mutants: a larger one takes longer than all the tests."""
 SLOWER = 6
 PATIENCE_S = 3.0
-"""A mutant may take so many times as long as the reference, and this much more."""
+"""The seconds that a mutant may take beyond `SLOWER` times the reference's time."""
 BUDGET_S = 20.0
-"""So long may the tests of one mutant take with the reference in, and so long the scopes."""
+"""The time budget for one mutant's tests, and again for its scopes, measured unmutated."""
 
 By = Literal["both", "tests", "check"]
 Show = Callable[[str], None]
 
 
 class NoTestsError(CommandError):
-    """There is nothing to judge mutants with."""
+    """The tests or pytest are missing, so mutants cannot be judged."""
 
 
 @dataclass(frozen=True, slots=True)
 class Judge:
-    """A test or a scope, with what it costs."""
+    """A test or a scope that can catch mutants, with its running time and its coverage."""
 
     name: str
     seconds: float
     breadth: int
-    """How many statements of the reference it reaches."""
+    """The number of statements of the reference that the test or scope executes."""
 
     @property
     def limit(self) -> float:
-        """How long it may take with a mutant in."""
+        """The time limit, in seconds, for this test or scope when a mutant is installed."""
         return SLOWER * self.seconds + PATIENCE_S
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What is run."""
+    """The options of a mutation run: which mutants to try, with what, and for how long."""
 
     names: tuple[str, ...] = ()
-    """Mutants, or the beginnings of their names; all for none."""
+    """The names of the mutants to try, or prefixes of their names; empty for all."""
     sample: int | None = None
     seed: int = 0
     by: By = "both"
@@ -265,11 +268,11 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Sites:
-    """All mutants, and those that can be run."""
+    """All mutants, those that are rejected, and those that are chosen for this run."""
 
     mutants: tuple[Mutant, ...]
     refused: frozenset[str]
-    """Those that do not import, or that the type checker finds fault with."""
+    """The names of the mutants that fail to import, or that the type checker rejects."""
     chosen: tuple[Mutant, ...]
 
 
@@ -289,11 +292,11 @@ class Run:
         }
 
     def untried(self) -> list[Mutant]:
-        """The chosen ones of which nothing is known."""
+        """Return the chosen mutants that have no result yet."""
         return [mutant for mutant in self.sites.chosen if mutant.name not in self.found]
 
     def go(self) -> None:
-        """Try what is untried."""
+        """Test each chosen mutant that has no result yet, until the time is up."""
         if not self.untried():
             return
         self.show("collecting the tests")
@@ -320,7 +323,7 @@ class Run:
         return Sites(mutants, refused, sampled(named, self.plan.sample, self.plan.seed))
 
     def _judges(self, pool: Pool) -> tuple[dict[Probe, list[Judge]], dict[Probe, list[Judge]]]:
-        """Who reaches each statement, the most specific first: tests, and scopes."""
+        """Measure and return which tests, and which scopes, execute each statement."""
         known = {each["name"] for each in self.journal.of("probed")}
         scopes = [s.name for s in judging_scopes() if s.name not in known]
         tests = [name for name in pool.tests if name not in known]
@@ -377,7 +380,7 @@ class Run:
 
 
 def judging_scopes() -> list[Scope]:
-    """The scopes of the quick check that are small enough to judge each mutant, smallest first."""
+    """Return the quick scopes that are small enough to run on each mutant, smallest first."""
     quick = [scope for scope in SCOPES if scope.is_searched_at(Level.QUICK)]
     return sorted((s for s in quick if _states(s) <= MOST_STATES), key=_states)
 
@@ -387,7 +390,7 @@ def _states(scope: Scope) -> int:
 
 
 def by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[Judge]]:
-    """Who reaches each statement."""
+    """Map each statement to the tests or scopes that execute it."""
     reaches: dict[Probe, list[Judge]] = defaultdict(list)
     for each in probed:
         judge = Judge(each["name"], each["seconds"], len(each["reached"]))
@@ -397,9 +400,9 @@ def by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[Judge]]:
 
 
 def reaching(mutant: Mutant, reaches: Mapping[Probe, Sequence[Judge]]) -> Sequence[Judge]:
-    """Who could notice a mutant, the most specific and quickest first.
+    """Return the tests or scopes that could notice a mutant, the most specific and fastest first.
 
-    Those that reach its statement; for a constant, those that reach anything in its module.
+    These are the ones that execute its statement or, for a constant, anything in its module.
     """
     probe = probe_of(mutant)
     found = {
@@ -412,7 +415,7 @@ def reaching(mutant: Mutant, reaches: Mapping[Probe, Sequence[Judge]]) -> Sequen
 
 
 def affordable(judges: Sequence[Judge]) -> list[Judge]:
-    """The first of these that together take no longer than one mutant may."""
+    """Choose tests or scopes in order, skipping any that would exceed a mutant's time budget."""
     kept: list[Judge] = []
     left = BUDGET_S
     for judge in judges:
@@ -423,19 +426,19 @@ def affordable(judges: Sequence[Judge]) -> list[Judge]:
 
 
 def is_importable(mutant: Mutant) -> bool:
-    """Whether the changed module can be loaded. What is in a function waits until it is called."""
+    """Return whether a mutated module can be loaded. A change inside a function always can."""
     if mutant.name.split(":")[1] != OUTSIDE:
         return True
     return imports(mutant.page.name, compile(mutant.source, str(mutant.page.path), "exec"))
 
 
 def is_named(mutant: Mutant, names: Sequence[str]) -> bool:
-    """Whether a mutant is one of those asked for, by name or by the beginning of it."""
+    """Return whether a mutant's name equals one of `names`, or has one as a prefix."""
     return not names or any(f"{mutant.name}:".startswith(f"{name}:") for name in names)
 
 
 def judging_files(root: Path) -> list[str]:
-    """The test files that speak of the reference, or of what runs it."""
+    """Return the test files that import the reference, or code that runs it."""
     folder = root / "tests"
     if not folder.is_dir():
         raise NoTestsError(f"mutants need the tests of a checkout, and there are none in {root}")
@@ -450,13 +453,13 @@ def judging_files(root: Path) -> list[str]:
 
 
 def speaks(text: str) -> bool:
-    """Whether a test file imports what could notice a mutant."""
+    """Return whether a test file imports one of the modules in `REACHES`."""
     starts = [f"{word} {name}" for word in ("from", "import") for name in REACHES]
     return any(line.startswith(tuple(starts)) for line in text.splitlines())
 
 
 def sources(root: Path) -> str:
-    """A mark of everything that a run depends on."""
+    """Return a hash of the Python version and of all the files that a mutation run depends on."""
     mark = hashlib.sha256(sys.version.encode())
     for floor in FLOORS:
         for path in sorted((root / floor).rglob("*")):
@@ -467,29 +470,29 @@ def sources(root: Path) -> str:
 
 
 SHARE = 0.95
-"""So large a share of the judged mutants has to be killed."""
+"""The least fraction of the judged mutants that must be killed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What is known of the chosen mutants."""
+    """The results of a mutation run for the chosen mutants."""
 
     sites: Sites
     found: Mapping[str, Mapping[str, Any]]
-    """What came of each that was tried, by name."""
+    """The result of each mutant that was tried, by name."""
     listed: tuple[Survivor, ...]
     is_whole: bool
-    """Whether both tests and scopes judged; only then is a survivor one."""
+    """Whether both tests and scopes were run. Only then does a survivor count."""
     has_share: bool = True
-    """Whether the share counts: of a few that somebody named it says nothing."""
+    """Whether the kill ratio is enforced. It means nothing for a few mutants chosen by name."""
 
     @property
     def untried(self) -> list[Mutant]:
-        """The chosen ones that the run did not come to."""
+        """The chosen mutants that the run did not get to."""
         return [mutant for mutant in self.sites.chosen if mutant.name not in self.found]
 
     def of(self, verdict: str, module: str | None = None) -> list[Mutant]:
-        """The chosen ones with a verdict, of one module or of all."""
+        """Return the chosen mutants that have this verdict, in one module or in all."""
         return [
             mutant
             for mutant in self.sites.chosen
@@ -498,24 +501,24 @@ class Result:
         ]
 
     def share(self, module: str | None = None) -> float | None:
-        """Killed by killed and survived; those that only raise are in neither number."""
+        """Return killed / (killed + survived), or None. Mutants that only raise are not counted."""
         killed, survived = len(self.of("killed", module)), len(self.of("survived", module))
         return killed / (killed + survived) if killed + survived else None
 
     def modules(self) -> list[str]:
-        """The modules of the chosen mutants."""
+        """Return the names of the modules that the chosen mutants are in."""
         return sorted({mutant.page.name for mutant in self.sites.chosen})
 
     def reasons(self) -> dict[str, str]:
-        """The reasons of the listed ones, by name."""
+        """Return the reason why each listed survivor survives, by its name."""
         return {each.name: each.reason for each in self.listed}
 
     def unlisted(self) -> list[Mutant]:
-        """Survivors that nobody gave a reason for."""
+        """Return the surviving mutants that `survivors.toml` does not list."""
         return [mutant for mutant in self.of("survived") if mutant.name not in self.reasons()]
 
     def problems(self) -> list[str]:
-        """What is not as it has to be, a line for each."""
+        """Return a line for each unlisted survivor, stale list entry, or too low kill ratio."""
         if not self.is_whole:
             return []
         others = misnamed(self.listed, self.sites.mutants)
@@ -533,13 +536,13 @@ class Result:
         return lines
 
     def ways(self) -> list[tuple[str, int]]:
-        """How the killed ones were noticed, the most frequent way first."""
+        """Count the killed mutants by how they were noticed, the most frequent way first."""
         ways = Counter(self.found[mutant.name]["how"] for mutant in self.of("killed"))
         return sorted(ways.items(), key=lambda pair: (-pair[1], pair[0]))
 
 
 def as_json(result: Result, seed: int, problems: Sequence[str]) -> dict[str, object]:
-    """The JSON report."""
+    """Return the report of a mutation run as a JSON object."""
     reasons = result.reasons()
     return {
         "seed": seed,

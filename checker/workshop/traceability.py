@@ -1,4 +1,4 @@
-"""What belongs to each clause: code, tests, invariants, and the fault or mutant that breaks it."""
+"""Links each clause to its code, tests and invariants, and the defect or mutant that breaks it."""
 
 import re
 from collections import defaultdict
@@ -35,52 +35,52 @@ from malachi_model.spec.commands import Command, OtherCommand
 from malachi_model.spec.replies import Refusal
 
 LIMIT_S = 10.0
-"""No test takes longer than this, with or without a mutant."""
+"""The time limit for one test, in seconds, with or without a mutant."""
 MOST = 60
-"""So many mutants are tried for a clause."""
+"""The most mutants that are tried for one clause."""
 LIST = Path(__file__).with_name("breaking.toml")
-"""The mutants that break clauses without a named defect."""
+"""The file that lists a breaking mutant for each clause that has no named defect."""
 FUNCTIONS = tuple(
     sorted(
         {call.function.__name__.removesuffix("_") for call in CALLS.values()}
         - {"domain_violations_over"}
     )
 )
-"""Those of a frontend; one of them, domain_violations, has two forms, which makes 43."""
+"""The names of a frontend's functions. `domain_violations` has two forms, which makes 43 calls."""
 
 
 @dataclass(frozen=True, slots=True)
 class Broken:
-    """A mutant of the code of a clause, and the test of that clause that fails with it."""
+    """A mutant of a clause's code, and the test of that clause that fails with the mutant."""
 
     clause: str
     mutant: str
     change: str
-    """The lines before and after: another change under the same name is another mutant."""
+    """The changed lines, before and after, to detect when the name means a different mutant."""
     test: str
-    """`tests/test_rolling.py::test_...`."""
+    """The test's pytest id, such as `tests/test_rolling.py::test_...`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A clause, and all that it is tied to."""
+    """A clause with its code, tests and invariants, and the defects or mutant that break it."""
 
     clause: Clause
     code: tuple[Place, ...]
     tests: tuple[Place, ...]
     laws: tuple[Place, ...]
     defects: tuple[str, ...]
-    """The named defects that break it."""
+    """The named defects that break the clause."""
     mutant: Broken | None
-    """The mutant that breaks it, where no named defect does."""
+    """The mutant that breaks the clause, if no named defect does."""
 
     @property
     def broken_by(self) -> tuple[str, ...]:
-        """What breaks it, by name."""
+        """The names of the defects and of the mutant that break the clause."""
         return self.defects + (() if self.mutant is None else (self.mutant.mutant,))
 
     def holes(self) -> Iterator[str]:
-        """What is missing, a line for each."""
+        """Yield a line for each link that the clause lacks: code, a test, or a breaking change."""
         if not self.code:
             yield f"{self.clause.id}: no code cites it"
         if not self.tests:
@@ -90,7 +90,7 @@ class Row:
 
 
 def rows(root: Path = ROOT) -> tuple[Row, ...]:
-    """A row for each clause, in reading order. Raises `NoCheckoutError` where tests are missing."""
+    """Return a row for each clause, in order. Raises `NoCheckoutError` if the tests are missing."""
     needs_checkout("spec --trace", root)
     code, tests, laws = by_code(root), by_tests(root), by_laws(root)
     defects, mutants = by_defects(), {each.clause: each for each in listed()}
@@ -108,7 +108,7 @@ def rows(root: Path = ROOT) -> tuple[Row, ...]:
 
 
 def holes(table: tuple[Row, ...], root: Path = ROOT) -> tuple[str, ...]:
-    """Everything that is not tied, a line for each."""
+    """Return a line for each missing or stale link in the traceability table."""
     return (
         *(hole for row in table for hole in row.holes()),
         *unwritten(cited_anywhere(root), {row.clause.id for row in table}),
@@ -118,13 +118,13 @@ def holes(table: tuple[Row, ...], root: Path = ROOT) -> tuple[str, ...]:
 
 
 def unwritten(cited: Mapping[str, str], written: set[str]) -> Iterator[str]:
-    """The ids that are cited and stand in no chapter."""
+    """Yield a line for each clause id that is cited, but that no chapter defines."""
     for each in sorted(cited.keys() - written):
         yield f"{each}: cited in {cited[each]}, and written in no chapter"
 
 
 def uncovered(told: tuple[Clause, ...]) -> Iterator[str]:
-    """The properties, functions, commands and errors that no clause speaks of."""
+    """Yield a line for each property, function, command and error that no clause mentions."""
     tags = [each.tag for each in get_args(Command) if each is not OtherCommand]
     for kind, names, spoken in (
         ("property", list(properties()), {each for c in told for each in c.properties}),
@@ -138,19 +138,19 @@ def uncovered(told: tuple[Clause, ...]) -> Iterator[str]:
 
 
 def refusals(kind: type[Refusal] = Refusal) -> Iterator[str]:
-    """The words of all the errors."""
+    """Yield the name of each subclass of `Refusal`, recursively."""
     for each in kind.__subclasses__():
         yield each.name
         yield from refusals(each)
 
 
 def listed() -> tuple[Broken, ...]:
-    """The mutants of the list."""
+    """Return the mutants that `breaking.toml` lists."""
     return tuple(Broken(**entry) for entry in read_toml(LIST).get("broken", []))
 
 
 def written(found: Iterable[Broken]) -> str:
-    """The list as the text of its file."""
+    """Serialize the entries as the text of `breaking.toml`."""
     lines = [
         "# For each clause without a named defect: a mutant of the code that cites it, and the",
         "# test that cites it and fails with that mutant. `malachi-model spec --break` writes it.",
@@ -162,13 +162,13 @@ def written(found: Iterable[Broken]) -> str:
 
 
 def quoted(text: str) -> str:
-    """A text as TOML has it."""
+    """Quote a string for TOML."""
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
 @cache
 def by_defects() -> Mapping[str, tuple[str, ...]]:
-    """The defects that break each clause: their law judges it, or their change says so."""
+    """Return the defects that break each clause, as cited by their invariant or their code."""
     found: defaultdict[str, list[str]] = defaultdict(list)
     for defect in DEFECTS:
         cited = [laws()[defect.caught_by].clause]
@@ -179,7 +179,7 @@ def by_defects() -> Mapping[str, tuple[str, ...]]:
 
 
 def ids_at(changed: Place) -> list[str]:
-    """The ids that a function of a change cites, at the end of its words or at their begin."""
+    """Return the clause ids that the docstring of one of a defect's functions cites."""
     found = ID.findall(changed.said)
     page = ROOT / changed.file
     known = citations(page, changed.file) if page.is_file() else ()
@@ -190,7 +190,7 @@ def ids_at(changed: Place) -> list[str]:
 
 
 def problems(root: Path = ROOT) -> Iterator[str]:
-    """What is listed and is so no longer, without running anything."""
+    """Yield each stale entry of `breaking.toml` that can be found without running tests."""
     mutants = {each.name: each for each in mutants_of(root / "reference")}
     code, tests = by_code(root), by_tests(root)
     for each in listed():
@@ -204,12 +204,12 @@ def problems(root: Path = ROOT) -> Iterator[str]:
 
 
 def function_of(test: str) -> str:
-    """A test without its parameters."""
+    """Return a pytest id without its parameters."""
     return re.sub(r"\[.*", "", test, flags=re.DOTALL)
 
 
 def named(test: Place) -> str:
-    """A test as pytest calls it."""
+    """Return the pytest id of a test function."""
     return f"{test.file}::{test.function}"
 
 
@@ -223,7 +223,7 @@ def is_of(mutant: Mutant, places: Iterable[Place]) -> bool:
 
 
 def request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
-    """What a server is asked."""
+    """Return the request that asks a worker to run some tests against a mutant."""
     return {
         "name": name,
         "module": mutant.page.name,
@@ -234,7 +234,7 @@ def request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
 
 
 def noticed(chosen: Iterable[Broken], workers: int = 2) -> Iterator[tuple[Broken, bool]]:
-    """Put the mutant of each in again, and answer whether its test fails."""
+    """Install each listed mutant again, and yield the entry and whether its test fails."""
     kept = {each.clause: each for each in chosen}
     mutants = {each.name: each for each in mutants_of(ROOT / "reference")}
     pages = sorted({each.test.partition("::")[0] for each in kept.values()})
@@ -250,7 +250,7 @@ def noticed(chosen: Iterable[Broken], workers: int = 2) -> Iterator[tuple[Broken
 
 
 def look_for(wanted: Iterable[str]) -> Iterator[tuple[str, Broken | None]]:
-    """For each clause a mutant of its code that a test of it notices, if there is one."""
+    """Yield each clause with a mutant of its code that one of its tests kills, or with None."""
     mutants, code, tests = mutants_of(ROOT / "reference"), by_code(), by_tests()
     pages = sorted({place.file for each in wanted for place in tests.get(each, ())})
     if not pages:
@@ -266,7 +266,7 @@ def look_for(wanted: Iterable[str]) -> Iterator[tuple[str, Broken | None]]:
 
 
 def spread(mutants: list[Mutant]) -> list[Mutant]:
-    """At most so many, from the whole of the code."""
+    """Return at most `MOST` mutants, spread evenly over the list."""
     step = max(1, len(mutants) // MOST)
     return mutants[::step][:MOST]
 
@@ -285,7 +285,7 @@ HEAD = ("clause", "code", "tests", "laws", "broken by")
 
 
 def cells(row: Row) -> tuple[str, *tuple[tuple[str, ...], ...]]:
-    """What stands in the columns of a row."""
+    """Return the content of each column of a row in the traceability table."""
     return (
         f"{row.clause.id} {row.clause.title}",
         tuple(place.text() for place in row.code),
@@ -296,7 +296,7 @@ def cells(row: Row) -> tuple[str, *tuple[tuple[str, ...], ...]]:
 
 
 def as_text(table: Sequence[Row], holes: Sequence[str]) -> str:
-    """Lines for a terminal: a clause, and below it what it is tied to."""
+    """Format the table for a terminal: each clause, followed by everything linked to it."""
     lines: list[str] = []
     for row in table:
         title, *columns = cells(row)
@@ -307,7 +307,7 @@ def as_text(table: Sequence[Row], holes: Sequence[str]) -> str:
 
 
 def summary(table: Sequence[Row], holes: Sequence[str]) -> str:
-    """How much there is."""
+    """Return a line that counts the clauses, how they are broken, and the missing links."""
     defects = sum(bool(row.defects) for row in table)
     word = "hole" if len(holes) == 1 else "holes"
     return (
@@ -317,7 +317,7 @@ def summary(table: Sequence[Row], holes: Sequence[str]) -> str:
 
 
 def as_markdown(table: Sequence[Row], holes: Sequence[str]) -> str:
-    """A table."""
+    """Format the traceability table as Markdown."""
     lines = [f"| {' | '.join(HEAD)} |", f"|{' --- |' * len(HEAD)}"]
     for row in table:
         title, *columns = cells(row)
@@ -327,7 +327,7 @@ def as_markdown(table: Sequence[Row], holes: Sequence[str]) -> str:
 
 
 def as_html(table: Sequence[Row], holes: Sequence[str]) -> str:
-    """A page of its own, with nothing but the table."""
+    """Format the traceability table as a standalone HTML page."""
     head = "".join(f'<th scope="col">{name}</th>' for name in HEAD)
     body = []
     for row in table:
@@ -349,7 +349,7 @@ def as_html(table: Sequence[Row], holes: Sequence[str]) -> str:
 
 
 def as_json(table: Sequence[Row], holes: Sequence[str]) -> dict[str, object]:
-    """One object for programs."""
+    """Return the traceability table as a JSON object."""
     return {
         "clauses": [
             {
@@ -374,7 +374,7 @@ def as_json(table: Sequence[Row], holes: Sequence[str]) -> dict[str, object]:
 
 
 def place_json(place: Place) -> dict[str, object]:
-    """A function, and where it stands."""
+    """Return a function's file, line and name as a JSON object."""
     return {"file": place.file, "line": place.line, "function": place.function}
 
 
@@ -382,7 +382,7 @@ Form = Literal["text", "json", "markdown", "html"]
 
 
 def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
-    """Show the table of the clauses that the names lead to, or of all. A hole fails the run."""
+    """Print the traceability table for the named clauses, or all. A missing link fails the run."""
     table = table_of(wanted)
     missing = holes(table) if not wanted else tuple(h for row in table for h in row.holes())
     match form:
@@ -398,7 +398,7 @@ def trace_clauses(wanted: Sequence[str], form: Form) -> Exit:
 
 
 def table_of(wanted: Sequence[str]) -> tuple[Row, ...]:
-    """The rows of the clauses that the names lead to, or all of them."""
+    """Return the rows for the named chapters, clauses or functions, or all rows."""
     table = rows()
     for name in wanted:
         if not find(name).clauses:
@@ -409,7 +409,7 @@ def table_of(wanted: Sequence[str]) -> tuple[Row, ...]:
 
 
 def break_clauses(wanted: Sequence[str]) -> Exit:
-    """Find a mutant for each clause that nothing breaks, and write the list anew."""
+    """Find a mutant for each clause that nothing breaks yet, and rewrite `breaking.toml`."""
     needs_checkout("spec --break")
     table = table_of(wanted)
     stale = {problem.partition(":")[0] for problem in problems()}

@@ -1,1 +1,1 @@
-"""The closed worlds around the reference."""
+"""The finite worlds in which the reference is searched, with their scopes, defects and findings."""

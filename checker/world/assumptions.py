@@ -1,8 +1,8 @@
-"""What the reference takes for granted of stores, networks and people, and what each is worth.
+"""The reference's assumptions about stores, networks and people, and what fails without each.
 
-For each assumption there is a world in which it does not hold. All of them stand in
-`assumptions.toml`; the functions here are no faults of the reference: they are what stores and
-networks promise it not to do.
+For each assumption there is a world in which it does not hold. All are listed in
+`assumptions.toml`. The functions here are not defects of the reference: they do what stores and
+networks promise not to do.
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
@@ -36,29 +36,29 @@ Storing = Callable[..., Appending]
 
 @dataclass(frozen=True, slots=True)
 class Assumption:
-    """One promise of the surroundings, and the world in which it is broken."""
+    """One assumption about the environment, and the world in which it does not hold."""
 
     name: str
-    """`A1`."""
+    """The assumption's id, such as `A1`."""
     title: str
-    """`LATCH-IS-DURABLE`."""
+    """The assumption's title, such as `LATCH-IS-DURABLE`."""
     sentence: str
-    """What is taken for granted."""
+    """The assumption, in one sentence."""
     clause: str
-    """The clause that says so, or that rests on it."""
+    """The clause that states the assumption, or depends on it."""
     without: str
-    """What happens in the world without it."""
+    """A description of what happens when the assumption does not hold."""
     scope: str
-    """The scope whose world it is searched in."""
+    """The scope that is searched without the assumption."""
     build: Callable[[], Model]
     law: str | None = None
-    """The law that falls; none where none does."""
+    """The invariant that fails without the assumption; None if all hold."""
     steps: int | None = None
-    """The length of the shortest trace to its fall."""
+    """The length of the shortest counterexample to that invariant."""
     states: int | None = None
-    """How many states were searched where no law falls."""
+    """The number of states searched, if no invariant fails."""
     clients_see: str = ""
-    """What a user has of it."""
+    """The effect that clients see when the assumption does not hold."""
 
 
 def append_behind_the_latch(

@@ -1,4 +1,4 @@
-"""The findings by their causes, and those that rest on a broken promise: see `causes.toml`."""
+"""Groups the findings by protocol hole or by broken assumption: see `causes.toml`."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from malachi_model.spec.clauses import sentence_of
 
 Likelihood = Literal["likely", "possible", "unlikely", "not in production"]
 FOREMOST = 5
-"""How many causes a maintainer should hear about first."""
+"""The number of most important holes, which are shown to a maintainer first."""
 CAVEAT = (
     "Each variant is a run that the checker finds. The order, the likeliest way and how likely it"
     " is are a language model's judgement, not measurements."
@@ -24,21 +24,21 @@ class Cause:
     name: str
     title: str
     way: str
-    """How it most likely happens in production."""
+    """The most likely way in which the hole is triggered in production."""
     seen_as: str
     likelihood: Likelihood
     because: str
     closed_by: str
-    """The clauses of its repairs, in one paragraph."""
+    """The clauses of the hole's repairs, in one paragraph."""
     variants: Mapping[str, str]
-    """By the name of a finding, what is particular to it."""
+    """For each finding of this hole, by name, what distinguishes it from the others."""
     repairs: tuple[str, ...] = ()
     breaks: tuple[str, ...] = ()
-    """The invariants of harm that it is known to break."""
+    """The invariants of harm that the hole is known to break."""
 
     @property
     def facts(self) -> Mapping[str, str]:
-        """What is told of it, by heading."""
+        """The paragraphs that describe the hole, by heading."""
         return {
             "What happens": self.way,
             "A user sees": self.seen_as,
@@ -48,7 +48,7 @@ class Cause:
 
 
 def repair_in_words(name: str) -> str:
-    """Return the clause of a repair, with the repairs without which it is not safe."""
+    """Return a description of a repair: its clause, and the other repairs that it needs."""
     repair = REPAIRS[name]
     needs = " and ".join(each for each in with_needs([name]) if each != name)
     said = f"{name} ({repair.clause}): {sentence_of(repair.clause)}"
@@ -62,16 +62,16 @@ def _cause(entry: dict[str, Any]) -> Cause:
 
 _LISTED = shipped_toml("malachi_model.checker.world", "causes.toml")
 CAUSES: tuple[Cause, ...] = tuple(map(_cause, _LISTED["cause"]))
-"""The most important first."""
+"""All known holes of the protocol, the most important first."""
 ASSUMED: Mapping[str, str] = _LISTED["assumed"]
-"""By the name of a finding that needs a broken promise, the name of that assumption."""
+"""For each finding that needs a broken assumption, the name of that assumption."""
 
 
 def cause_of(finding: str) -> Cause | None:
-    """The cause of a finding; none where it rests on a broken assumption."""
+    """Return the hole that causes a finding, or None if a broken assumption causes it."""
     return next((cause for cause in CAUSES if finding in cause.variants), None)
 
 
 def breaches_of(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """Return those of some names that are holes, each with the invariants that it breaks."""
+    """Return each known hole named in `holes`, with the invariants that it breaks."""
     return tuple((each.name, each.breaks) for each in CAUSES if each.name in holes)

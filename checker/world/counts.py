@@ -1,7 +1,7 @@
-"""How often each invariant is judged in each default scope: the record in `counts.txt`.
+"""The record in `counts.txt` of how often each invariant is evaluated in each default scope.
 
-An invariant that is never judged always holds. The record makes `check` fail when a change to the
-checker shows an invariant fewer cases, or none.
+An invariant that is never evaluated always holds. The record makes `check` fail when a change to
+the checker gives an invariant fewer cases, or none.
 """
 
 from collections.abc import Iterator, Mapping
@@ -24,11 +24,11 @@ HEADING = """\
 """
 HOLE = "hole "
 MOST_SHOWN = 3
-"""The number of invariants that one message names."""
+"""The maximum number of invariants that one message names."""
 
 
 class Counts(NamedTuple):
-    """What a search reports of one invariant, as the file spells it."""
+    """One invariant's counts from a search, formatted as in `counts.txt`."""
 
     judged: str
     met: str
@@ -56,7 +56,7 @@ def counts_in(report: Report) -> dict[str, Counts]:
 
 @cache
 def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
-    """Return the record, by scope and then by invariant."""
+    """Return the counts in `counts.txt`, by scope and then by invariant."""
     found: dict[str, dict[str, Counts]] = {}
     invariant = ""
     lines = PATH.read_text("utf-8-sig").splitlines() if PATH.exists() else []
@@ -81,16 +81,16 @@ def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
 
 
 def is_counted(scope: Scope, report: Report) -> bool:
-    """Return whether a report is of a whole search of a default scope, as the record is."""
+    """Return whether a report is comparable with `counts.txt`: a full search of a default scope."""
     is_whole = report.trace is None and report.stopped_by is None and not report.is_reduced
     return is_whole and scope.level is Level.QUICK and scope.size is not None
 
 
 def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | None:
-    """Return a message that names the invariants whose counts differ from the record, if any.
+    """Return a message that names the invariants whose counts differ from `counts.txt`, or None.
 
-    Counts move with the states. So where the size differs, only invariants that are no longer
-    judged, or whose precondition is no longer met, are named.
+    Counts change with the states. So if the scope's size differs, only invariants that are no
+    longer evaluated, or whose precondition is no longer met, are named.
     """
     if not is_counted(scope, report):
         return None
@@ -134,7 +134,7 @@ def _moved(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tup
 
 
 def record_counts(scope: Scope, report: Report) -> None:
-    """Write the counts of a search into the record. Invariants left out by `--without` stay."""
+    """Write a search's counts to `counts.txt`, keeping those of invariants in `--without`."""
     if not is_counted(scope, report):
         return
     record = dict(recorded_counts())

@@ -1,4 +1,4 @@
-"""The named defects: faults of the source, each caught by a law after a known number of steps."""
+"""The named defects: seeded bugs, each caught by an invariant after a known number of steps."""
 
 from collections.abc import Mapping
 
@@ -16,13 +16,13 @@ DEFECTS: tuple[Defect, ...] = tuple(
     sorted((each for each in SEEDED if each.number), key=lambda defect: defect.name)
 )
 UNNUMBERED: tuple[Defect, ...] = tuple(each for each in SEEDED if not each.number)
-"""Faults that are too small to have happened, each with a law that notices it."""
+"""Small seeded bugs without a number, which never occurred and exist to test an invariant."""
 FAULTS: Mapping[str, Defect] = {each.name: each for each in (*UNNUMBERED, *DEFECTS)}
 CORRECTED: Mapping[str, str] = {"F13": "D150"}
-"""Released findings that were faults of the reference, each with the defect that it is now."""
+"""Released findings that turned out to be bugs of the reference, each with its defect's name."""
 
 
 def defect_named(name: str) -> Defect | None:
-    """The defect of that name or title."""
+    """Return the defect with the given id or title, or None."""
     name = CORRECTED.get(name.upper(), name)
     return next((each for each in DEFECTS if name.upper() in {each.name, each.title}), None)

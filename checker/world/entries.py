@@ -1,4 +1,4 @@
-"""Reading `scopes.toml`. People write it, so each mistake is one line with its place."""
+"""Reads and validates `scopes.toml`. Each mistake is reported in one line, with its location."""
 
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -28,7 +28,7 @@ KEYS: Table = {
     "needs": {},
     "beyond": {},
 }
-"""What an entry may hold, each with an example of its type."""
+"""The keys that a scope's entry may have, each with an example value of its type."""
 BESIDE_A_SCRIPT: Table = {"script": {}, "faults": 0, "is_sure": False, "like": ""}
 OF_A_SCRIPT: Table = {
     **{each.name: each.default for each in fields(Script)},
@@ -49,7 +49,7 @@ TABLES: Mapping[str, Table] = {
     "before": OF_LEFT,
     "troubles": {each.name: each.default for each in fields(Troubles)},
 }
-"""The tables of a world with a consumer."""
+"""The allowed keys of the sub-tables in a world with a consumer."""
 OF_A_WORLD: Table = {
     **{each.name: each.default for each in fields(World) if isinstance(each.default, int)},
     **dict.fromkeys(("like", "retainer", "settles"), ""),
@@ -59,9 +59,12 @@ OF_A_WORLD: Table = {
     "batches": [[(0, "")]],
     "reshapes": [[0]],
 }
-"""The settings that TOML can say. A tuple stands for any of its types."""
+"""The world settings that TOML can express, with example values.
+
+A tuple allows any of its types.
+"""
 MOST_IN_OPEN = 3
-"""The open search has names for the records of so many frontends."""
+"""The maximum number of frontends in an open search, which has record names for no more."""
 TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", list: "list"}
 
 
@@ -70,7 +73,10 @@ def _file() -> Path:
 
 
 def read_entries() -> Mapping[str, Table]:
-    """Every entry of the file. The acts of a script are read only when its model is built."""
+    """Read and validate all entries of `scopes.toml`.
+
+    The acts of a script are parsed only when its model is built.
+    """
     try:
         entries = read_toml(_file())
     except UnreadableError as error:
@@ -82,7 +88,10 @@ def read_entries() -> Mapping[str, Table]:
 
 
 def mistake(scope: str, words: str, reason: str) -> MistakeError:
-    """An error at the first line of a scope's entry that has some words, or else at its heading."""
+    """Return an error that points at a line of a scope's entry in `scopes.toml`.
+
+    It is the entry's first line that contains `words`, or else its heading.
+    """
     text = read_text(_file())
     entry = scope if f'["{scope}"' in text else scope.partition(":")[0]
     heading = re.compile(rf'\["?{re.escape(entry)}[]."]')
@@ -96,7 +105,7 @@ def mistake(scope: str, words: str, reason: str) -> MistakeError:
 
 
 def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
-    """What is wrong, as the word to blame and the reason. Ask for the first one alone."""
+    """Yield the mistakes in a scope's entry, as (offending word, reason). Use only the first."""
     if not isinstance(entry, dict):
         yield "", "a setting stands above the heading of the first scope"
         return
@@ -131,7 +140,7 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
 
 
 def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
-    """The settings that do not fit the others, as the word to blame and the reason."""
+    """Yield each conflict between a world's settings, as (offending word, reason)."""
     if len(world.refreshes) != (count := len(world.frontends)):
         yield "refreshes", f"`refreshes` needs a number for each frontend: `batches` has {count}"
     if not world.segments:

@@ -1,11 +1,11 @@
-"""FenceCore: one range of a log broker, small enough that its counts are known exactly.
+"""FenceCore: a model of one range of a log broker, small enough to know its counts exactly.
 
 Frontends append records to segments of a store, a control plane lists the segments, and a frontend
-seals a segment by fencing it at the store. The network is a bag that may lose anything.
+seals a segment by fencing it at the store. The network is unordered and may lose anything.
 
-Segments and frontends count from 0 here. An appended record is named by its place in its segment,
-since a segment never moves; the end that a refusal or a fence's answer carries is always the end
-of the fenced store, so both messages are kept as counts.
+Segments and frontends count from 0 here. An appended record is identified by its index in its
+segment, since a segment never moves. A refusal or a fence's answer always carries the end of the
+fenced store, so both kinds of message are kept as counts.
 """
 
 import re
@@ -19,21 +19,21 @@ from malachi_model.checker.search.model import Guard, Law, Limit, Model, Outcome
 
 
 class Segment(NamedTuple):
-    """What the control plane lists of a segment."""
+    """A segment's entry at the control plane."""
 
     is_sealed: bool
     start: int
     length: int
-    """0 while it is active."""
+    """The number of records in the segment once it is sealed; 0 while it is active."""
 
     @property
     def end(self) -> int:
-        """The offset behind the last record of a sealed segment."""
+        """The offset after the last record of a sealed segment."""
         return self.start + self.length
 
 
 class Store(NamedTuple):
-    """One segment as its store has it."""
+    """The state of one segment at its store."""
 
     appended: int
     is_fenced: bool
@@ -42,35 +42,38 @@ class Store(NamedTuple):
 Rule = Callable[..., list[Outcome]]
 Segments = tuple[Segment, ...]
 Cached = int | None
-"""A segment's number, or none."""
+"""The number of the segment that a frontend has cached, or None."""
 Pending = tuple[int | None, ...]
-"""By place in a segment: the frontend to which an acknowledgement is under way."""
+"""For each record of a segment, the frontend to which its acknowledgement is under way."""
 Acked = frozenset[int]
-"""The places in a segment whose records were acknowledged to clients."""
+"""The indices of a segment's records that were acknowledged to clients."""
 
 
 def replaced(pending: Pending, place: int, owner: int | None) -> Pending:
-    """Answer the pending acknowledgements with another owner at one place."""
+    """Return the pending acknowledgements with the entry at index `place` set to `owner`."""
     return (*pending[:place], owner, *pending[place + 1 :])
 
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """The constants of a FenceCore."""
+    """The parameters of a FenceCore model."""
 
     frontends: int
     segments: int
     batches: int
     has_defect: bool
-    """A fence's answer is recorded at the frontend's own counter, not at the store's end."""
+    """Whether to seed a bug: a seal records the frontend's own counter, not the store's end."""
 
     def channels(self) -> Iterator[tuple[int, int]]:
-        """Answer every frontend with every segment."""
+        """Return all (frontend, segment) pairs."""
         return product(range(self.frontends), range(self.segments))
 
 
 def fencecore(frontends: int, segments: int, batches: int, *, has_defect: bool = False) -> Model:
-    """Answer the model with so many frontends, segments at most and batches for each frontend."""
+    """Return the FenceCore model for the given numbers of frontends, segments and batches.
+
+    `segments` is a maximum, and `batches` counts for each frontend.
+    """
     size = Size(frontends, segments, batches, has_defect)
     return Model(
         name=f"fencecore {frontends} {segments} {batches}" + " with its defect" * has_defect,
@@ -123,9 +126,9 @@ def _renamed(first: int, part: str, value: Hashable) -> Hashable:
 
 
 OF_FRONTENDS = {"view": (), "cached": None, "next": 0, "owed": None, "sent": 0}
-"""What each frontend has, as `view f0`, with its first value."""
+"""The state parts of each frontend, named like `view f0`, with their initial values."""
 OF_CHANNELS = ("requests", "refusals", "fences", "ends")
-"""What is under way between each frontend and each segment, as `fences f0 s1`."""
+"""The message counters between each frontend and each segment, named like `fences f0 s1`."""
 
 
 def _initial(size: Size) -> dict[str, Hashable]:
@@ -183,7 +186,7 @@ def _steps(size: Size) -> Iterator[Step]:
 
 
 def _step(f: int, s: int, name: str, rule_name: str, reads: str, writes: str, rule: Rule) -> Step:
-    """A step of a frontend, of a segment or between both, with its parts by their short names."""
+    """Return a step of frontend `f`, segment `s` or both, expanding the short part names."""
 
     def parts(names: str) -> tuple[str, ...]:
         return tuple(map(whole, names.split()))
@@ -295,14 +298,14 @@ def register(
 
 
 def would_send(batches: int, cached: Cached, sent: int) -> bool:
-    """Answer whether only the number of batches keeps a frontend from sending."""
+    """Return whether only the bound on batches keeps a frontend from sending."""
     return cached is not None and sent == batches
 
 
 def would_open(
     limits: tuple[int, int], cached: Cached, sent: int, view: Segments, offset: int, cp: Segments
 ) -> bool:
-    """Answer whether only the number of segments keeps a frontend from opening one."""
+    """Return whether only the bound on segments keeps a frontend from opening a segment."""
     batches, most = limits
     is_at_the_end = bool(cp) and offset >= cp[-1].end
     is_all_sealed = all(segment.is_sealed for segment in (*view, *cp))
@@ -312,7 +315,10 @@ def would_open(
 def append(
     f: int, s: int, requests: int, store: Store, pending: Pending, refusals: int
 ) -> list[Outcome]:
-    """Take an append, or refuse it behind the latch. Writes requests, store, pending, refusals."""
+    """Store an append, or refuse it if the store is fenced.
+
+    Writes requests, store, pending, refusals.
+    """
     if not requests:
         return []
     if store.is_fenced:
@@ -326,7 +332,7 @@ def append(
 def acknowledge(
     f: int, s: int, pending: Pending, acked: Acked, offset: int, cp: Segments
 ) -> list[Outcome]:
-    """Hear that an append stands. Writes pending, acked, next."""
+    """Deliver an append's acknowledgement to its frontend. Writes pending, acked, next."""
     return [
         Outcome(
             f"f{f} hears that its record {place} stands in s{s}",
@@ -347,7 +353,10 @@ def refuse(
     owed: Cached,
     offset: int,
 ) -> list[Outcome]:
-    """Hear that a segment is sealed. Writes refusals, cached, owed, next."""
+    """Deliver the refusal of a sealed segment to a frontend.
+
+    Writes refusals, cached, owed, next.
+    """
     if not refusals:
         return []
     is_current = cached == s
@@ -361,14 +370,14 @@ def refuse(
 
 
 def request_roll(f: int, cached: Cached, owed: Cached) -> list[Outcome]:
-    """Owe the roll of the cached segment. Writes owed."""
+    """Mark the cached segment as due for a roll. Writes owed."""
     if cached is None or owed is not None:
         return []
     return [Outcome(f"f{f} owes the roll of s{cached}", (cached,))]
 
 
 def send_fence(f: int, s: int, owed: Cached, fences: int, answers: int) -> list[Outcome]:
-    """Send the fence of an owed roll, one at a time. Writes fences."""
+    """Send the fence for a pending roll, one at a time. Writes fences."""
     if owed != s or fences or answers:
         return []
     return [Outcome(f"f{f} sends a fence to s{s}", (1,))]
@@ -393,7 +402,10 @@ def seal(
     owed: Cached,
     offset: int,
 ) -> list[Outcome]:
-    """Hear the end of a fenced store. Writes answers, cp, view, cached, owed, next."""
+    """Seal a segment when its fence's answer arrives.
+
+    Writes answers, cp, view, cached, owed, next.
+    """
     if not answers:
         return []
     start = cp[s].start
@@ -408,7 +420,7 @@ def seal(
 
 
 def refresh(f: int, view: Segments, cp: Segments, cached: Cached, offset: int) -> list[Outcome]:
-    """Look at the control plane again. Writes view, cached, next."""
+    """Refresh a frontend's view from the control plane. Writes view, cached, next."""
     is_stale = cached is not None and cp[cached].is_sealed
     if view == cp and not is_stale:
         return []

@@ -1,8 +1,8 @@
-"""Where the documented protocol itself goes wrong, or is less than it seems.
+"""The findings: runs in which the documented protocol fails, or guarantees less than it seems.
 
-Each finding is a law, searched in a world of the unchanged reference, with a recorded shortest
-trace. One that no longer shows is news: the reference or the world has changed. All of them stand
-in `findings.toml`, and the rules that close them in `faults/remedies.py`.
+Each finding is an invariant that breaks in a world of the unchanged reference, with a recorded
+shortest trace. If one no longer occurs, the reference or the world has changed. All are listed in
+`findings.toml`, and the rules that fix them are in `faults/remedies.py`.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -21,24 +21,24 @@ from malachi_model.checker.world.faults import remedies
 from malachi_model.checker.world.seeding import judged_by, names_of, world_with
 
 Mode = Literal["authoritative", "raft"]
-"""How commands are applied."""
+"""The mode in which a control plane command updates its caller's view."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fallen:
-    """A law that a remedy does not keep."""
+    """An invariant that is known to fail with a remedy in place."""
 
     law: str
-    """The name of the law."""
+    """The name of the invariant."""
     reason: str
-    """Why that is the price, or what else breaks it."""
+    """Why the remedy gives up the invariant, or what else breaks it."""
     scope: str = ""
-    """The world in which it falls, where that is not the finding's own."""
+    """The scope in which the invariant fails, if that is not the finding's own scope."""
 
 
 @dataclass(frozen=True, slots=True)
 class Remedy:
-    """An experiment: the smallest rule that closes one finding in its scope.
+    """An experimental fix: the smallest rule that removes one finding in its scope.
 
     It confirms the finding's cause. Remedies conflict with each other; repairs do not.
     """
@@ -46,72 +46,79 @@ class Remedy:
     rule: str
     """The rule, in a sentence."""
     build: Callable[[str], Model]
-    """The world of a scope with the rule in it, judged by all that judges it without the rule,
-    and by the law of the finding, which holds there."""
+    """Builds a scope's model with the remedy in it.
+
+    The model has all the scope's usual invariants, and the finding's invariant, which now holds.
+    """
     states: int
-    """How many states the finding's own world has with it."""
+    """The number of states of the finding's own scope with the remedy in it."""
     without: Callable[[str], Model]
-    """The same world without the rule, judged by the same laws."""
+    """Builds a scope's model without the remedy, with the same invariants as `build`."""
     amends: tuple[str, ...] = ()
     """The clauses whose sentences are no longer true with the rule."""
     elsewhere: tuple[str, ...] = ()
-    """The other scopes that the rule was tried in: it breaks nothing there either."""
+    """The other scopes in which the remedy was tried, and breaks nothing either."""
     gives_up: tuple[Fallen, ...] = ()
-    """The laws that hold without the rule and fall with it."""
+    """The invariants that hold without the remedy and fail with it."""
     leaves: tuple[Fallen, ...] = ()
-    """The laws that fall without the rule as well, and that it does not mend."""
+    """The invariants that fail without the remedy too, and that it does not fix."""
     functions: Changes = field(default_factory=dict)
-    """What the rule puts in the place of others, by their names; none where it binds callers."""
+    """The remedy's replacement functions, by rule name; empty if it only constrains callers."""
     is_of_any_call: bool = False
-    """Whether it holds of each call with effects of the same kind, and not of one alone."""
+    """Whether the remedy applies to every call with effects of the same kind, not to just one."""
 
     def falling_in(self, scope: str, own: str) -> frozenset[str]:
-        """The laws that are known to fall in a scope, of which one is the finding's own."""
+        """Return the invariants known to fail in `scope` with this remedy.
+
+        `own` is the name of the finding's own scope.
+        """
         known = (*self.gives_up, *self.leaves)
         return frozenset(each.law for each in known if (each.scope or own) == scope)
 
 
 @dataclass(frozen=True, slots=True)
 class Ground:
-    """What permits one step of a finding."""
+    """The clauses and assumptions that permit one step of a finding's trace."""
 
     clauses: tuple[str, ...]
-    """Their ids."""
+    """The ids of the clauses that permit the step."""
     assumed: tuple[str, ...]
-    """What no clause says, in words."""
+    """The step's assumptions that no clause states, in words."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One law that the documented protocol itself does not keep, and what that means."""
+    """A run in which the documented protocol itself breaks an invariant, and what that means."""
 
     name: str
-    """`F1`."""
+    """The finding's id, such as `F1`."""
     title: str
-    """`REFUSED-REGISTRATION-REPLAYED`."""
+    """The finding's title, such as `REFUSED-REGISTRATION-REPLAYED`."""
     meaning: str
-    """What goes wrong, in words."""
+    """A description of what goes wrong."""
     law: str
-    """The name of the law that is broken."""
+    """The name of the invariant that is broken."""
     scope: str
-    """The scope whose world it is searched in."""
+    """The scope in which the finding is searched for."""
     steps: int
     """The length of the shortest trace."""
     build: Callable[[], Model]
-    """The world, with the laws that it is judged by."""
+    """Builds the model that shows the finding, with its invariants."""
     mode: str = "raft"
     """How commands are applied: `authoritative` or `raft`."""
     seen_as: str = ""
-    """How a user would see it."""
+    """The symptom that a user would see."""
     permitted_by: tuple[str, ...] = ()
-    """For each step of the trace the clauses that permit it, as `RNG-10 RFR-6`, and as `#1` the
-    first thing that is assumed, where it rests on that."""
+    """For each step of the trace, the clauses that permit it, such as `RNG-10 RFR-6`.
+
+    `#1` refers to the first entry of `assumes`, if the step depends on that.
+    """
     assumes: tuple[str, ...] = ()
-    """What its steps take for granted and no clause says."""
+    """The assumptions of the finding's steps that no clause states."""
     remedy: Remedy | None = None
 
     def grounds(self) -> tuple[Ground, ...]:
-        """What each step rests on."""
+        """For each step of the trace, the clauses and assumptions that permit it."""
         return tuple(
             Ground(
                 tuple(each for each in said.split() if not each.startswith("#")),
@@ -126,18 +133,18 @@ class Finding:
 def whole(
     law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
 ) -> Model:
-    """The world of a scope with some rules exchanged, judged by all its laws and by this one."""
+    """Return a scope's model with some rules replaced, checked by its invariants and by `law`."""
     model = world_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
     return replace(model, goals=())
 
 
 def functions_of(names: Mapping[str, str | bool]) -> Changes:
-    """The remedies of these names, and what is no function as it is."""
+    """Resolve the remedy names in a mapping to functions, leaving other values unchanged."""
     return {rule: named(name) if isinstance(name, str) else name for rule, name in names.items()}
 
 
 def named(name: str) -> Callable[..., Any]:
-    """The remedy of a name; or a rule that some worlds have anyway, which asks for no other."""
+    """Return the remedy function of this name, or else the world rule of this name as a remedy."""
     if hasattr(remedies, name):
         remedy: Callable[..., Any] = getattr(remedies, name)
         return remedy
@@ -146,7 +153,7 @@ def named(name: str) -> Callable[..., Any]:
 
 @cache
 def called_alone(rule: Callable[..., Any]) -> Callable[..., Any]:
-    """A rule as a remedy: it has no use for the function that it takes the place of."""
+    """Wrap a rule as a remedy that ignores its first argument, the function that it replaces."""
 
     @wraps(rule)
     def remedy(_: object, *given: object) -> Any:  # noqa: ANN401 # whatever the rule answers
@@ -156,7 +163,7 @@ def called_alone(rule: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def finding_of(entry: dict[str, Any]) -> Finding:
-    """A finding as it stands in the list."""
+    """Build a `Finding` from its entry in `findings.toml`."""
     remedy, law = entry.pop("remedy", None), entry["law"]
     mode = entry.setdefault("mode", mode_of(entry["scope"]))
     without = partial(whole, law, mode, functions_of(entry.pop("with", {})), {})
@@ -181,7 +188,7 @@ def finding_of(entry: dict[str, Any]) -> Finding:
 
 
 def listed(entry: Mapping[str, Any]) -> dict[str, Any]:
-    """The values of an entry, whose lists do not change."""
+    """Return a copy of a TOML entry with its lists converted to tuples."""
     return {
         name: tuple(value) if isinstance(value, list) else value for name, value in entry.items()
     }
@@ -194,34 +201,34 @@ FINDINGS: tuple[Finding, ...] = tuple(
 
 
 def finding_named(name: str) -> Finding | None:
-    """The finding of that name or title."""
+    """Return the finding with the given id or title, or None."""
     return next((each for each in FINDINGS if name.upper() in {each.name, each.title}), None)
 
 
 @dataclass(frozen=True, slots=True)
 class Closed:
-    """What came of one remedy in the world of one scope."""
+    """The result of trying one remedy in one scope."""
 
     scope: str
     states: int
-    """How many states were searched, and judged by every law that is not known to fall."""
+    """The number of states searched, with every invariant that is not known to fail."""
     problems: tuple[str, ...]
-    """What is not as it is declared, a sentence each."""
+    """One sentence for each result that differs from the remedy's declaration."""
 
 
 def worlds_of(finding: Finding) -> tuple[str, ...]:
-    """The scopes in which a remedy is tried: the finding's own first."""
+    """Return the scopes in which a finding's remedy is tried, the finding's own scope first."""
     return () if finding.remedy is None else (finding.scope, *finding.remedy.elsewhere)
 
 
 def closing(finding: Finding) -> Model:
-    """The world of a finding with its remedy, judged by the law of the finding alone."""
+    """Return a finding's model with its remedy in it, checked only by the finding's invariant."""
     assert finding.remedy is not None, f"{finding.name} has a remedy"
     return judged_by(finding.remedy.build(finding.scope), {finding.law})
 
 
 def try_remedy(finding: Finding, scope: str) -> Closed | None:
-    """Search the world of a scope with a remedy in it; none where somebody interrupted."""
+    """Search a scope with a finding's remedy in it; return the result, or None if interrupted."""
     remedy = finding.remedy
     assert remedy is not None, f"{finding.name} has a remedy"
     model, known = remedy.build(scope), remedy.falling_in(scope, finding.scope)
@@ -245,7 +252,7 @@ def try_remedy(finding: Finding, scope: str) -> Closed | None:
 
 
 def unexpected(finding: Finding, scope: str, report: Report) -> Iterator[str]:
-    """What a search with a remedy found that is not declared, a sentence each."""
+    """Yield a sentence for each result of a search with a remedy that was not declared."""
     for law in broken_in(report):
         steps = len(report.trace.moves) if report.trace is not None else 0
         if law == finding.law:
@@ -258,5 +265,5 @@ def unexpected(finding: Finding, scope: str, report: Report) -> Iterator[str]:
 
 
 def broken_in(report: Report) -> tuple[str, ...]:
-    """The laws that a search found broken."""
+    """Return the invariants that a search found broken."""
     return tuple(law.name for law in report.laws if law.verdict == "broken")

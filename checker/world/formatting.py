@@ -1,4 +1,4 @@
-"""The parts of a world in a few words each, for people who read a trace."""
+"""Formats the parts of a world's state in a few words each, for people who read a trace."""
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import fields
@@ -46,11 +46,11 @@ from malachi_model.spec.truth import Acknowledged, Expired, edge_of
 from malachi_model.spec.vocabulary import Millis, Page, RangeId, Record, Segment, SegmentId, State
 
 Words = Iterator[tuple[str, Hashable]]
-"""What is said of a part, each with its heading."""
+"""The (heading, description) pairs that describe one part of a state."""
 
 
 def _formatted(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
-    """What answers the same state, each part as the words that matter."""
+    """Return a function that formats a whole state by applying `words` to each part."""
 
     def formatted(parts: Parts) -> Parts:
         return {key: said for name, value in parts.items() for key, said in words(name, value)}
@@ -63,7 +63,7 @@ def _some(words: Iterable[str], nothing: str, comma: str = ", ") -> str:
 
 
 def short(segment_id: SegmentId) -> str:
-    """The name of a segment where there is one range."""
+    """Return a segment's short name, such as `s1`, for a world with only one range."""
     return f"s{segment_id.seq}"
 
 
@@ -219,7 +219,7 @@ def _clients(name: str, value: Hashable) -> Words:
 
 
 def _entries(name: str, view: View) -> Words:
-    """What a view lists, a segment at a time: these worlds have too many for one line."""
+    """Describe a view with one entry per segment; these worlds have too many for one line."""
     active = (f"r{each.seq}" for each, block in blocks_of(view) if block.state is State.ACTIVE)
     yield f"{name} calls active", _some(active, "no range")
     listed = merged(view).segments.items()
@@ -228,7 +228,7 @@ def _entries(name: str, view: View) -> Words:
 
 
 def of_one_range(parts: Parts) -> Parts:
-    """The parts of frontends that share a range; last stands what a restart or an expiry left."""
+    """Format the state of a world with one range; leftovers of restarts and expiries come last."""
     left = {
         name: value
         for name, value in parts.items()
@@ -277,7 +277,7 @@ def _listing(view: View) -> str:
 
 
 def _blocks(view: View) -> str:
-    """The ranges and segments of a view."""
+    """Format the ranges and segments of a view as one line."""
     return "; ".join(
         f"r{each.seq} {block.state.value} [{block.key_start}, {block.key_end})"
         f"{_segments(view, each)}"
@@ -295,7 +295,7 @@ def _segments(view: View, range_id: RangeId) -> str:
 
 
 def lists(view: View) -> str:
-    """What a view lists, topic by topic, and what groups committed."""
+    """Format a view's topics, segments and committed group positions as one line."""
     flat = merged(view)
     topics = [
         f"{name} of {topic.keyspace_size}"
@@ -328,7 +328,7 @@ def _placed(records: Iterable[Record]) -> str:
 
 
 def log_in_words(log: Log) -> str:
-    """What a log holds, from where, and whether it was closed."""
+    """Format a log: its records, its start offset, and whether it is fenced."""
     held = _values(log.records) or "no record"
     return f"{held} from {log.start}{', fenced' if log.fenced else ''}"
 

@@ -1,4 +1,4 @@
-"""What each seeded fault does to users: the invariant of harm that it breaks. See `harms.toml`."""
+"""Finds the harm that each defect does to users: the invariant it breaks. See `harms.toml`."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -31,18 +31,18 @@ def _listed() -> Mapping[str, Mapping[str, str]]:
 
 
 def why_harmless(defect: Defect) -> str:
-    """Why no scope shows any harm of a fault; empty where one has to."""
+    """Return the listed reason why a defect harms no user in any scope, or an empty string."""
     return _listed()["harmless"].get(defect.name, "")
 
 
 def witness_of(law: str) -> tuple[str, str]:
-    """The name of a fault that breaks an invariant of harm, and the scope in which it does."""
+    """Return the name of a defect that breaks an invariant of harm, and the scope where it does."""
     fault, _, scope = _listed()["witness"][law].partition(" in ")
     return fault, scope
 
 
 def witness_for(law: str) -> Iterator[Defect]:
-    """That fault as one which this invariant catches there."""
+    """Yield the defect listed as breaking an invariant of harm, set to its listed scope."""
     name, scope = witness_of(law)
     fault = replace(FAULTS[name], scope=scope, caught_by=law)
     if trace := search(fault.build()).trace:
@@ -50,12 +50,12 @@ def witness_for(law: str) -> Iterator[Defect]:
 
 
 def harmed(defect: Defect, scope: str) -> Model:
-    """A world with a fault in it, judged by the invariants of harm alone."""
+    """Return a scope's model with a defect in it, checked only by the invariants of harm."""
     return judged_by(defect.put_into(scope), HARMS)
 
 
 def harm_of(defect: Defect) -> tuple[str, Trace] | None:
-    """A scope in which a fault harms users, and the shortest run there; none where none does."""
+    """Return a scope in which a defect harms users, with the shortest trace; None if no scope."""
     for scope in dict.fromkeys(_likeliest_first(defect)):
         report = search(harmed(defect, scope))
         if report.stopped_by is not None:

@@ -1,4 +1,4 @@
-"""Where a law says nothing, and why: the worlds in which its premise is met by no case."""
+"""Tracks vacuous invariants: the scopes in which their precondition is never met, and why."""
 
 from collections.abc import Iterator, Mapping
 from functools import cache
@@ -12,7 +12,7 @@ from malachi_model.spec.premises import premises
 
 @cache
 def reasons() -> Mapping[tuple[str, str], str]:
-    """By scope and law, why the law is idle there."""
+    """Return, by (scope, invariant), the listed reason why the precondition is never met there."""
     found: dict[tuple[str, str], str] = {}
     for each in shipped_toml("malachi_model.checker.world", "idle.toml")["idle"]:
         for pair in ((scope, law) for scope in each["scopes"] for law in each["laws"]):
@@ -22,18 +22,22 @@ def reasons() -> Mapping[tuple[str, str], str]:
 
 
 def why_idle(scope: str, law: str) -> str:
-    """Why a law says nothing in a scope; empty where nobody has said that it does not."""
+    """Return the listed reason why an invariant is vacuous in a scope, or an empty string."""
     return reasons().get((scope, law), "")
 
 
 def may_be_idle(law: str) -> str:
-    """Why a law may say nothing in any scope, as it says itself; empty where it does not."""
+    """Return an invariant's own reason why it may be vacuous in any scope, or an empty string."""
     premise = premises().get(law)
     return "" if premise is None else premise.never
 
 
 def idle_problems(scope: Scope, report: Report) -> Iterator[str]:
-    """Which listed findings do not occur, and which laws are idle otherwise than is listed."""
+    """Yield a message for each listed finding that is missing, and each unexpected vacuity.
+
+    An invariant is reported if its precondition is never met and that is not listed, or the other
+    way round.
+    """
     if report.is_reduced or report.verdict != "holds":
         return
     for finding in () if scope.without else scope.findings:

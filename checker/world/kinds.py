@@ -1,4 +1,4 @@
-"""What the worlds offer: scopes to search, defects to catch, findings to keep."""
+"""The types that describe a scope: its name, its recorded size and its check level."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -8,23 +8,23 @@ from malachi_model.checker.search.model import Model, Parts
 
 SMALL_STATES = 50_000
 MODERATE_STATES = 2_000_000
-"""Up to so many states most of the time goes into rules, which run on one core."""
+"""Up to this many states, a search spends most of its time in rules, which run on one core."""
 
 
 class Level(StrEnum):
-    """How long somebody is willing to wait."""
+    """The thoroughness of a check, by how long it may take."""
 
     QUICK = "quick"
     """The default check: seconds."""
     DEEP = "deep"
-    """Minutes, on every night."""
+    """The nightly check: minutes."""
     EXHAUSTIVE = "exhaustive"
-    """As long as it takes."""
+    """The full check, with no limit on its time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Size:
-    """How large a world is, to the state."""
+    """The exact size of a model: its numbers of states and transitions, and its depth."""
 
     states: int
     transitions: int
@@ -33,48 +33,50 @@ class Size:
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """A world with a name and a reason."""
+    """A named model to search, with its purpose, its recorded size and its known findings."""
 
     name: str
     sentence: str
-    """What it is for."""
+    """The purpose of the scope, in one sentence."""
     build: Callable[[], Model]
     size: Size | None = None
-    """What a whole search has to count; none where nobody has searched it whole."""
+    """The size that a complete search must find; None if no size is recorded."""
     level: Level | None = None
-    """The shortest check that searches it; none where it is searched by its name alone."""
+    """The quickest check level that includes the scope; None if it is searched only by name."""
     show: Callable[[Parts], Parts] = dict
-    """How a state is shown to people."""
+    """Formats a state for people to read."""
     needs: Mapping[str, str] = field(default_factory=dict)
-    """For each bound the defect, finding or law that would go unnoticed if it were smaller."""
+    """For each bound, the defect, finding or invariant that a smaller bound would miss."""
 
     roles: Mapping[str, str] = field(default_factory=dict)
-    """What parts are in a sequence diagram, where their values do not tell: `frontend`, `plane`,
-    `store`, `coordinator` or `budget`."""
+    """The role of each part in a sequence diagram, if its value does not show the role.
+
+    A role is `frontend`, `plane`, `store`, `coordinator` or `budget`.
+    """
     mode: str | None = None
-    """`raft` or `authoritative`; none for a model in which frontends have no views."""
+    """The mode, `raft` or `authoritative`; None for a model in which frontends have no views."""
     findings: tuple[str, ...] = ()
-    """The findings that occur in it: a whole search has to meet each of them."""
+    """The findings that occur in the scope. A complete search must encounter each of them."""
 
     without: tuple[str, ...] = ()
-    """The invariants that somebody asked to leave out."""
+    """The invariants that the user asked to leave out."""
 
     @property
     def command(self) -> str:
-        """The command that searches it."""
+        """The command line that searches this scope."""
         return " --without ".join((f"malachi-model check {self.name}", *self.without))
 
     @property
     def is_small(self) -> bool:
-        """Whether it is known to be searched within a second or two."""
+        """Whether the recorded size is small enough to search within a second or two."""
         return self.size is not None and self.size.states < SMALL_STATES
 
     @property
     def is_moderate(self) -> bool:
-        """Whether it is known to be searched sooner beside another one than on all cores."""
+        """Whether the recorded size is small enough that one core each beats using all cores."""
         return self.size is not None and self.size.states < MODERATE_STATES
 
     def is_searched_at(self, level: Level) -> bool:
-        """Whether a check of this level searches it."""
+        """Return whether a check of the given level searches this scope."""
         levels = tuple(Level)
         return self.level is not None and levels.index(self.level) <= levels.index(level)

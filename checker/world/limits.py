@@ -1,6 +1,6 @@
-"""Where the bounds of each world are felt: the states in which it would go on but for them.
+"""Predicates that detect the states in which a world's bound prevents a further step.
 
-A bound that is missing here is what the world is made of, and is felt always.
+A bound without a predicate here is built into the world, and always applies.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -23,7 +23,7 @@ from malachi_model.spec.vocabulary import SegmentId
 
 
 def limits(world: World, rules: Rules) -> Iterator[Limit]:
-    """The limits of a world with these settings."""
+    """Yield the limits that detect when a world's bounds are hit."""
     if world.is_read:
         yield from _of_reader(world)
     elif world.is_commanded:
@@ -74,7 +74,7 @@ TROUBLES: Mapping[str, str] = {
     "commits": "commits",
     "restarts of the consumer": "crashes",
 }
-"""The bounds of a world with a consumer, each with the field that counts what is left of it."""
+"""The bounds of a world with a consumer, each with the field that holds its remaining budget."""
 
 
 def _of_reader(world: World) -> Iterator[Limit]:
@@ -105,47 +105,47 @@ def _of_calls(world: World) -> Iterator[Limit]:
 
 
 def all_are_made(*slots: Hashable) -> bool:
-    """The frontend has nothing more to produce, or to do."""
+    """Return whether all of a frontend's batches or calls have been started."""
     return None not in slots
 
 
 def nothing_is_left(number: int) -> bool:
-    """It may not happen once more."""
+    """Return whether a budget, such as that of faults or restarts, is used up."""
     return number == 0
 
 
 def no_read_is_left(*readings: Reading) -> bool:
-    """The frontend may read the control plane no more."""
+    """Return whether all reads of the control plane are used up, and none is under way."""
     return all(each.left == 0 and each.view is None for each in readings)
 
 
 def no_read_of_several_is_left(*reads: Reads) -> bool:
-    """The same, where several reads may be under way."""
+    """Return whether all control plane reads are used up, in a world where reads may overlap."""
     return all(each.left == 0 and not each.begun for each in reads)
 
 
 def no_try_is_left(work: Reshaping) -> bool:
-    """The frontend gave up a split or a merge for good."""
+    """Return whether a frontend has used up its tries of a split or a merge without success."""
     return not work.left and not work.is_under_way and not work.is_done
 
 
 def no_page_is_left(consumer: Reader) -> bool:
-    """The consumer reads no more."""
+    """Return whether the consumer has used up its budget of pages."""
     return consumer.left == 0
 
 
 def used_up(name: str) -> Callable[[Any], bool]:
-    """Nothing of a kind is left to happen."""
+    """Return a predicate: whether the budget in a part's field `name` is used up."""
     return lambda held: not getattr(held, name)
 
 
 def another_waits(at_once: int) -> Callable[[Reads], bool]:
-    """A read could begin, but that so many are under way."""
+    """Return a predicate: whether only the bound on concurrent reads prevents another read."""
     return lambda reads: reads.left > 0 and len(reads.begun) == at_once
 
 
 def resends(rules: Rules, segment_id: SegmentId) -> Callable[[Frontend, Fence | None], bool]:
-    """A frontend would send a fence again while one of its fences is still under way."""
+    """Return a predicate: whether a frontend would resend a fence that is still under way."""
 
     def is_hit(front: Frontend, fence: Fence | None) -> bool:
         due = () if fence is None else rules.fences_to_send(front, NOW, WINDOW)[1]

@@ -1,4 +1,4 @@
-"""Where findings were looked for on purpose, and what was found there: see `places.toml`."""
+"""The suspect areas of the protocol that were searched for findings: see `places.toml`."""
 
 from dataclasses import dataclass
 
@@ -7,28 +7,28 @@ from malachi_model.checker.inputs import shipped_toml
 
 @dataclass(frozen=True, slots=True)
 class Sound:
-    """A world that has the place in it, and in which every law holds."""
+    """A scope that exercises a suspect area of the protocol, and in which every invariant holds."""
 
     scope: str
     what: str
-    """What of the place happens there."""
+    """A description of how the scope exercises the suspect area."""
     closed_by: str = ""
-    """The finding whose remedy is in it, where there is one."""
+    """The finding whose remedy is applied in this scope, if any."""
     states: int | None = None
-    """How large that world is; the size of the scope, where no remedy is in it."""
+    """The number of states of that model; without a remedy, the size of the scope."""
 
 
 @dataclass(frozen=True, slots=True)
 class Searched:
-    """One place."""
+    """One suspect area of the protocol, with the results of searching it."""
 
     name: str
     sentence: str
-    """What may go wrong there."""
+    """A description of what may go wrong in this area."""
     findings: tuple[str, ...] = ()
-    """What does go wrong."""
+    """The names of the findings in this area."""
     assumptions: tuple[str, ...] = ()
-    """What is taken for granted there."""
+    """The names of the assumptions that this area depends on."""
     sound: tuple[Sound, ...] = ()
 
 

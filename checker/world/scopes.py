@@ -1,4 +1,4 @@
-"""The worlds we search, and the exact size that each is known to have: see `scopes.toml`."""
+"""The scopes that are searched, and the exact recorded size of each: see `scopes.toml`."""
 
 import re
 from collections.abc import Callable, Collection, Iterator
@@ -48,11 +48,11 @@ SHOWN: tuple[tuple[Callable[[World], bool], Callable[[Parts], Parts]], ...] = (
     (lambda world: world.is_commanded, of_calls),
     (lambda world: world.script is not None, of_clients),
 )
-"""How a state is shown, by what its world has."""
+"""The state formatters, each with a predicate that selects the worlds that it is for."""
 
 
 def fencecore_scope(frontends: int, segments: int, batches: int, size: Size | None = None) -> Scope:
-    """FenceCore with these constants; its size is the recorded one where none is given."""
+    """Return the FenceCore scope with these parameters; `size` defaults to the recorded size."""
     return Scope(
         name=f"fencecore-{frontends}-{segments}-{batches}",
         sentence="FenceCore, the small model whose counts other checkers confirm",
@@ -62,7 +62,7 @@ def fencecore_scope(frontends: int, segments: int, batches: int, size: Size | No
 
 
 def scope_with(name: str, sentence: str) -> Scope | None:
-    """The world of that name, listed or not, as a scope; none where there is no such world."""
+    """Return a scope for the world of this name, listed or not, or None if there is none."""
     world = world_named(name)
     if world is None:
         return None
@@ -73,11 +73,11 @@ def scope_with(name: str, sentence: str) -> Scope | None:
 OTHER_SIZES: tuple[tuple[Callable[[str], object], Callable[[str, str], Scope | None]], ...] = (
     (world_named, scope_with),
 )
-"""What bounds a name such as `roll:faults=2` stands for, if any, and the scope that it names."""
+"""For each family of names like `roll:faults=2`: a parser of the name, and a scope factory."""
 
 
 def listed_scopes() -> Iterator[Scope]:
-    """Every scope that `scopes.toml` lists."""
+    """Yield every scope that `scopes.toml` lists."""
     for name, entry in listed().items():
         if "sentence" in entry:
             scope = scope_with(name, entry["sentence"])
@@ -97,7 +97,10 @@ SCOPES: tuple[Scope, ...] = (
 
 
 def scope_named(name: str) -> Scope | None:
-    """The scope of that name; other sizes have names too: `fencecore-3-1-1`, `roll:faults=2`."""
+    """Return the scope of this name, or None.
+
+    A name may also give other bounds, as in `fencecore-3-1-1` or `roll:faults=2`.
+    """
     for scope in SCOPES:
         if scope.name == name or (scope.mode and parsed(scope.name) == parsed(name)):
             return scope
@@ -109,30 +112,30 @@ def scope_named(name: str) -> Scope | None:
 
 
 OPEN = "open"
-"""The search was stopped after millions of states, and no law was broken so far."""
+"""Marks a search that was stopped after millions of states, with no invariant broken so far."""
 
 
 @dataclass(frozen=True, slots=True)
 class Beyond:
-    """A scope with one bound a step larger, as a whole search counted it once.
+    """The recorded result of searching a scope with one of its bounds raised by one.
 
-    A bound may be too small for what goes wrong behind it. So each was made one larger, by itself,
-    and the laws were judged there: what broke is a finding. A fence under way and a read under way
-    have no such step: more than one of them is another world.
+    A bound may be too small to show a flaw. So each bound was raised by one, separately, and the
+    invariants were checked there; whatever broke is a finding. The bounds on fences under way and
+    reads under way were not raised: more than one of them needs another kind of world.
     """
 
     scope: str
     bound: str
     settings: str
-    """What stands behind the colon of its name."""
+    """The settings after the colon in the larger scope's name."""
     states: int
-    """How many were searched: all, those before a law broke, or those before the search ended."""
+    """The number of states searched, until the end, a broken invariant or a stop."""
     ended: str = ""
-    """The finding that broke a law, or `open`; nothing where every law holds."""
+    """The finding that broke an invariant, or `open` if stopped; empty if all invariants hold."""
 
     @property
     def name(self) -> str:
-        """The name of the larger size."""
+        """The name of the scope with the raised bound."""
         return f"{self.scope}{',' if ':' in self.scope else ':'}{self.settings}"
 
 
@@ -149,13 +152,13 @@ SETTINGS = (
     *("remakes", "restarts", "reads", "faults", "failures", "mutes", "commits", "crashes"),
     *("stops", "misses", "turns", "breaks", "late", "fails", "cuts"),
 )
-"""What may stand behind the colon of a name, in one world or another."""
+"""All settings that may follow the colon in some scope's name."""
 FORMS = {"2": "N", "1": "1", "1+1": "N+N", "1+1+1": "N+N+N"}
-"""Numbers that a setting may take, each with how that is said."""
+"""Sample values to try for a setting, each with the form in which a message shows it."""
 
 
 def settings_of(base: str) -> tuple[str, ...]:
-    """What may stand behind the colon of a name: `faults=N`, `batches=N+N`."""
+    """Return the settings allowed after the colon of a scope's name: `faults=N`, `batches=N+N`."""
     found = (
         next(
             (
@@ -181,14 +184,14 @@ def _settings_of_script(base: str) -> str:
 
 
 def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
-    """Return the name of a scope with repairs, and the repair that it has to do without, if any."""
+    """Return the name of a scope with repairs added, and the repair it must leave out, if any."""
     refusing = listed_as(scope.name).get("refused_by", "")
     refusing = refusing if refusing in repairs else ""
     return with_repairs(scope.name, {*repairs} - {refusing}), refusing
 
 
 def no_such_scope(name: str) -> str:
-    """Say that there is no such scope, with the nearest ones, or with the settings that it has."""
+    """Return the message for an unknown scope, with similar names or the scope's valid settings."""
     base, colon, _ = name.partition(":")
     world = parsed(name).world
     if parsed(name).repairs and world_named(world) and not is_scripted(f"{world}-repaired"):

@@ -1,4 +1,4 @@
-"""Many searches at once: on all cores, and from the cache where their code is unchanged."""
+"""Runs many searches in parallel, and reuses cached reports if their code is unchanged."""
 
 import os
 from collections.abc import Callable, Generator, Sequence
@@ -20,30 +20,30 @@ from malachi_model.checker.world.behaviours.worlds import model_of_scope
 
 SWITCH = "MALACHI_MODEL_NO_CACHE"
 RULES = (f"{PROJECT}spec.", f"{PROJECT}reference.")
-"""A change inside a function of these packages matters only to the searches that ran it."""
+"""The packages in which a change to a function invalidates only the searches that ran it."""
 MANY = 20
-"""Among so many batches several have progress goals, and would each import NumPy."""
+"""With more batches than this, several have progress goals, and each would import NumPy."""
 TOGETHER = 6
-"""Among many, so many small jobs share a process: a fork costs as much as one of them."""
+"""The number of small jobs that share a process if there are many; a fork costs as much as one."""
 
 
 class Job(NamedTuple):
-    """One search."""
+    """One search to run: the function that builds its model, and hints for scheduling it."""
 
     build: Callable[[], Model]
     batch: str = ""
-    """Jobs of one batch share a process, and count as having run the same functions."""
+    """The job's batch. Jobs of a batch share a process, and count as running the same code."""
     is_small: bool = False
-    """Whether it will probably end before it needs machine code."""
+    """Whether the search will probably end before it needs machine code."""
 
     def search(self, model: Model) -> Report:
-        """Search its model on one core."""
+        """Search the job's model on one core."""
         engine: Engine = "auto" if self.is_small else "compiled"
         return search(model, options=Options(engine, workers=1, warn=complain))
 
 
 class Searches(ExitStack):
-    """Searches that use the cache. Within `with`, the functions that they run are watched."""
+    """Runs searches through the verdict cache. Inside `with`, it records the functions that run."""
 
     def __init__(self, *, is_cached: bool = True) -> None:
         super().__init__()
@@ -67,13 +67,13 @@ class Searches(ExitStack):
         return self._verdicts
 
     def _say(self, reason: str | None) -> None:
-        """Say once why a verdict is not cached."""
+        """Print a warning, once for each reason, that verdicts are not cached."""
         if reason is not None and reason not in self._said:
             self._said.add(reason)
             complain(f"verdicts are not cached: {reason}")
 
     def cached(self, job: Job) -> Report | None:
-        """Return the report of a job, if it is stored."""
+        """Return the cached report of a job, or None."""
         if self._verdicts is None:
             return None
         try:
@@ -85,13 +85,13 @@ class Searches(ExitStack):
         return None if stored is None else replace(stored, is_cached=True)
 
     def searched(self, job: Job, how: Callable[[Model], Report]) -> Report:
-        """Search in this process a job that `cached` did not know, and store its report."""
+        """Run a job that is not in the cache in this process, and cache and return its report."""
         report, reason = self._searched(job, how)
         self._say(reason)
         return report
 
     def _searched(self, job: Job, how: Callable[[Model], Report]) -> tuple[Report, str | None]:
-        """Return the report of a job, and why it was not stored."""
+        """Run a job; return its report, and the reason if the report could not be cached."""
         verdicts, key = self._watching, self._keys.get(job)
         if verdicts is None:
             return how(job.build()), None
@@ -102,7 +102,7 @@ class Searches(ExitStack):
         return report, verdicts.write(key, report)
 
     def all(self, jobs: Sequence[Job], workers: int) -> Generator[tuple[int, Report], None, None]:
-        """The finished report of each job with its index, as they come; jobs begin in order."""
+        """Run the jobs in parallel, starting in order; yield (index, report) as each completes."""
         with collector_paused():
             stored = [self.cached(job) for job in jobs]
         yield from ((at, report) for at, report in enumerate(stored) if report is not None)
@@ -143,7 +143,7 @@ def batches_of(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
 
 
 def _load_machine_code() -> None:
-    """Load the machine code for all forks. Where there is none, each search says why."""
+    """Load the machine code before forking. If that fails, each search reports the reason."""
     with suppress(ImportError, OSError, NoMachineCodeError):
         from malachi_model.checker.search.compiled import kernels, machinecode, search  # noqa: F401, PLC0415 - slow to import
 

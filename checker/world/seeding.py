@@ -1,8 +1,8 @@
-"""Seeded faults: functions that differ from the reference's in one thing, put into a world.
+"""Seeds defects: functions that differ from the reference in one detail, put into a world.
 
-A fault is called with the function that it takes the place of, and then with what that function is
-called with. So one fault serves the model, the prover and the faulty brokers of the conformance
-tests: each hands it the function that is right there.
+A defect is called with the function that it replaces, followed by that function's arguments. So one
+defect serves the model, the prover and the faulty brokers of the conformance tests: each passes its
+own correct function.
 """
 
 import re
@@ -17,7 +17,7 @@ from malachi_model.checker.world.behaviours.worlds import findings_in, rules_of,
 
 Fault = TypeVar("Fault", bound=Function)
 CITED = re.compile(r"^\[[^]]+\] ")
-"""The clauses that a docstring begins with."""
+"""Matches the clause ids that a docstring begins with."""
 
 
 def world_with(
@@ -29,10 +29,10 @@ def world_with(
     findings: Collection[str] = (),
     **settings: Any,  # noqa: ANN401 # of any type
 ) -> Model:
-    """The world of a scope with some of its rules and settings exchanged.
+    """Return a scope's model with some of its rules and settings replaced.
 
-    It is judged by all that judges the scope, and by a law that only looks true, if one is named.
-    Only the findings that are given pass.
+    It has all the scope's invariants, and also `tempting`, an invariant that only looks true, if
+    one is named. Only the given findings are tolerated.
     """
     world = world_named(scope)
     assert world is not None, f"{scope} names a world"
@@ -42,7 +42,7 @@ def world_with(
 
 
 def judged_by(model: Model, laws: Collection[str]) -> Model:
-    """The same world, judged by these laws and by nothing else; rules may have nothing to do."""
+    """Return the model with only the named invariants, and no goals; rules need not fire."""
     return replace(
         model,
         goals=(),
@@ -54,7 +54,7 @@ def judged_by(model: Model, laws: Collection[str]) -> Model:
 
 
 def built_without(build: Callable[[], Model], laws: Collection[str]) -> Model:
-    """A world that is judged by all its laws but these."""
+    """Build a model, and remove the named invariants from it."""
     model = build()
     return replace(
         judged_by(model, names_of(model) - {*laws}), goals=model.goals, limits=model.limits
@@ -62,66 +62,66 @@ def built_without(build: Callable[[], Model], laws: Collection[str]) -> Model:
 
 
 def judging(model: Model) -> tuple[Law | StepLaw | ProgressGoal, ...]:
-    """All that a world is judged by and that has a name."""
+    """Return a model's state invariants, step invariants and progress goals."""
     return (*model.laws, *model.step_laws, *model.progress)
 
 
 def names_of(model: Model) -> frozenset[str]:
-    """The names of all that judges a world."""
+    """Return the names of a model's invariants and progress goals."""
     return frozenset(law.name for law in judging(model))
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Defect:
-    """A seeded fault, the world that shows it, and the law that notices it."""
+    """A seeded bug, with the scope that shows it and the invariant that catches it."""
 
     function: Function
-    """Its name is the title, and its docstring the sentence."""
+    """The faulty function. Its name is the defect's title, and its docstring the description."""
     rule: str
-    """The name of the function that it takes the place of; or several, with spaces between them."""
+    """The name of the function that the defect replaces, or several names separated by spaces."""
     scope: str
     caught_by: str
-    """The name of the law."""
+    """The name of the invariant that catches the defect."""
     steps: int = 0
-    """The length of the shortest trace; 0 where it is not recorded."""
+    """The length of the shortest counterexample; 0 if it is not recorded."""
     number: str = ""
-    """`D09`; none where the fault is a small variant that exists only to test an invariant."""
+    """The defect's id, such as `D09`; empty for a small defect that only tests an invariant."""
     beside: Changes = field(default_factory=dict)
-    """Other rules that have to be replaced too, or the fault cannot occur."""
+    """Other rules that must be replaced too, for the defect to take effect."""
 
     @property
     def name(self) -> str:
-        """`D09`, or the name of the function."""
+        """The defect's id, such as `D09`, or else the name of its function."""
         return self.number or self.function.__name__
 
     @property
     def title(self) -> str:
-        """`SEAL-KEEPS-MAX`."""
+        """The defect's title, such as `SEAL-KEEPS-MAX`, made from the name of its function."""
         return self.function.__name__.upper().replace("_", "-")
 
     @property
     def change(self) -> str:
-        """What is changed, in words."""
+        """The defect's description, taken from the first paragraph of its function's docstring."""
         first, *_ = (self.function.__doc__ or "").split("\n\n")
         said = CITED.sub("", " ".join(first.split())).removesuffix(".")
         return said[:1].lower() + said[1:]
 
     @property
     def changes(self) -> Changes:
-        """All that is exchanged, by the names of the rules."""
+        """All replacements that the defect makes, by the name of the replaced rule."""
         return dict.fromkeys(self.rule.split(), self.function) | dict(self.beside)
 
     def build(self) -> Model:
-        """Its world with the fault in it, judged by its law alone: others may notice it as well."""
+        """Return the defect's model, checked only by `caught_by`; others may catch it too."""
         return judged_by(self.put_into(self.scope), {self.caught_by})
 
     def put_into(self, scope: str) -> Model:
-        """Another world of the same kind with the fault in it, judged by all its laws."""
+        """Return the given scope's model with this defect in it, checked by all its invariants."""
         return world_with(scope, self.changes, findings=findings_in(scope))
 
 
 SEEDED: list[Defect] = []
-"""All faults, in the order in which they are written."""
+"""All seeded defects, in the order of their definitions."""
 
 
 def defect(  # each is named in the docstring
@@ -132,10 +132,10 @@ def defect(  # each is named in the docstring
     law: str,
     **beside: object,
 ) -> Callable[[Fault], Fault]:
-    """Seed a function as a named defect.
+    """Register the decorated function as a numbered defect.
 
-    Given are its number, the rule that it takes the place of, the scope that shows it, the length
-    of the shortest trace and the law that notices it.
+    The arguments are its number, the rule that it replaces, the scope that shows it, the length of
+    the shortest trace and the invariant that catches it.
     """
 
     def keep(function: Fault) -> Fault:
@@ -146,5 +146,5 @@ def defect(  # each is named in the docstring
 
 
 def change(rule: str, scope: str, law: str, **beside: object) -> Callable[[Fault], Fault]:
-    """Seed a function as a fault without a number, which exists only to test an invariant."""
+    """Register the decorated function as an unnumbered defect, which only tests an invariant."""
     return defect("", rule, scope, 0, law, **beside)

@@ -24,13 +24,13 @@ def _all_layers() -> dict[str, tuple[int, ...]]:
 
 
 def recorded_layers(scope: Scope) -> tuple[int, ...]:
-    """How many states a scope has at each depth; empty if that is not of its recorded size."""
+    """Return a scope's recorded states per depth; empty if they do not add up to its size."""
     layers = _all_layers().get(scope.name, ())
     return layers if scope.size is not None and sum(layers) == scope.size.states else ()
 
 
 def first_depth(scope: Scope, report: Report) -> str:
-    """The first depth with another number of states than recorded; empty where none is known."""
+    """Return a message on the first depth whose state count differs from the record, or `''`."""
     recorded = recorded_layers(scope)
     for depth, (old, new) in enumerate(zip_longest(recorded, report.layers, fillvalue=0)):
         if recorded and old != new:
@@ -39,7 +39,7 @@ def first_depth(scope: Scope, report: Report) -> str:
 
 
 def record_sizes(reports: Mapping[str, Report]) -> list[str]:
-    """Record what whole searches of listed scopes counted; answer the names of those scopes."""
+    """Record the sizes from complete searches of listed scopes, and return those scopes' names."""
     path = FOLDER / "scopes.toml"
     tables = re.split(r"(?m)^(?=\[)", path.read_text("utf-8"))
     before, lines, recorded = _all_layers(), [HEADING], []

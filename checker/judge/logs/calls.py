@@ -1,7 +1,7 @@
-"""A call that has ended, judged by running the reference on the answers that it got.
+"""Judges a logged call by running the reference with the answers that the call received.
 
-The documented way is tried first. If the call differs from it, so is every other way that the
-conformance tests allow: freedoms, and the remedies of findings.
+The documented behaviour is tried first. If the call differs from it, every alternative that the
+conformance tests allow is tried: the freedoms, and the remedies of findings.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -70,7 +70,7 @@ WRITERS = {name: reply_writer(call.reply) for name, call in CALLS.items()}
 
 @dataclass(slots=True)
 class Observed:
-    """What was seen of a call."""
+    """A call as the log shows it: its arguments, its effects with their answers, and its reply."""
 
     op: str
     args: Arguments
@@ -80,16 +80,16 @@ class Observed:
     mode: Mode
     policies: Map[PolicyName, TopicPolicy] = NO_POLICIES
     planned: frozenset[RangeId] = frozenset()
-    """The ranges whose counters only plans may have raised."""
+    """The ranges whose offset counters may have been raised only by produce plans."""
     brings_view: bool = False
-    """Whether a log shows that another view came with the answer to a command."""
+    """Whether the log shows that a new view came with the answer to a command."""
     repairs: Repairs = NONE
     authorities: Sequence[View] = ()
     """The control plane before the call and after each command, where that is known."""
 
 
 class Mismatch(NamedTuple):
-    """The first place in which what was seen is not what is allowed."""
+    """The first path at which an observed value differs from the allowed one."""
 
     path: str
     allowed: Term
@@ -101,18 +101,21 @@ class Mismatch(NamedTuple):
 
 
 StateCheck = Callable[[Frontend], Mismatch | None]
-"""Compares a state of the reference with the one that was seen after the call."""
+"""A function that compares a state of the reference with the logged state after the call."""
 
 
 def reply_term(op: str, reply: object) -> Term:
-    """The reply of a call as an event writes it."""
+    """Encode the reply of a call as it appears in an event."""
     if type(reply) is Ok:
         return "ok"
     return answer(reply) if isinstance(reply, Refusal) else WRITERS[op](reply)
 
 
 def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
-    """Where two terms differ. Of two objects only the fields that both have are compared."""
+    """Return the first difference between two terms, or None.
+
+    Only the fields that both objects have are compared.
+    """
     if allowed == observed or isinstance(allowed, Unshown) != isinstance(observed, Unshown):
         return None
     if isinstance(observed, dict) and observed.get("hash") is not None:
@@ -134,11 +137,11 @@ def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
 
 
 class OtherEffectError(Exception):
-    """The reference asks for something else than the call did."""
+    """The reference requested an effect other than the next one that the logged call had."""
 
 
 class Replay:
-    """Answers the effects of the reference, as long as they are those that were seen."""
+    """Answers the reference's effects from the log, and raises if a request differs from it."""
 
     __slots__ = ("_seen", "left")
 
@@ -147,18 +150,18 @@ class Replay:
         self.left = iter(seen.effects)
 
     def command(self, view: View, command: Command) -> tuple[View, Any]:
-        """Tell the control plane."""
+        """Return the new view and the logged reply for a command to the control plane."""
         found = self._answer(CommandEffect(command))
         return came(found.view, view, command, EPOCH), found.reply
 
     def replicate(self, dispatch: Dispatch) -> Any:  # noqa: ANN401 # what was seen
-        """Send a batch."""
+        """Return the logged answer to a batch."""
         return self._answer(replicating(dispatch))
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> Any:  # noqa: ANN401
-        """Read from a log."""
+        """Return the logged answer to a read from a store."""
         return self._answer(ReadEffect(broker, segment_id, offset, max_records))
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
@@ -173,7 +176,10 @@ class Replay:
 
 
 def documented(front: Frontend, seen: Observed) -> Answered | None:
-    """What the reference makes of a call; none where it has other effects."""
+    """Run a logged call on the reference, and return the new frontend and the reply.
+
+    Returns None if the reference's effects differ from the logged ones.
+    """
     replay = Replay(seen)
     try:
         found = CALLS[seen.op].run(front, seen.args, replay)
@@ -183,7 +189,7 @@ def documented(front: Frontend, seen: Observed) -> Answered | None:
 
 
 def as_documented(front: Frontend, seen: Observed, check: StateCheck | None) -> Frontend | None:
-    """The state after a call, if it did exactly what the reference does."""
+    """Return the frontend after a logged call if it matches the reference exactly, else None."""
     found = documented(front, seen)
     if found is None:
         return None
@@ -196,9 +202,10 @@ def as_documented(front: Frontend, seen: Observed, check: StateCheck | None) -> 
 def judge_call(
     fronts: Sequence[Frontend], seen: Observed, check: StateCheck | None, *, is_whole: bool = True
 ) -> list[Frontend] | Mismatch:
-    """The states in which a call may leave a frontend that was in one of these, or what is wrong.
+    """Return the possible states after a logged call, or the mismatch if none is allowed.
 
-    Where the check sees the whole state, the first way that fits is enough.
+    `fronts` are the possible states before the call. If `check` sees the whole state, the first
+    behaviour that fits is enough.
     """
     is_determined = len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query)
     if is_determined and not seen.repairs and (found := as_documented(fronts[0], seen, check)):
@@ -220,7 +227,7 @@ def judge_call(
 
 
 def allowance_of(op: str) -> str:
-    """What lets a call differ from the reference, in words."""
+    """Describe the freedoms and remedies that allow a call to differ from the reference."""
     freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
     findings = sorted({name for each in remedied().get(op, ()) for name in each.findings})
     named = ("the freedom", freedoms), ("the remedy of", findings)
@@ -228,7 +235,7 @@ def allowance_of(op: str) -> str:
 
 
 def allowed_ways(front: Frontend, seen: Observed) -> Iterator[Way]:
-    """Every way in which the call may go with the answers that it got."""
+    """Yield every allowed behaviour of a logged call, given the answers that it received."""
     authority = seen.authorities[0] if seen.authorities else front.view
     world = World(seen.mode, authority, policies=seen.policies, repairs=seen.repairs.of_plane)
     asked = Asked(OPERATIONS[seen.op], seen.args, tuple(script_of(seen)), EPOCH)
@@ -251,7 +258,7 @@ def allowed_ways(front: Frontend, seen: Observed) -> Iterator[Way]:
 
 
 def script_of(seen: Observed) -> Iterator[Fault]:
-    """The answers that were seen, as a script for the environment."""
+    """Yield faults that make the environment give the logged answers to commands and batches."""
     for kind in ("command", "replicate"):
         answers = (got for effect, got in seen.effects if KINDS[type(effect)] == kind)
         for at, got in enumerate(answers):
@@ -269,24 +276,27 @@ Reads = Sequence[tuple[ReadEffect, ReadReply]]
 def reading_way(
     reads: Reads, knows: Frontend | None, asked: Asked, front: Frontend, world: World
 ) -> Way:
-    """The way of a reader who finds in the stores what the call found there."""
+    """Run a read call against stores that hold what the logged reads returned."""
     stores = SeenStores(world, reads, knows)
     return stores.way(asked.operation, *asked.operation.run(front, asked.args, stores))
 
 
 class SeenStores(Ahead):
-    """Stores as far as a reader saw them. Its exchanges are the reads that they cannot answer."""
+    """Stores rebuilt from a call's logged reads. `exchanges` lists the reads they cannot answer."""
 
     def __init__(self, world: World, reads: Reads, knows: Frontend | None) -> None:
         super().__init__(world)
         self._reads = reads
         self._knows = knows
-        """The frontend whose counter ends what it reads of an active segment, if one does."""
+        """If set, the frontend whose offset counter limits the reads of an active segment."""
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """What any replica answered for this place; records count before an end or a failure."""
+        """Answer a read with the logged answer of any replica for this offset.
+
+        Records take precedence over an `eof` or a failure.
+        """
         found: ReadReply | None = None
         for effect, got in self._reads:
             if effect.segment != segment_id or effect.offset > offset:
@@ -307,7 +317,7 @@ class SeenStores(Ahead):
 
 
 def of_effects(way: Way, seen: Observed) -> Mismatch | None:
-    """The first effect that was due and did not come, or came and was not allowed."""
+    """Return the mismatch for the first effect that is missing or not allowed, or None."""
     due: list[Effect | None] = [each.effect for each in way.exchanges]
     made: list[Effect | None] = [effect for effect, _ in seen.effects]
     if seen.op in READS.calls:
@@ -332,7 +342,7 @@ def is_out_of_place(command: Command, due: Sequence[Effect | None], op: str) -> 
 
 
 def unasked(command: Command, allowed: Term, observed: Term, op: str) -> Mismatch:
-    """Return the mismatch for such a command, with the clause that says when it is sent."""
+    """Return the mismatch for a command that the call should not send, with its clause."""
     if isinstance(command, SealSegment):
         return Mismatch("a seal without a fence: effect (command)", allowed, observed, "ROL-3")
     clause = outcomes.clause_of_effect(op, CommandEffect(command), "")
@@ -340,7 +350,7 @@ def unasked(command: Command, allowed: Term, observed: Term, op: str) -> Mismatc
 
 
 def of_reply(reply: object, seen: Observed) -> Mismatch | None:
-    """Where the reply that was seen differs from an allowed one."""
+    """Return the mismatch between the logged reply and the allowed `reply`, or None."""
     found = mismatch("reply", reply_term(seen.op, reply), seen.reply)
     if found is None or seen.reply == UNSAID:
         return None
@@ -355,7 +365,7 @@ def of_reply(reply: object, seen: Observed) -> Mismatch | None:
 
 
 def in_range_order(reply: Term) -> Term:
-    """The reply of a produce with its placements and dispatches by range."""
+    """Return an encoded produce reply with its placements and dispatches sorted by range."""
 
     def key(one: Term) -> tuple[str, int]:
         match one:
@@ -374,7 +384,10 @@ def in_range_order(reply: Term) -> Term:
 
 
 def with_guesses(front: Frontend, ranges: Iterable[RangeId]) -> list[Frontend]:
-    """[RFR-35] A frontend with what no stamp shows: which of these counters are only guessed."""
+    """[RFR-35] Return variants of a frontend that differ in which counters are only guessed.
+
+    The log does not show this. The variants mark none, one or all of `ranges`.
+    """
     open_ones = [each for each in sorted(ranges) if each in front.offsets]
     choices = dict.fromkeys(map(frozenset, ([], *([each] for each in open_ones), open_ones)))
     return [replace(front, guessed=each) for each in choices]

@@ -1,7 +1,7 @@
-"""Records that were acknowledged or read, and that a consumer may miss without being told.
+"""Finds signs that a consumer silently missed records that were acknowledged or read.
 
-Whether it misses one depends on the keys and on where consumers stand, which a client history
-shows. So what is found here is no harm, and no pass either.
+Whether it really missed one depends on the keys and on the consumers' positions, which only a
+client history shows. So a sign found here counts neither as harm nor as a pass.
 """
 
 from collections import OrderedDict
@@ -20,9 +20,9 @@ from malachi_model.spec.replies import Records
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record
 
 RANGES = 8192
-"""So many ranges are followed."""
+"""The most ranges that are tracked."""
 RECORDS = 20_000
-"""So many records that were read are compared with later reads."""
+"""The most records that are remembered for comparison with later reads."""
 
 
 class Top(NamedTuple):
@@ -35,18 +35,18 @@ class Top(NamedTuple):
 
 @dataclass(slots=True)
 class Source:
-    """A range as consumers read it."""
+    """The tracked state of a range that consumers read from."""
 
     top: Top | None = None
     read: Top | None = None
     block: tuple[object, Place] | None = None
-    """Its keys and ancestors, as a frontend knew them."""
+    """The range's key bounds and ancestors as a frontend knew them, with the event."""
     left: tuple[float, Place] | None = None
-    """The lowest offset at which a consumer of a descendant has left it."""
+    """The lowest offset at which a consumer of a descendant range stopped reading this range."""
 
 
 class Consumers:
-    """Compares where consumers go with what was acknowledged."""
+    """Compares the offsets that consumers read or skip with those that were acknowledged."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
@@ -76,7 +76,7 @@ class Consumers:
             )
 
     def delivered(self, range_id: RangeId, records: tuple[Record, ...], new: Top) -> None:
-        """Note what a store has handed to a consumer's page."""
+        """Note the records that a store returned, and warn if an offset's record changed."""
         source = self._of(range_id)
         if source.read is None or source.read.offset < new.offset:
             source.read = new
@@ -95,7 +95,7 @@ class Consumers:
             self._read.popitem(last=False)
 
     def routed(self, event: Event) -> None:
-        """Note the keys and ancestors of the ranges in a produce or a page. Views may disagree."""
+        """Note the key bounds and ancestors of an event's ranges, and warn if views disagree."""
         if "before" not in event.fields:
             return
         for range_id, one in first_stamp(event).ranges.items():
@@ -113,7 +113,7 @@ class Consumers:
                     source.block = block, event.place
 
     def paged(self, event: Event, seen: Observed) -> None:
-        """Note where a page of `read_consume` leaves ancestors."""
+        """Note the offset at which a page of `read_consume` leaves each ancestor range."""
         cursor = seen.args["cursor"]
         first, offset = cursor if isinstance(cursor, Cursor) else (0, 0)
         match event.fields:
@@ -127,14 +127,17 @@ class Consumers:
             source.left, offset = min(source.left or left, left), 0
 
     def end(self, topic: str | None = None) -> None:
-        """No event follows, at all or for a topic that is deleted."""
+        """Run the final checks on all ranges, or only on those of a deleted `topic`."""
         for each in [one for one in self._sources if topic in {None, one.topic}]:
             self._close(each, self._sources.pop(each))
         for at in [one for one in self._read if one[0].topic == topic]:
             del self._read[at]
 
     def _close(self, range_id: RangeId, source: Source) -> None:
-        """[RDG-20] A consumer has to be told of what it passes, also of what has expired."""
+        """[RDG-20] Warn if a consumer passed records of a range without a reported skip.
+
+        Expired records must be reported too.
+        """
         for top, verb in ((source.top, "acknowledged"), (source.read, "read")):
             if top and source.left and source.left[0] <= top.offset:
                 offset, place = source.left
@@ -151,7 +154,7 @@ class Consumers:
 
 
 def reached(offset: float, source: RangeId, seen: Observed, skips: list[object]) -> float:
-    """The first offset of a source, from this one on, that a page neither reads nor skips."""
+    """Return the first offset of a range, from `offset` on, that a page neither reads nor skips."""
     stretches: list[tuple[int, float]] = [
         (got.records[0].offset or 0, (got.records[-1].offset or 0) + 1)
         for effect, got in seen.effects

@@ -1,7 +1,8 @@
-"""What lies between two stamps of one frontend: nothing, or calls of kinds that are not logged.
+"""Checks that unlogged calls can explain each change between two logged states of a frontend.
 
-The arguments and answers of those calls are unknown. Tables say which parts each kind can change,
-and how. Where the stamps give away all that a call depends on, the reference is run on it.
+A logged state is called a stamp. The arguments and answers of unlogged calls are unknown. Tables
+say which parts of the state each kind of call can change, and how. If the stamps reveal everything
+that a call depends on, the reference is run on it.
 """
 
 from collections import OrderedDict
@@ -43,7 +44,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 RANGES = 16_384
-"""Of so many ranges a frontend's last stamp is kept."""
+"""The most ranges for which a frontend's last logged state is kept."""
 SETS: Mapping[str, set[str]] = {
     "produce": {"counter", "head", "roll", "view", "journal"},
     "roll": set(),
@@ -53,38 +54,46 @@ SETS: Mapping[str, set[str]] = {
     "heal": {"view", "journal"},
     "admin": {"view", "journal"},
 }
-"""The parts that calls of a kind may change in any way. A test holds the reference to this.
+"""The parts of the state that each kind of call may change arbitrarily.
 
-What the kind `roll` does to rolls and fences stands in `can_owe` and `can_await`."""
+A test checks this table against the reference. `can_owe` and `can_await` say how the kind `roll`
+changes rolls and fences.
+"""
 RAISES: Mapping[str, set[str]] = {
     "produce": {"sequence"},
     "roll": {"sequence"},
     "seal": {"sequence"},
     "recover": {"counter", "sequence"},
 }
-"""The parts that they only raise. The counter is bound so only while a head is cached."""
+"""The parts of the state that each kind of call can only increase.
+
+For the counter, this holds only while a head is cached.
+"""
 SEQUENCING = RAISES.keys() - {"recover"}
-"""The kinds that may raise the sequence of a range without a counter."""
+"""The kinds of calls that may raise the segment number of a range that has no counter."""
 CLEARS: Mapping[str, set[str]] = {
     "produce": {"unrecovered"},
     "seal": {"head", "roll", "fence"},
     "refresh": {"head", "roll", "fence"},
     "heal": {"head", "roll"},
 }
-"""The parts that they only clear. A call that clears a head or a roll may set the counter."""
+"""The parts of the state that each kind of call can only clear.
+
+A call that clears a head or a roll may also set the counter.
+"""
 COUNTED = {op: kind for op, kind in KIND_OF.items() if kind in SETS and not CALLS[op].is_query}
 """The calls that the field `unlogged` counts, each with its kind."""
 REFRESH = len(KINDS["refresh"])
-"""[RFR-3] A refresh is so many calls, with nothing between them."""
+"""[RFR-3] The number of calls in one refresh. No other call comes between them."""
 DROP = Observed("drop_stale_active_segments", {}, (), UNSAID, "raft")
 ALL = frozenset(SETS)
 Counts = Mapping[str, float]
 Broken = tuple[str, Mismatch, Place]
-"""A part of a stamp, what is wrong with it, and the event that it contradicts."""
+"""A continuity violation: the part of the state, the mismatch, and the contradicted event."""
 
 
 class Unseen(NamedTuple):
-    """What may happen to a frontend without an event."""
+    """The kinds of calls that are not logged, and the parts of the state that they may change."""
 
     kinds: frozenset[str]
     sets: frozenset[str]
@@ -94,7 +103,7 @@ class Unseen(NamedTuple):
 
 @cache
 def unseen(kinds: frozenset[str]) -> Unseen:
-    """What the kinds may do that are not among these."""
+    """Return the changes that calls can make whose kinds are not among the logged `kinds`."""
     parts = (
         frozenset(part for kind, parts in table.items() if kind not in kinds for part in parts)
         for table in (SETS, RAISES, CLEARS)
@@ -103,7 +112,7 @@ def unseen(kinds: frozenset[str]) -> Unseen:
 
 
 def calls_between(last: Counts, now: Counts, may: Unseen) -> Counts:
-    """How many calls of each kind lie between two events; any number where they are not counted."""
+    """Count the unlogged calls of each kind between two events; infinite if it is unknown."""
     made = {}
     for kind in may.kinds:
         if number := now.get(kind, inf) - last.get(kind, -inf):
@@ -112,7 +121,7 @@ def calls_between(last: Counts, now: Counts, may: Unseen) -> Counts:
 
 
 def unexplained(last: RangeStamp, now: RangeStamp, may: Unseen, *, has_view: bool) -> str | None:
-    """The first part of a range that changed, and that no unseen call can have changed so."""
+    """Return the first part of a range's state whose change no unlogged call explains, or None."""
     if last[:HELD] != now[:HELD]:
         for part, old, new in zip(FIELDS, last, now, strict=False):
             if old != new and not can_change(part, last, now, may):
@@ -126,7 +135,7 @@ def unexplained(last: RangeStamp, now: RangeStamp, may: Unseen, *, has_view: boo
 
 
 def can_change(part: str, last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
-    """Whether unseen calls can have changed a part that a frontend holds."""
+    """Return whether unlogged calls can explain the change to one part of a range's state."""
     old, new = getattr(last, part), getattr(now, part)
     match part:
         case "counter":
@@ -148,7 +157,10 @@ def can_change(part: str, last: RangeStamp, now: RangeStamp, may: Unseen) -> boo
 
 
 def can_owe(old: Roll | None, new: Roll, may: Unseen) -> bool:
-    """[ROL-13, ROL-17] An owed roll is marked when its fence is sent, and never replaced."""
+    """[ROL-13, ROL-17] Return whether unlogged calls can turn the pending roll `old` into `new`.
+
+    A pending roll is marked when its fence is sent, and is never replaced.
+    """
     if "roll" not in may.kinds:
         return "roll" in may.sets and new.fence_sent_at is None
     if old is None or "roll" in may.clears or "roll" in may.sets:
@@ -157,7 +169,11 @@ def can_owe(old: Roll | None, new: Roll, may: Unseen) -> bool:
 
 
 def can_await(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
-    """[ROL-17, ROL-22] A wait begins with the mark of a roll. Only `forget_fence` ends it alone."""
+    """[ROL-17, ROL-22] Return whether unlogged calls can explain a change of the awaited fence.
+
+    A wait begins when a roll is marked as sent. Only `forget_fence` ends the wait while the roll
+    stays pending.
+    """
     roll, fence = now.roll, now.fence
     if "roll" not in may.kinds:
         is_owed = roll and last.fence and roll.segment_id == last.fence.segment_id
@@ -168,7 +184,10 @@ def can_await(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
 
 
 def can_count(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
-    """[ROL-44] Whether the counter can have been raised, or set behind a head or a roll."""
+    """[ROL-44] Return whether unlogged calls can explain a change of the offset counter.
+
+    They may raise it, or set it to the end of a closed head or roll.
+    """
     closed = {last.head.id} if last.head and not now.head else set()
     if "heal" in may.kinds and last.roll and last.roll != now.roll:
         closed.add(last.roll.segment_id)
@@ -185,7 +204,7 @@ def can_count(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
 
 
 def can_list(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
-    """Whether seals and deletions lead from one list of segments to the other."""
+    """Return whether unlogged seals and deletions can explain a change in the segment list."""
     known = dict(last.segments)
     for each, new in now.segments:
         old = known.get(each, new)
@@ -197,19 +216,19 @@ def can_list(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
 
 
 def segments_held(one: RangeStamp) -> list[SegmentId]:
-    """The segments of the head, the roll and the fence."""
+    """Return the ids of the segments that a range's head, roll and fence refer to."""
     owed = [each.segment_id for each in (one.roll, one.fence) if each]
     return [one.head.id, *owed] if one.head else owed
 
 
 def difference(range_id: RangeId, part: str, due: RangeStamp, now: RangeStamp) -> Mismatch:
-    """A part of a stamp that should be as in another."""
+    """Return the mismatch for one part of a range's state that differs from its value in `due`."""
     allowed, observed = (written_range(range_id, each)[part] for each in (due, now))
     return Mismatch(f"before the call, {part} of {key_text(range_id)}", allowed, observed, part)
 
 
 def unreached(range_id: RangeId, front: Frontend, now: RangeStamp, may: Unseen) -> Mismatch | None:
-    """Where further unseen calls cannot lead from a state of the reference to a stamp."""
+    """Return a mismatch if unlogged calls cannot lead from `front` to the logged state `now`."""
     due = RangeStamp._make(held_of(front, range_id) + now[HELD:])
     if "roll" in may.kinds:
         due = due._replace(fence=now.fence)  # it may have been sent before the reference ran
@@ -220,7 +239,7 @@ def unreached(range_id: RangeId, front: Frontend, now: RangeStamp, may: Unseen) 
 def after_refresh(
     range_id: RangeId, held: RangeStamp, now: RangeStamp, may: Unseen
 ) -> Mismatch | None:
-    """Run the end of a refresh on what was held, with the view of a later stamp."""
+    """Return a mismatch if a refresh of `held` with the view in `now` cannot lead to `now`."""
     front = frontend_of(Stamp({range_id: RangeStamp._make(held[:HELD] + now[HELD:])}, {}, None))
     found = judge_call([front], DROP, lambda one: unreached(range_id, one, now, may))
     return found if isinstance(found, Mismatch) else None
@@ -229,7 +248,7 @@ def after_refresh(
 def after_seals(
     range_id: RangeId, last: RangeStamp, now: RangeStamp, may: Unseen
 ) -> Mismatch | None:
-    """Record the seals that the view has gained."""
+    """Apply the seals that the view gained, and return a mismatch if `now` cannot follow."""
     front, known = frontend_of(Stamp({range_id: last}, {}, None)), dict(last.segments)
     for each, segment in now.segments:
         edge = edge_of(segment)
@@ -244,7 +263,7 @@ def after_seals(
 def deduced(
     range_id: RangeId, last: RangeStamp, now: RangeStamp, made: Counts, journal: int | None
 ) -> Mismatch | None:
-    """Hold a stamp to the unseen refreshes and seals that must have come before it."""
+    """Check a logged state against the unlogged refreshes and seals that must precede it."""
     held = segments_held(last)
     if not held or last == now or "produce" in made:
         return None
@@ -266,17 +285,17 @@ def deduced(
 
 @dataclass(slots=True)
 class Known:
-    """The last stamp of a range."""
+    """The last logged state of a range, with the view and call counts at that time."""
 
     stamp: RangeStamp
     place: Place
-    """The event that first showed the range so."""
+    """The event that first showed the range in this state."""
     views: int
     counts: Counts
 
 
 def counts_of(told: Term) -> Counts:
-    """What the field `unlogged` says."""
+    """Parse an event's `unlogged` field: the number of unlogged calls of each kind."""
     given = fields(told, "unlogged")
     for kind in given:
         if kind not in KINDS:
@@ -285,19 +304,22 @@ def counts_of(told: Term) -> Counts:
 
 
 class LastStamps:
-    """The last stamp of each range of one frontend."""
+    """Keeps the last logged state of each range of a frontend, and checks the next against it."""
 
     def __init__(self) -> None:
         self._ranges: OrderedDict[RangeId, Known] = OrderedDict()
         self._views = 0
-        """How many views were installed. A stamp says nothing of a later view."""
+        """The number of views installed so far. A logged state says nothing about a later view."""
         self._counts: Counts = {}
         self._journal: tuple[int, Place] | None = None
         self._sealed: tuple[float, RangeId] | None = None
-        """The number of an unseen seal, and the range that it must have been about."""
+        """The serial number of an unlogged seal, and the range that it must have sealed."""
 
     def compare(self, event: Event, before: Stamp, learned: set[RangeId]) -> Broken | None:
-        """Where a stamp cannot follow the last ones. `learned` are ranges whose ends are known."""
+        """Return the violation if the state `before` cannot follow the last logged states.
+
+        `learned` are the ranges whose ends are known.
+        """
         may, counted = unseen(event.header.kinds), self._counts
         if may.kinds and (told := event.fields.get("unlogged", {})) != counted:
             self._counts = counts_of(told)
@@ -324,7 +346,7 @@ class LastStamps:
     def _departures(
         self, event: Event, range_id: RangeId, before: Stamp, made: Counts, is_learned: bool
     ) -> Iterator[Mismatch]:
-        """What is wrong with one range. Each names its part in place of a clause."""
+        """Yield the continuity mismatches of one range. Their `clause` holds the part's name."""
         known, now = self._ranges[range_id], before.ranges[range_id]
         last, may = known.stamp, unseen(ALL.difference(made))
         has_view = known.views == self._views
@@ -348,7 +370,7 @@ class LastStamps:
                 yield found._replace(path=f"{key_text(other[1])} was sealed, and {found.path}")
 
     def keep(self, after: Stamp, place: Place, *, is_new_view: bool) -> None:
-        """Remember a stamp."""
+        """Remember the logged state after a call."""
         self._views += is_new_view
         self._journal = None if after.journal is None else (after.journal, place)
         views, counts = self._views, self._counts
@@ -364,7 +386,7 @@ class LastStamps:
             self._ranges.popitem(last=False)
 
     def places(self, stamp: Stamp) -> tuple[Place, ...]:
-        """The events that left the ranges of a stamp as they are."""
+        """Return the two latest events that changed the ranges in a logged state."""
         known = {self._ranges[each].place for each in stamp.ranges if each in self._ranges}
         return tuple(sorted(known)[-2:])
 
@@ -375,7 +397,7 @@ def is_sampled_refresh(event: Event, made: Counts) -> bool:
 
 
 def journal_bounds(event: Event, held: int, made: Counts) -> tuple[float, float]:
-    """[RFR-6, RFR-7] How long a journal can be behind unseen calls."""
+    """[RFR-6, RFR-7] Return the least and greatest length of the journal after unlogged calls."""
     is_taken = REFRESH <= made.get("refresh", 0) < inf and not is_sampled_refresh(event, made)
     is_open = "produce" in made or "heal" in made
     added = inf if is_open else made.get("seal", 0) + made.get("admin", 0)
@@ -383,6 +405,6 @@ def journal_bounds(event: Event, held: int, made: Counts) -> tuple[float, float]
 
 
 def with_calls(found: Mismatch, made: Counts) -> Mismatch:
-    """Say which kinds are to be suspected."""
+    """Return the mismatch with the kinds of the preceding unlogged calls added to its path."""
     said = f"behind unlogged calls ({', '.join(sorted(made))}), " if made else ""
     return found._replace(path=said + found.path)

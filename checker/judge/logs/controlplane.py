@@ -1,7 +1,7 @@
-"""The replicated log of one vnode, replayed by the reference reply by reply.
+"""Replays the replicated log of one vnode on the reference, and compares each reply.
 
-A log that begins in the middle is judged as far as it tells: a topic from its creation on, a range
-from its first registration on, everything from a snapshot on.
+A log that begins in the middle is judged as far as possible: a topic from its creation on, a range
+from its first registration on, and everything from a snapshot on.
 """
 
 from collections import OrderedDict
@@ -35,33 +35,33 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Position, Range, RangeId, Segment, SegmentId
 
 VERSIONS = 4096
-"""So many commands back the state of a vnode is known."""
+"""The number of past states that are kept for each vnode."""
 ASSUMED = Range(Position(0), Position(2), 2)
-"""Stands for a range of which it is only known that it took a segment."""
+"""A placeholder for a range that is known only because a segment was registered in it."""
 OF_SEGMENT = commands.SealSegment | commands.DeleteSegment | commands.SetSegmentReplicas
 MIDDLE = "the log does not show how the range began: add a snapshot"
 
 
 class Version(NamedTuple):
-    """A vnode after one entry of its log."""
+    """The state of a vnode after one entry of its replicated log."""
 
     place: Place
     entry: Term
-    """The command and its reply; none for a snapshot."""
+    """The command and its reply; None for a snapshot."""
     metadata: Metadata | None
-    """None where only a part is known."""
+    """The vnode's metadata; None if only a part of it is known."""
     tops: Map[RangeId, tuple[SegmentId, ...]]
 
 
 def tops_of(listed: Iterable[Listed]) -> tuple[SegmentId, ...]:
-    """The segments of a range that a registration depends on: the active one, and the last."""
+    """Return the segments that a registration depends on: the last sealed and the active one."""
     edges = {each: edge_of(segment) for each, segment in listed}
     sealed = sorted((edge, each) for each, edge in edges.items() if edge is not None)
     return (*(each for _, each in sealed[-1:]), *(each for each in edges if edges[each] is None))
 
 
 class CommandLog:
-    """The log of one vnode."""
+    """Replays and checks the replicated command log of one vnode."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
@@ -71,11 +71,17 @@ class CommandLog:
         self.versions: OrderedDict[int, Version] = OrderedDict()
         self._metadata = Metadata()
         self._is_whole = True
-        """Whether all is known. Else the topics in the metadata are, and its other segments."""
+        """Whether the vnode's whole state is known.
+
+        If not, only the topics and segments in `_metadata` are known.
+        """
         self._tops: Map[RangeId, tuple[SegmentId, ...]] = Map()
 
     def restore(self, event: Event) -> Mapping[SegmentId, Segment]:
-        """Go on from a snapshot, and answer its segments; or compare it with the replay."""
+        """Continue from a snapshot, and return its segments.
+
+        If the replay has already reached the snapshot's index, compare the two instead.
+        """
         index = count(field(event.fields, "index", ""), "index")
         stamp = read_stamp(field(event.fields, "state", ""), "state")
         shown = vnodes.merged(view_of(stamp))
@@ -88,7 +94,7 @@ class CommandLog:
         return shown.segments
 
     def _compare_snapshot(self, event: Event, index: int, shown: Metadata) -> None:
-        """A snapshot lists the segments that the commands before it have left."""
+        """Check that a snapshot lists the same segments as the replay at its index."""
         known = self.versions.get(index)
         if known is None or known.metadata is None:
             return
@@ -105,7 +111,10 @@ class CommandLog:
                 return
 
     def take(self, event: Event) -> tuple[Command, CommandReply] | None:
-        """Judge an entry. Answers its command and reply, unless the entry was seen before."""
+        """Judge a log entry, and return its command and reply.
+
+        Returns None for an entry that was seen before, or that moves a topic between vnodes.
+        """
         line = event.fields
         entry: Any = [field(line, "command", ""), field(line, "reply", "")]
         index = count(field(line, "index", ""), "index")
@@ -133,7 +142,7 @@ class CommandLog:
         return command, reply
 
     def _compare(self, event: Event, index: int, entry: Term) -> None:
-        """Each replica of the log may write the same entry."""
+        """Check that an entry logged again by another replica equals the first one."""
         known = self.versions.get(index)
         if known is None or known.entry is None:
             self._report.tally["commands", "an entry comes behind later ones"] += 1
@@ -158,7 +167,7 @@ class CommandLog:
         self._forget()
 
     def _apply(self, command: Command) -> CommandReply:
-        """Run the reference. A registration is shown only the segments that it depends on."""
+        """Apply a command with the reference. A registration sees only the segments it needs."""
         whole = self._metadata
         if not isinstance(command, commands.RegisterSegment):
             self._metadata, reply = controlplane.apply(whole, command)
@@ -185,7 +194,7 @@ class CommandLog:
             self._tops = self._tops.set(range_id, tops_of(listed))
 
     def _is_decided(self, command: Command, reply: CommandReply) -> bool:
-        """Whether what is known decides the reply."""
+        """Return whether enough of the state is known to determine the reply to a command."""
         known = self._metadata
         topic = getattr(command, "topic", None) or vnodes.topic_of(command)
         if self._is_whole or topic in known.topics:
@@ -203,7 +212,7 @@ class CommandLog:
         )
 
     def _assume(self, command: Command, reply: CommandReply) -> None:
-        """Learn from a command that could not be judged."""
+        """Update the known state from a command whose reply could not be checked."""
         match command:
             case _ if isinstance(reply, Refusal | replies.Unexpected):
                 pass
@@ -246,14 +255,14 @@ class CommandLog:
 
 
 def described(one: Segment | None) -> Term:
-    """What a snapshot shows of a segment."""
+    """Return a segment's start, length and replicas, for comparison with a snapshot."""
     if one is None:
         return "not listed"
     return {"start": one.start_offset, "length": one.length, "replicas": list(one.replica_set)}
 
 
 def is_about(entry: Any, command: Command) -> bool:  # noqa: ANN401 # a command and its reply
-    """Whether an entry changed what a command is about: its segment, its range or its topic."""
+    """Return whether a log entry changed the segment, range or topic that a command targets."""
     if entry is None or isinstance(command_reply_of(entry[1], "reply"), Refusal):
         return False
     other = command_of(entry[0], "command")

@@ -1,4 +1,4 @@
-"""Logs whose JSON is not one object a line: an array of objects, or indented objects."""
+"""Converts a log that is a JSON array, or has indented objects, to one object a line."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -7,14 +7,14 @@ from itertools import chain, islice
 from malachi_model.checker.inputs import LINE_BYTES, UnreadableError
 
 Batch = Sequence[tuple[int, bytes]]
-"""Lines with their numbers."""
+"""A batch of lines, each with its line number."""
 BEGINNING = re.compile(rb'\s*(\{\s*$|\[\s*(\]\s*$|\{\s*"|\{?\s*$))')
-"""The first line of such a log. A line of text such as `[info] ...` does not fit."""
+"""Matches the first line of a JSON array or an indented object, but not `[info] ...`."""
 TOKEN = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[{}]')
 PUNCTUATION = b"[], \t\r\n"
-"""What an array has around its objects."""
+"""The characters that a JSON array has between and around its objects."""
 AT_ONCE = 512
-"""So many objects are handed on together. An array on one line may hold many more."""
+"""The number of objects yielded in one batch. An array on one line may hold many more."""
 
 
 def one_a_line(batches: Iterable[Batch]) -> Iterator[Batch]:
@@ -37,7 +37,7 @@ def one_a_line(batches: Iterable[Batch]) -> Iterator[Batch]:
 
 
 class Joiner:
-    """Collects the lines of one object."""
+    """Joins the lines of a JSON object that spans several lines."""
 
     def __init__(self) -> None:
         self.held = bytearray()
@@ -67,6 +67,6 @@ class Joiner:
 
 
 def text_in(number: int, between: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield what is outside all objects as a line, unless it only belongs to the array."""
+    """Yield the text between two objects as a line, unless it is only array punctuation."""
     if said := between.strip(PUNCTUATION):
         yield number, said + b"\n"

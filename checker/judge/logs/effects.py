@@ -1,4 +1,4 @@
-"""The effects in the event of a call, and what they tell of the frontend's options."""
+"""Parses the effects in a call's event, and infers the frontend's options from them."""
 
 from typing import Any
 
@@ -57,7 +57,7 @@ NEVER_FULL = ByteSize(1 << 128)
 
 
 def observed_in(event: Event) -> Observed:
-    """The call of an event. Raises MalformedError."""
+    """Parse the arguments, effects and reply of an event's call. Raises MalformedError."""
     line, op = event.fields, event.name
     args = arguments_in(op, line.get("args", {}))
     effects: list[tuple[Effect, object]] = []
@@ -73,7 +73,7 @@ def observed_in(event: Event) -> Observed:
 
 
 def effect_of(term: Line) -> tuple[Effect, object]:
-    """An effect with its answer."""
+    """Parse one logged effect into the request and its answer."""
     kind, request, reply = term.get("kind"), term.get("request"), field(term, "reply", "effects")
     if kind == "command":
         effect = CommandEffect(command_of(request, "effects.request"))
@@ -101,20 +101,20 @@ def effect_of(term: Line) -> tuple[Effect, object]:
 
 @remembered
 def answer_of(term: Term, name: str) -> CommandAnswer:
-    """The answer to a command, with which no view came."""
+    """Parse the reply to a command that came without a view."""
     got = command_reply_of(term, name)
     return CommandAnswer(got, "keep" if isinstance(got, Failed | Unexpected) else "apply")
 
 
 @remembered
 def options_of(term: Term, name: str) -> Options:
-    """The options that a produce says it had, written as the arguments of `open`."""
+    """Parse the `options` of a produce event, which are written like the arguments of `open`."""
     given = arguments_in("open", fields(term, name))
     return replace(UNKNOWN_OPTIONS, **given)
 
 
 def placing_as_seen(options: Options, seen: Observed) -> Options:
-    """Options under which each new segment gets the replicas that it was seen to get."""
+    """Return options under which each new segment gets the replicas that the log shows."""
     commands = [each.command for each, _ in seen.effects if isinstance(each, CommandEffect)]
     placed = {
         one.segment_id: one.replica_set for one in commands if isinstance(one, RegisterSegment)
@@ -135,7 +135,7 @@ def placing_as_seen(options: Options, seen: Observed) -> Options:
 
 
 def rolling_as_seen(options: Options, limit: int | None, before: Stamp, after: Stamp) -> Options:
-    """Options with the size of a segment; where that is not known, one that explains the rolls."""
+    """Return the options with the segment size `limit`, or else one that explains the rolls."""
     full = (
         one.head.bytes
         for each, one in after.ranges.items()

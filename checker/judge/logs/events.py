@@ -62,7 +62,7 @@ FRONTEND_KINDS: Mapping[str, tuple[str, ...]] = {
     ),
     "start": ("open", "journal", "set_brokers", "set_broker_attributes"),
 }
-"""The calls of a frontend, by kind. An event has the name of its call."""
+"""The calls of a frontend, grouped by kind. An event is named after its call."""
 STORE_KINDS: Mapping[str, tuple[str, ...]] = {
     "append": ("append", "drop"),
     "fence": ("fence", "drop"),
@@ -75,17 +75,17 @@ ROLES: Mapping[str, tuple[str, ...]] = {
     "store": tuple(STORE_KINDS),
     "log replica": ("command",),
 }
-"""What a node can be, with the kinds that it then logs. One node may be all three."""
+"""The roles of a node, each with the kinds of events it logs. A node may have all three."""
 ROLE_OF = {kind: role for role, kinds in ROLES.items() for kind in kinds}
 RECOMMENDED = ("produce", "read", "seal", "roll", "refresh", "recover")
-"""What to log first, the most valuable in front."""
+"""The kinds of events that are most worth logging, the most valuable first."""
 MODES: tuple[Mode, ...] = ("raft", "authoritative")
 KEPT = 1024
-"""So many terms of one sort are known again without being read."""
+"""The most parsed terms that one cache holds."""
 
 ZEROS = bytes.maketrans(b"-123456789", b"0" * 10)
 LONG = b"0" * 20
-"""With `ZEROS`, what a number becomes that may not fit into 64 bits."""
+"""A number that may exceed 64 bits contains this string after translation with `ZEROS`."""
 
 Value = TypeVar("Value")
 Line = dict[str, Any]
@@ -93,30 +93,30 @@ Line = dict[str, Any]
 
 @dataclass(eq=False, slots=True)
 class Header:
-    """What a file says of the events that follow."""
+    """The header of an event log, which describes the events that follow it."""
 
     kinds: frozenset[str] = frozenset()
-    """The kinds of which its nodes log every event."""
+    """The kinds of events that the file's nodes log completely."""
     mode: Mode = "raft"
     skew: float | None = None
-    """By how many milliseconds a clock is off at most."""
+    """The greatest error of a node's clock, in milliseconds."""
     since: float | None = None
-    """From when on all its nodes were recorded."""
+    """The time from which all of the file's nodes were recorded."""
     time_unit: str | None = None
-    """The unit of its times that are numbers, where it names one."""
+    """The unit of numeric times, if the header names one."""
     ring: View = field(default_factory=vnodes.single)
     segment_max_bytes: int | None = None
     is_placement_own: bool = False
     is_ended: bool = False
-    """Whether the footer of its file has come."""
+    """Whether the file's footer has been read."""
     has_gap: bool = False
-    """Whether numbers show that lines are missing. Its footer then vouches for nothing."""
+    """Whether event numbers show that lines are missing, so that the footer proves nothing."""
     until: float = 0
-    """The time of its last event so far."""
+    """The time of the file's latest event so far."""
 
 
 def header_of(line: Line) -> Header:
-    """The header that a line holds. Raises MalformedError."""
+    """Parse the header line of an event log. Raises MalformedError."""
     if line["format"] != FORMAT:
         raise wrong("format", FORMAT, line["format"])
     line = without_nulls(line)
@@ -144,16 +144,17 @@ def header_of(line: Line) -> Header:
 
 
 def json_of(raw: bytes) -> Any:  # noqa: ANN401 # any value of JSON
-    """The value of a text. Raises the JSONDecodeError of orjson.
+    """Parse JSON, keeping large integers exact.
 
-    Through a hole of the protocol, offsets can double. orjson would round those beyond 64 bits.
+    Raises the JSONDecodeError of orjson. A hole in the protocol lets offsets double, and orjson
+    would round those beyond 64 bits.
     """
     found = loads(raw)
     return json.loads(raw) if LONG in raw.translate(ZEROS) else found
 
 
 def holds_event(said: str) -> bool:
-    """Whether a text has the beginning of an event in it, quoted or not."""
+    """Return whether a text contains the `event` field of a known event, even if escaped."""
     return any(name in KIND_OF for name in re.findall(r'"event[\\"]*"\s*:\s*[\\"]*"(\w+)', said))
 
 
@@ -163,7 +164,7 @@ def without_nulls(term: Line) -> Line:
 
 
 class Place(NamedTuple):
-    """Which event is meant. Places sort by time."""
+    """Identifies an event by its time, file, line, node and name. Places sort by time."""
 
     time: float
     file: str
@@ -177,25 +178,25 @@ class Place(NamedTuple):
 
 @dataclass(eq=False, slots=True)
 class Event:
-    """One event."""
+    """One event of a log, with its location and the header of its file."""
 
     name: str
     node: str
     place: Place
     until: float
-    """When it had ended."""
+    """The time by which the event had ended."""
     fields: Line
     header: Header
     is_behind_gap: bool = False
-    """Whether events of its node may be lost just before it."""
+    """Whether events of the same node may be missing just before this one."""
     ahead: Collection["Event"] = ()
-    """Later events of its file that have been read already."""
+    """The later events of the same file that have already been read."""
     prepared: object = None
-    """What the judge has worked out ahead of its turn."""
+    """The result that the judge precomputed for this event, if any."""
 
 
 def remembered(read: Reader[Value]) -> Reader[Value]:
-    """The reader, which reads equal terms once."""
+    """Wrap a decoder with a cache, so that equal terms are decoded only once."""
     known: dict[bytes, Value] = {}
 
     def recall(term: Term, name: str) -> Value:
@@ -215,26 +216,26 @@ def remembered(read: Reader[Value]) -> Reader[Value]:
 
 
 class Unshown(str):
-    """Stands for a key or a value that the log leaves out."""
+    """A placeholder string for a record's key or value that the log omits."""
 
     __slots__ = ()
 
 
 def stand_ins(record: Line) -> Line:
-    """The key and the value of a record that is logged by its hash and size."""
+    """Add placeholders for the key and value to a record logged only by its hash and size."""
     key, value = f"hash {record.get('hash')}", f"{record.get('size')} bytes"
     return {"key": Unshown(key), "value": Unshown(value), **record}
 
 
 class Withheld(bytes):
-    """A key or a value that the log does not show: it gives the hash, or the size."""
+    """A placeholder for a key or a value of which the log gives only the hash or the size."""
 
     shown: Any
     size: int
     hash: int | None
 
     def __new__(cls, shown: str | None, size: int, hashed: int | None = None) -> Self:
-        """It compares as what the log shows in its place, with its hash."""
+        """Create a placeholder that compares by its `shown` text and its hash."""
         made = super().__new__(cls, f"{shown} {hashed}".encode())
         made.shown, made.size, made.hash = shown, size, hashed
         return made
@@ -243,12 +244,12 @@ class Withheld(bytes):
         return self.size
 
     def decode(self, *_: str, **__: str) -> Any:  # noqa: ANN401 # text or none
-        """What the log shows."""
+        """Return the text that is shown in place of the key or value."""
         return self.shown
 
 
 def position_of(key: bytes | None, size: int) -> Position:
-    """Where a key falls, by the hash in the log if there is one."""
+    """Return a key's position in the keyspace, using the logged hash if there is one."""
     if isinstance(key, Withheld) and key.hash is not None:
         return Position(key.hash % size)
     return hashing.position_of(key, size)
@@ -256,7 +257,7 @@ def position_of(key: bytes | None, size: int) -> Position:
 
 @remembered
 def record_of(term: Term, name: str) -> Record:
-    """A record, with its key and value or with its hash and size."""
+    """Parse a record that is logged with its key and value, or with its hash and size."""
     given: Any = terms.fields(term, name)
     key, value, offset = given.get("key", 0), given.get("value"), given.get("offset")
     is_plain = type(value) is str and "hash" not in given and "headers" not in given
@@ -278,7 +279,7 @@ def record_of(term: Term, name: str) -> Record:
 
 
 def records_of(term: Term, name: str) -> tuple[Record, ...]:
-    """A list of records."""
+    """Parse a list of records."""
     return tuple([record_of(each, name) for each in items(term, name)])
 
 
@@ -287,14 +288,17 @@ range_id_of: Reader[RangeId] = remembered(RANGE.decode)
 
 @remembered
 def segment_of(term: Term, name: str) -> SegmentId:
-    """The id of a segment."""
+    """Parse a segment id."""
     range_id, number = items(term, name, 2)
     return SegmentId(range_id_of(range_id, name), Sequence(count(number, name)))
 
 
 @remembered
 def command_of(term: Term, name: str) -> Command:
-    """A command. Through a hole of the protocol, correct frontends register starts below 0."""
+    """Parse a command, accepting a negative start offset in a registration.
+
+    A hole in the protocol lets correct frontends register such offsets.
+    """
     match term:
         case [RegisterSegment.tag, range_id, segment_id, replicas, start]:
             ids = range_id_of(range_id, name), segment_of(segment_id, name)
@@ -305,7 +309,7 @@ def command_of(term: Term, name: str) -> Command:
 
 
 def listed_of(term: Term, name: str) -> tuple[SegmentId, Segment]:
-    """A segment as a sweep hands it over, with any start."""
+    """Parse a segment with its id, as a sweep passes it. Its start offset may be negative."""
     given = terms.fields(term, name)
     start = Offset(whole(terms.field(given, "start_offset", name), name))
     known = {each: given.get(each) for each in ("id", "range_id", "replica_set", "state")}
@@ -318,7 +322,7 @@ command_reply_of = remembered(recorded.ANSWERS["command"])
 
 
 def roll_of(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSON
-    """A roll. Each has another time, so only its parts are known again."""
+    """Parse a roll. Only its parts are cached, because each roll has a different time."""
     match term:
         case {"primary": str(primary), "start_offset": int(start), "fence_sent_at": int() | None}:
             one = segment_of(term.get("segment_id"), f"{name}.segment_id")
@@ -347,7 +351,7 @@ READERS = {
 
 
 def arguments_in(call: str, term: Term) -> dict[str, Any]:
-    """The arguments of a call as values."""
+    """Parse the arguments of a logged call. Raises MalformedError if a required one is missing."""
     given, found = terms.fields(term, "args"), {}
     for name, said_as, path, read in READERS[call]:
         if said_as in given:
@@ -359,7 +363,7 @@ def arguments_in(call: str, term: Term) -> dict[str, Any]:
 
 
 def ids_in(term: Any) -> Iterator[RangeId | SegmentId]:  # noqa: ANN401 # any value of JSON
-    """The ranges and segments that a term names."""
+    """Yield each range id and segment id that occurs in a term."""
     left = [term]
     while left:
         one = left.pop()
@@ -376,13 +380,13 @@ def ids_in(term: Any) -> Iterator[RangeId | SegmentId]:  # noqa: ANN401 # any va
 
 
 def named_by(line: Line) -> set[RangeId | SegmentId]:
-    """The ranges and segments that an event names outside its stamps."""
+    """Return the range and segment ids in an event, ignoring its `before` and `after` states."""
     effects = [[each.get("request"), each.get("reply")] for each in effects_in(line)]
     return set(ids_in([*effects, *map(line.get, ("args", "reply", "segment", "command"))]))
 
 
 def effects_in(line: Line) -> list[Line]:
-    """The effects that an event lists."""
+    """Return an event's list of effects. Raises MalformedError if one is not an object."""
     effects: Any = items(line.get("effects", []), "effects")
     for each in effects:
         terms.fields(each, "effects")
@@ -390,5 +394,5 @@ def effects_in(line: Line) -> list[Line]:
 
 
 def range_of(one: RangeId | SegmentId) -> RangeId:
-    """A range, or that of a segment."""
+    """Return a range id unchanged, or the range id of a segment id."""
     return one.range_id if isinstance(one, SegmentId) else one

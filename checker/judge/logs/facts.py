@@ -1,4 +1,4 @@
-"""What all nodes together say of one segment, and which acknowledged records that shows lost."""
+"""The facts that all nodes log about one segment, and the losses that follow from them."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -10,7 +10,7 @@ from malachi_model.spec.vocabulary import VnodeId
 
 
 class Loss(NamedTuple):
-    """An acknowledged offset that no reader gets."""
+    """An acknowledged offset that no reader can get, with the reason and the causing event."""
 
     offset: int
     acknowledged: Place
@@ -20,78 +20,84 @@ class Loss(NamedTuple):
 
 @dataclass(slots=True)
 class Batch:
-    """The events that name one offset of a segment as the last of a batch."""
+    """The appends and acknowledgements of the batch that ends at one offset of a segment."""
 
     appended: Place | None = None
     count: int = 1
     again: Place | None = None
-    """The append of another batch."""
+    """The append of a second batch that ends at the same offset, if any."""
     acknowledged: Place | None = None
     latest: float = -inf
-    """When it was last acknowledged."""
+    """The time of the batch's latest acknowledgement."""
 
 
 @dataclass(slots=True)
 class Facts:
-    """What the log says of one segment id."""
+    """Everything that the log shows about one segment id."""
 
     latest: float = -inf
     opened: float = inf
     """When a registration first succeeded."""
     starts: set[int] = field(default_factory=set)
-    """The starts that frontends asked for. One whose request was refused may believe it."""
+    """The start offsets that frontends asked to register.
+
+    A frontend whose request was refused may still use its own.
+    """
     replicas: set[str] = field(default_factory=set)
-    """All brokers that were ever named as its replicas."""
+    """All brokers that were ever named as replicas of the segment."""
     listed: tuple[str, ...] = ()
-    """Its replicas in the control plane."""
+    """The segment's replicas according to the control plane."""
     latches: dict[tuple[int, str], Place] = field(default_factory=dict)
-    """By end and store: the first answer of a fenced copy."""
+    """The first event in which a fenced copy answered, by end offset and store."""
     stored: tuple[int, Place] | None = None
-    """The highest end that an append reached."""
+    """The highest end offset that an append reached, with its event."""
     is_rising: bool = True
     """Whether one store took all appends, and each ended above the one before."""
     ends: dict[str, int] = field(default_factory=dict)
-    """Where the copy of each store was last seen to end."""
+    """The last known end offset of each store's copy."""
     dropped: dict[str, Place] = field(default_factory=dict)
     """The stores whose last event is a `drop`."""
     lowest: tuple[int, Place] | None = None
     """The lowest offset that was acknowledged."""
     acknowledged: tuple[int, Place] | None = None
-    """The highest end that was acknowledged."""
+    """The highest acknowledged end offset, with its event."""
     begun: tuple[int, Place] | None = None
-    """The lowest offset of an append that ends at an acknowledged offset."""
+    """The lowest start offset of any acknowledged append, with its event."""
     overwritten: Loss | None = None
     """The first offset that was acknowledged twice."""
     newest: tuple[Place, int, Place] | None = None
     """The latest append that was acknowledged, its last offset, and the acknowledgement."""
     rewound: Loss | None = None
-    """The first time that a store took a batch below what it had acknowledged."""
+    """The first loss in which a store accepted a batch below an acknowledged offset."""
     read: tuple[tuple[int, Place], tuple[int, Place]] | None = None
     """The lowest and the highest offset that a consumer's page has read."""
     unanswered: tuple[int, Place] | None = None
-    """The first offset for which the primary answered `eof` though it should hold a record."""
+    """The first offset at which the primary answered `eof` though it should hold a record."""
     appended: dict[str, Place] = field(default_factory=dict)
-    """The last batch that each store took."""
+    """The event of the last batch that each store accepted."""
     rewritten: Place | None = None
-    """A page that was read from a store which took a batch behind the seal."""
+    """The event of a page that was read from a store that accepted a batch after the seal."""
     doubled: tuple[int, Place] | None = None
     """An offset at which a second batch was stored, which may be the acknowledged one."""
     vnode: VnodeId | None = None
-    """Whose replicated log has its commands."""
+    """The vnode whose replicated log holds the segment's commands."""
     registered: tuple[int, Place] | None = None
-    """Its start in the control plane."""
+    """The segment's start offset in the control plane, with the registering event."""
     refused: Place | None = None
     sealed: tuple[int, Place] | None = None
-    """Its edge."""
+    """The end offset at which the segment is sealed, with the sealing event."""
     deleted: Place | None = None
     is_reused: bool = False
-    """Whether the id may stand for another segment than the one that was seen to be registered."""
+    """Whether the id may also belong to a segment other than the one seen to be registered."""
     is_told: bool = False
-    """Whether a loss in it has been reported."""
+    """Whether a loss in the segment has already been reported."""
 
 
 def lasting_losses(facts: Facts, margin: float) -> Iterator[Loss]:
-    """[ROL-35] The losses that nothing repairs. Times that differ by the margin have an order."""
+    """[ROL-35] Yield the losses of acknowledged records that no later event can undo.
+
+    Two events count as ordered only if their times differ by more than `margin`.
+    """
     if not facts.acknowledged or not facts.lowest or not facts.registered:
         return
     (end, place), (start, registration) = facts.acknowledged, facts.registered
@@ -111,7 +117,7 @@ def lasting_losses(facts: Facts, margin: float) -> Iterator[Loss]:
 
 
 def signs_of_loss(facts: Facts, margin: float) -> Iterator[tuple[Place, str]]:
-    """What may have cost consumers a record, and has a harmless explanation too."""
+    """Yield each event that suggests consumers lost a record, but could also be harmless."""
     expiry = facts.deleted.time - margin if facts.deleted else inf
     if facts.unanswered and facts.unanswered[1].time < expiry:
         yield facts.unanswered[1], f"its primary answers eof for offset {facts.unanswered[0]}"
@@ -132,7 +138,7 @@ def signs_of_loss(facts: Facts, margin: float) -> Iterator[tuple[Place, str]]:
 
 
 def open_losses(facts: Facts) -> Iterator[Loss]:
-    """[ROL-35] The losses that a later registration, copy or deletion would take back."""
+    """[ROL-35] Yield the losses that a later registration, copy or deletion could still undo."""
     if not facts.acknowledged or facts.deleted:
         return
     end, place = facts.acknowledged

@@ -1,7 +1,8 @@
-"""The events of one frontend, each judged by the function of the reference that it names.
+"""Judges each event of one frontend by running the reference function that it names.
 
-The function runs on the event's stamp. Without stamps it runs on the state that the earlier events
-have led to, which is known while every call since `open` is logged.
+The function runs on the event's stamp, the logged state before the call. Without stamps it runs on
+the state derived from the earlier events, which is known as long as every call since `open` is
+logged.
 """
 
 from collections.abc import Mapping
@@ -57,23 +58,23 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import RangeId, VnodeId
 
 STATES = 64
-"""In so many possible states a frontend without stamps is followed at most."""
+"""The most candidate states that are tracked for a frontend that logs no states."""
 JOURNAL = 4096
-"""So many commands of a journal are followed at most."""
+"""The most commands of a journal that are tracked."""
 TELLING = frozenset({"seed_range_state", "adopt_offsets", "forget_sealed", "produce"})
-"""The calls by which a frontend may hear where a range ends."""
+"""The calls through which a frontend may learn the end offset of a range."""
 CHANGING = frozenset({*SETS, "start"})
 """The kinds of calls that change a frontend."""
 BLANK = Frontend(UNKNOWN_OPTIONS, stamps.ONE_VNODE)
 
 Read = Mapping[VnodeId, Version | None]
-"""The version of each vnode that a frontend read; none for one that is empty or was not reached."""
+"""The version of each vnode that a frontend read; None if it is empty or was not reached."""
 Outcome = list[Frontend] | Mismatch | str
-"""The states after a call; or what is wrong with it; or why it cannot be judged."""
+"""The result of judging a call: the possible states, a mismatch, or why it is undecided."""
 
 
 class FrontendLog:
-    """What is known of one frontend."""
+    """Judges the calls of one frontend, and tracks what is known of its state."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
@@ -81,19 +82,19 @@ class FrontendLog:
         self.forget()
 
     def forget(self) -> None:
-        """Anything may have happened to it."""
+        """Discard everything that is known about the frontend's state."""
         self._last = LastStamps()
         self.options: Options | None = None
         self._journal: tuple[Command, ...] | None = None
-        """The commands in its journal, where they are known. Unlogged calls add others."""
+        """The commands known to be in the frontend's journal, or None. Unlogged calls add more."""
         self._learned: set[RangeId] = set()
         self._states: list[Frontend] = []
-        """The whole states in which it may be, while it is followed without stamps."""
+        """The frontend's possible full states, tracked while its events carry no state."""
         self._planned: frozenset[RangeId] = frozenset()
         self._changed: tuple[Place, ...] = ()
 
     def take(self, event: Event, seen: Observed, read: Read | None) -> None:
-        """Judge a call. `read` is what it installs, where the replicated log tells that."""
+        """Judge a call. `read` is the view that it installs, if the replicated log shows that."""
         line, op = event.fields, seen.op
         incarnation = line.get("incarnation")
         is_traced = incarnation is not None or "start" in event.header.kinds
@@ -178,7 +179,10 @@ class FrontendLog:
     def _run_otherwise(
         self, event: Event, seen: Observed, front: Frontend, before: Stamp, check: StateCheck
     ) -> Outcome:
-        """Try the other ways that are allowed, and the states that no stamp tells apart."""
+        """Judge a call that differs from the reference against the allowed alternatives.
+
+        This also tries the states that the logged state cannot tell apart.
+        """
         outcome = judge_call([front], seen, check)
         seen = replace(seen, planned=frozenset(before.ranges.keys() - self._learned))
         fronts = with_guesses(front, seen.planned)
@@ -192,7 +196,7 @@ class FrontendLog:
         return outcome
 
     def _follow(self, event: Event, seen: Observed, front: Frontend) -> None:
-        """Keep of a call what stamps do not show."""
+        """Track the frontend's options and journal, which logged states omit."""
         op = seen.op
         if KIND_OF[op] == "start" and "start" in event.header.kinds:
             self.options = front.options if op == "open" or self.options else None
@@ -203,7 +207,7 @@ class FrontendLog:
             self._journal = self._journal + (front.journal or ()) if is_kept else None
 
     def _learn(self, seen: Observed, front: Frontend, before: Stamp) -> None:
-        """[RFR-35] Note the ends that are known after a call, even if none was before it."""
+        """[RFR-35] Note the ranges whose end a call reveals, even if none was known before."""
         found = documented(replace(front, guessed=frozenset(before.ranges)), seen)
         if found and len(self._learned) < RANGES:
             self._learned.update(each for each in before.ranges if is_end_known(found[0], each))
@@ -261,7 +265,7 @@ class FrontendLog:
 def taken(
     front: Frontend, seen: Observed, before: Stamp, after: Stamp, known: tuple[Command, ...]
 ) -> Outcome:
-    """Judge a journal that is taken, where only its length and some of its commands are known."""
+    """Judge a `take_journal` call when only the journal's length and some commands are known."""
     clause = clause_of_call(seen.op)
     if isinstance(seen.reply, list) and len(seen.reply) != before.journal:
         return Mismatch("the number of commands", before.journal, len(seen.reply), clause)
@@ -277,7 +281,10 @@ def taken(
 
 
 def sliced(ring: View, read: Read, shown: tuple[Stamp, ...] = ()) -> View:
-    """The view that was read: whole, or with the segments that stamps show or have to show."""
+    """Build the view that a frontend read from the versions of its vnodes.
+
+    With `shown`, keep only the segments that those logged states show or should show.
+    """
     found = {}
     for vnode, version in read.items():
         found[vnode] = known = (version and version.metadata) or vnodes.NOTHING
@@ -291,7 +298,7 @@ def sliced(ring: View, read: Read, shown: tuple[Stamp, ...] = ()) -> View:
 
 
 def lack_of_stamp(event: Event, before: Stamp, front: Frontend) -> str:
-    """What a stamp lacks for its call to be judged."""
+    """Return why a logged state is too incomplete to judge its call, or an empty string."""
     line = event.fields
     due = stamps.ranges_due(line, named_by(line), front.view)
     topics = stamps.topics_due(line, due)
@@ -303,7 +310,7 @@ def lack_of_stamp(event: Event, before: Stamp, front: Frontend) -> str:
 
 
 def lack_of_event(event: Event, seen: Observed, front: Frontend) -> str:
-    """What an event lacks for its call to be judged."""
+    """Return why an event is too incomplete to judge its call, or an empty string."""
     if "effects" not in event.fields and CALLS[seen.op].effects and not documented(front, seen):
         return "an event does not list the effects of its call"
     if seen.mode != "raft" and any(getattr(got, "view", "") == "apply" for _, got in seen.effects):
@@ -316,6 +323,6 @@ def lack_of_event(event: Event, seen: Observed, front: Frontend) -> str:
 
 
 def lack_of_reply(seen: Observed) -> str:
-    """Only a call that always answers `ok` is judged whole without its reply."""
+    """Return a reason if the event omits a reply that is not always `ok`, else an empty string."""
     is_lacking = seen.reply == UNSAID and CALLS[seen.op].reply is not Ok
     return "an event has no reply" if is_lacking else ""

@@ -1,7 +1,7 @@
-"""A log, judged event by event in bounded memory.
+"""Judges a log event by event, in bounded memory.
 
-The events of one node come in its own order, and nodes have no order among each other. A call that
-names an index of the replicated log waits until that entry has come.
+The events of each node are in order, but there is no order between nodes. A call that names an
+index of the replicated log waits until that entry has been read.
 """
 
 from collections import OrderedDict, deque
@@ -45,15 +45,15 @@ from malachi_model.spec.replies import Appended, Eof, Failed, Records, Sealed, U
 from malachi_model.spec.vocabulary import VnodeId
 
 WAITING = 10_000
-"""So many events wait for entries of the replicated log at most."""
+"""The most events that may wait for entries of the replicated log."""
 NODES = 1024
-"""So many frontends are remembered, and as many stores."""
+"""The most frontends, and the most stores, that are tracked."""
 ROUTING = frozenset({"produce", "produce_plan", "read_consume"})
 Indexes = list[tuple[VnodeId, int]]
 
 
 class Judge:
-    """Takes the events of all nodes."""
+    """Passes each event of a log to the judge of its frontend, store or vnode."""
 
     def __init__(self, report: Report) -> None:
         self.report = report
@@ -65,7 +65,7 @@ class Judge:
         self.segments = Segments(report, self._stores)
 
     def take(self, event: Event) -> None:
-        """Judge an event, now or once what it refers to has come."""
+        """Judge an event now, or queue it until the log entries that it refers to are read."""
         self.report.events += 1
         if event.ahead:
             prepare(event.ahead, self._options_at)
@@ -82,7 +82,7 @@ class Judge:
             self._queue(event)
 
     def end(self) -> None:
-        """Judge what still waits."""
+        """Judge the events that are still queued, and run the checks for the end of the log."""
         for node in list(self._waiting):
             self._release(node, WAITING + 1)
         self.segments.end()
@@ -92,7 +92,7 @@ class Judge:
         return self._frontends[node].options if node in self._frontends else None
 
     def _guarded(self, take: Callable[[Event], None], event: Event) -> None:
-        """An event that cannot be read counts as lost."""
+        """Pass an event to `take`. If it is malformed, report that and treat it as lost."""
         try:
             take(event)
         except (MalformedError, RecursionError) as error:
@@ -156,7 +156,10 @@ class Judge:
         return True
 
     def _release(self, node: str, forced: int = 0) -> None:
-        """Judge the calls of a node whose entries have come, and so many others."""
+        """Judge a node's queued calls whose log entries have arrived.
+
+        The first `forced` calls are judged even without their entries.
+        """
         waiting = self._waiting[node]
         while waiting and (forced > 0 or self._has(waiting[0][1])):
             forced -= 1
@@ -192,7 +195,7 @@ class Judge:
             self._claim(event, seen)
 
     def _read_by(self, event: Event, seen: Observed) -> Read | None:
-        """The versions that a call installs; none where one is not known."""
+        """Return the vnode versions that a call installs, or None if any of them is unknown."""
         indexes = indexes_reached(event, seen)
         read = {}
         for vnode in event.header.ring.vnodes:
@@ -224,7 +227,7 @@ class Judge:
                 )
 
     def _claim(self, event: Event, seen: Observed) -> None:
-        """Pass on what a call says that stores answered."""
+        """Pass the store and command answers that a call reports to the segment checks."""
         segments, args, is_page = self.segments, seen.args, seen.op == "read_consume"
         for effect, got in seen.effects:
             if isinstance(effect, CommandEffect):
@@ -253,7 +256,7 @@ class Judge:
 
 
 def indexes_read(event: Event) -> Indexes:
-    """Up to which entry a call has read each vnode."""
+    """Return each vnode with the log index up to which a call read it."""
     index, ring = event.fields.get("index"), event.header.ring
     if index is None:
         return []
@@ -265,17 +268,17 @@ def indexes_read(event: Event) -> Indexes:
 
 
 def indexes_reached(event: Event, seen: Observed) -> dict[VnodeId, int]:
-    """The same, with 0 for a vnode that did not answer."""
+    """Map each vnode to the log index that a call read, with 0 for an unreachable vnode."""
     return dict(indexes_read(event)) | dict.fromkeys(seen.args.get("unreachable", ()), 0)
 
 
 def indexes_heard(event: Event) -> Indexes:
-    """The entries that the commands of a call became."""
+    """Return the vnode and the log index of each command that a call sent."""
     return [entry_of(event.header, each) for each in effects_in(event.fields) if "index" in each]
 
 
 def entry_of(header: Header, effect: Line) -> tuple[VnodeId, int]:
-    """The vnode that a command went to, and its index there; 0 where the effect does not tell."""
+    """Return the vnode that a command went to, and its log index there, or 0 if unknown."""
     ring, index = header.ring, count(effect.get("index") or 0, "effects.index")
     if len(ring.ring) == 1:
         return ring.ring[0][1], index
@@ -284,7 +287,7 @@ def entry_of(header: Header, effect: Line) -> tuple[VnodeId, int]:
 
 
 def judge_events(events: Iterable[Event], judge: Judge, beyond: int | None = None) -> None:
-    """Judge a log: all of it, or so many events beyond the first impossible one."""
+    """Judge a log. If `beyond` is given, stop that many events after the first impossible one."""
     report = judge.report
     for event in events:
         judge.take(event)

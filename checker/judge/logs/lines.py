@@ -1,4 +1,4 @@
-"""From the lines of files to events. What is skipped, damaged or missing is told."""
+"""Reads events from the lines of log files, and reports skipped, damaged or missing lines."""
 
 import heapq
 import re
@@ -40,25 +40,28 @@ from malachi_model.spec.values import replace
 
 STANDARD_INPUT = Path("-")
 NODES = 4096
-"""Of so many nodes the number of the last event is kept."""
+"""The most nodes for which the number of the last event is kept."""
 AHEAD = 1 << 18
-"""So many bytes of all files together are read at once, at most."""
+"""The most bytes that are read ahead, over all files together."""
 LINE = 512
 """The usual size of an event with stamps, in bytes."""
 ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
-"""One node may be a frontend, a store and a replica of the log. Each counts its own events."""
+"""The node role of each event name. A node numbers its events separately in each role."""
 OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
-"""How an object of JSON begins, also one that is cut off. Terms of Elixir begin otherwise."""
+"""Matches the start of a JSON object, even a truncated one, but not an Elixir tuple."""
 PIECE = re.compile(rb'\{("[^"{]*("\s*)?)?$')
-"""An object that is cut off before its first colon."""
+"""Matches a JSON object that is truncated before its first colon."""
 COLOUR = re.compile(rb"\x1b\[[0-9;]*m")
 PLAIN = re.compile(rb"[ -~]{40,}")
 SWAPPED = re.compile("[" + "".join(chr(each << 8) for each in range(0x20, 0x7F)) + "]{40,}")
-"""What PLAIN becomes in UTF-16 that is read in the other byte order."""
+"""Matches text that `PLAIN` would match, when UTF-16 is read in the wrong byte order."""
 VARIED = 16
-"""Such a run with so many different letters is ASCII. Chinese text and drawn boxes stay below."""
+"""A `PLAIN` or `SWAPPED` match with this many distinct characters is misread ASCII.
+
+Chinese text and box drawings have fewer.
+"""
 DISORDER = 1000
-"""By so many milliseconds a node may log its events out of the order of their times."""
+"""The tolerance, in milliseconds, for a node that logs its events out of time order."""
 TIME = attrgetter("place.time")
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
 
@@ -70,12 +73,12 @@ class Last:
     incarnation: object
     number: int | None
     damaged: int
-    """How many lines could not be read before it."""
+    """The number of unreadable lines before this event."""
     header: Header
     begun: float | None = None
-    """The time of its event 1."""
+    """The time of the node's event number 1."""
     time: float = -inf
-    """That of the last event, if it has no number."""
+    """The time of the last event, if that event has no number."""
 
 
 class Numbering:
@@ -89,7 +92,7 @@ class Numbering:
         """How many lines could not be read. Each may have been an event of any node."""
 
     def checked(self, events: Iterable[Event]) -> Iterator[Event]:
-        """The events without repetitions, each marked if something is lost before it."""
+        """Yield the events without repetitions, marking each one that follows lost events."""
         for event in events:
             line, role = event.fields, (event.node, ROLES[event.name])
             number, last = line.get("n"), self._last.get(role)
@@ -107,7 +110,10 @@ class Numbering:
             yield event
 
     def _goes_on(self, event: Event, role: tuple[str, str], known: Last | None) -> bool:
-        """Take an event that does not simply follow the last one. False for a repetition."""
+        """Handle an event that is not simply the next in sequence.
+
+        Return False for a repetition.
+        """
         place, incarnation, number = event.place, *map(event.fields.get, ("incarnation", "n"))
         self._report.has_unnumbered |= number is None
         last = known or Last(incarnation, 0, 0, event.header)
@@ -143,7 +149,7 @@ class Numbering:
         return True
 
     def _goes_back(self, event: Event, last: Last) -> bool:
-        """Without numbers, only the times show that lines are repeated or misplaced."""
+        """Report and return whether an unnumbered event is much older than its node's last one."""
         if is_back := event.until + self._report.margin + DISORDER < last.time:
             said = f"{event.place} is {last.time - event.until:,.0f} ms older than its node's last"
             said += " event: a time is damaged, or lines are repeated or out of order"
@@ -152,7 +158,7 @@ class Numbering:
 
 
 class LogFile:
-    """One file, or a pipe."""
+    """Parses the lines of one log file, or of a pipe, into events."""
 
     def __init__(
         self, name: str, report: Report, numbering: Numbering, mapping: LogMapping | None = None
@@ -167,17 +173,17 @@ class LogFile:
         self._has_events = False
         self._has_footer = False
         self._unfit = 0
-        """The first line since the last footer that may be a damaged event of a mapping."""
+        """The first line since the last footer that fits no mapping rule and may be an event."""
         self._has_damage = False
         """Whether a line since the last footer could not be read."""
         if self._header:
             report.begin(self._header)
 
     def events(self, batches: Iterable[Batch]) -> Iterator[Event]:
-        """The events of numbered lines. Raises CommandError for a file of another format.
+        """Yield the events in numbered lines.
 
-        Events that follow each other in a batch are read at once. Any other line takes effect only
-        when the events before it have been handed on.
+        Raises CommandError for a file of another format. Consecutive events in a batch are parsed
+        together. Any other line takes effect only after the events before it have been yielded.
         """
         number = 0
         ahead: list[Event] = []
@@ -208,14 +214,14 @@ class LogFile:
             self._report.flawed("idle", Exit.UNDETERMINED, said)
 
     def _items(self, number: int, raw: bytes) -> Sequence[Item]:
-        """Return what a line holds, or why it cannot be read."""
+        """Return the objects in a line, or a list with the error if it cannot be read."""
         try:
             return self._objects(number, raw)
         except (MalformedError, RecursionError) as error:
             return [error]
 
     def _objects(self, number: int, raw: bytes) -> Sequence[Item]:
-        """What a line holds. A logger may have put something around the object."""
+        """Return the objects in a line, ignoring text that a logger put around them."""
         if raw.startswith(b"{"):
             try:
                 found = json_of(raw)
@@ -267,7 +273,7 @@ class LogFile:
             raise MalformedError("damaged or in another encoding, and taken for a lost event")
 
     def _take_other(self, number: int, raw: bytes, line: Item) -> None:
-        """Take a line or a record that is no event."""
+        """Handle a line that is not an event: a header, a footer, an error or other text."""
         if isinstance(line, Exception):
             raise line
         if isinstance(line, otlp.Cut):
@@ -292,7 +298,7 @@ class LogFile:
             self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
 
     def _end(self, number: int, footer: Line) -> bool:
-        """Take a footer, and answer whether no event is missing before it."""
+        """Process a footer, and return whether no event is missing before it."""
         due = None if footer.get("events") is None else count(footer["events"], "footer.events")
         counted, self._count, self._has_footer = self._count, 0, True
         is_whole = not (self._has_damage or self._unfit) if due is None else due == counted
@@ -357,13 +363,13 @@ class LogFile:
 
 
 def event_named(line: Line) -> str | None:
-    """Return the name of the event that an object is, if it is one."""
+    """Return the event name of a JSON object, or None if it is not a known event."""
     name = line.get("event")
     return name if type(name) is str and name in KIND_OF else None
 
 
 def handed_on(ahead: list[Event]) -> list[Event]:
-    """Take all events out of a list. The first tells which were read with it."""
+    """Empty the list and return its events, storing the later ones in the first's `ahead`."""
     events = ahead.copy()
     ahead.clear()
     if events:
@@ -372,7 +378,7 @@ def handed_on(ahead: list[Event]) -> list[Event]:
 
 
 def object_in(raw: bytes, *, is_native: bool) -> Line | None:
-    """The object among the text of a line. Raises JSONDecodeError where one is damaged."""
+    """Return the JSON object embedded in a line, or None. Raises JSONDecodeError if damaged."""
     begun = OBJECT.search(raw)
     before = raw[: begun.start() if begun else None]
     if b'"event":' in before:
@@ -394,7 +400,7 @@ def object_in(raw: bytes, *, is_native: bool) -> Line | None:
 
 
 def is_remark(behind: str) -> bool:
-    """Whether text with braces behind an object is no piece of another line of the log."""
+    """Return whether the text after a JSON object is a logger's addition, not part of an event."""
     is_closed = behind.count("{") == behind.count("}") and behind.find("{") < behind.find("}")
     return is_closed and not re.search(r'"(event|node|footer|format)"', behind)
 
@@ -410,7 +416,7 @@ def is_misread(raw: bytes) -> bool:
 
 
 def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
-    """Why a line is no JSON."""
+    """Explain why a line is not valid JSON, with a hint on how to fix it."""
     if raw.strip() == b"{" or re.match(rb"\[\s*\{", raw):
         return "not one object a line: `jq -c .` rewrites objects so, and `jq -c '.[]'` a list"
     if b"}\r{" in raw:
@@ -425,7 +431,7 @@ def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
 
 
 def batches_of(path: Path, size: int) -> Iterator[Batch]:
-    """The lines of a file or of standard input. Raises CommandError."""
+    """Yield the lines of a file or of standard input in batches. Raises CommandError."""
     try:
         source = Path("/dev/stdin") if path == STANDARD_INPUT else path
         yield from one_a_line(read_batches(source, size=size))
@@ -436,7 +442,7 @@ def batches_of(path: Path, size: int) -> Iterator[Batch]:
 def events_of(
     paths: Sequence[Path], report: Report, mapping: LogMapping | None = None
 ) -> Iterator[Event]:
-    """The events of some files, merged by time. Those of one file keep their order."""
+    """Yield the events of several files, merged by time. Each file's events keep their order."""
     numbering, size = Numbering(report), max(AHEAD // (len(paths) or 1), DEFAULT_BUFFER_SIZE)
     files = [
         LogFile(str(path), report, numbering, mapping).events(batches_of(path, size))
@@ -446,7 +452,7 @@ def events_of(
 
 
 def events_in(lines: Iterable[bytes], report: Report, name: str = "log") -> Iterator[Event]:
-    """The events of lines that are in memory."""
+    """Yield the events of a log whose lines are already in memory."""
     numbering = Numbering(report)
     left = (each for each in enumerate(lines, 1) if not each[1].isspace())
     batches = iter(lambda: list(islice(left, AHEAD // LINE)), [])

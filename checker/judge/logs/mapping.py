@@ -37,15 +37,15 @@ CONVERSIONS: Mapping[str, Callable[[Any], Any]] = {
     **{unit: partial(converted, unit=unit) for unit in UNITS},
 }
 SEPARATOR = re.compile(r"""[\s,;|)\]}"']|[.:](?!\S)|$""")
-"""What may follow the last field of an event in a line of text."""
+"""Matches the characters that may follow the last field of an event in a line of text."""
 Item = Line | otlp.Cut | Exception
-"""What a line or a record holds: an object, text that may be a lost event, or damage."""
+"""The content of a line or record: an object, text that may be a lost event, or an error."""
 Template = Callable[[Line], Any]
-"""Makes a value of a line of the log."""
+"""A function that computes a value from a line of the log."""
 
 
 def looked_up(value: Any, path: str) -> Any:  # noqa: ANN401 # any value of JSON
-    """What stands at a path with dots. A key may have dots itself."""
+    """Return the value at a dotted path, or `MISSING`. A key may itself contain dots."""
     if isinstance(value, list):
         value = {str(at): each for at, each in enumerate(value)}
     if not isinstance(value, dict):
@@ -60,7 +60,7 @@ def looked_up(value: Any, path: str) -> Any:  # noqa: ANN401 # any value of JSON
 
 
 def template_of(term: object) -> Template:
-    """What fills a value in which `$path` stands for a field of the line."""
+    """Compile a mapping's value, in which `$path` means a field of the line, to a `Template`."""
     if isinstance(term, dict):
         parts = {key: template_of(each) for key, each in term.items()}
         return lambda line: {
@@ -79,7 +79,11 @@ def template_of(term: object) -> Template:
 
 
 def reference_of(term: str) -> Template:
-    """What looks up `$path`, `$one|other`, `$path:conversion`, or `$path?` that may be missing."""
+    """Compile a field reference to a `Template`.
+
+    The forms are `$path`, `$one|other`, `$path:conversion`, and `$path?` for a field that may be
+    missing.
+    """
     paths, _, conversion = term[1:].removesuffix("?").partition(":")
     if conversion and conversion not in CONVERSIONS:
         raise MalformedError(unknown("conversion", conversion, CONVERSIONS))
@@ -103,7 +107,7 @@ def reference_of(term: str) -> Template:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """Which lines are meant, and what becomes of them."""
+    """A rule of a mapping: the conditions on a line, and the template of its event."""
 
     when: Mapping[str, object]
     pattern: re.Pattern[str] | None
@@ -111,11 +115,11 @@ class Rule:
 
     @property
     def text_pattern(self) -> re.Pattern[str] | None:
-        """Its pattern, if the rule also fits lines that hold no JSON."""
+        """The rule's pattern if the rule can match plain text lines, else None."""
         return None if self.when else self.pattern
 
     def applied(self, line: Line, raw: str) -> Line | None:
-        """The event that a line stands for; none where the rule is not for it."""
+        """Return the event that the rule makes from a line, or None if the rule does not match."""
         for path, wanted in self.when.items():
             found = looked_up(line, path)
             if found is MISSING or wanted not in ("*", found):
@@ -134,21 +138,21 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class LogMapping:
-    """A mapping file."""
+    """A parsed mapping file, which converts the lines of an existing log into events."""
 
     header: Header | None
     is_otlp: bool
     rules: tuple[Rule, ...]
     skip: re.Pattern[str] | None = None
-    """Text that is known to be no event."""
+    """A pattern for text that is known not to be an event."""
 
     def skips(self, said: str) -> bool:
-        """Whether all of a text is known to be no event."""
+        """Return whether a text is blank or fully matches the `skip` pattern."""
         said = said.strip()
         return not said or bool(self.skip and self.skip.fullmatch(said))
 
     def skips_event(self, value: Line | None, raw: bytes) -> bool:
-        """Whether `skip` fits a line that a rule reads, and so cannot tell events from text."""
+        """Return whether `skip` also matches a line that a rule reads, and so is too broad."""
         return bool(self.skip) and not is_footer(value) and self.skips(raw.decode(errors="replace"))
 
     def has_unfit_text(self, value: Line | None, raw: bytes) -> bool:
@@ -166,7 +170,7 @@ class LogMapping:
         return not (self.skips(said[:start]) and self.skips(said[end:]))
 
     def lines_of(self, value: Line | None, raw: bytes) -> list[Item]:
-        """What a line of the log stands for; an empty object for each record that is no event."""
+        """Convert a log line into its events, with an empty object for each non-event record."""
         if value and is_footer(value):
             return [value]
         if self.is_otlp:
@@ -186,7 +190,7 @@ class LogMapping:
         return [line]
 
     def _records(self, request: Line, *, is_repaired: bool) -> Iterator[Item]:
-        """Yield what each record of an export request stands for."""
+        """Yield the event, or the error, for each record of an OpenTelemetry export request."""
         try:
             for record in otlp.records_of(request):
                 try:
@@ -216,7 +220,7 @@ class LogMapping:
         return found.end() in map(found.end, found.groupdict())
 
     def _has_two(self, said: str) -> bool:
-        """Whether a line of text fits a rule, and what is left of it fits one too."""
+        """Return whether a text line holds two events: one rule match, and another beside it."""
         patterns = [each for rule in self.rules if (each := rule.text_pattern)]
         found = next(filter(None, (each.search(said) for each in patterns)), None)
         rests = filter(None, (said[: found.start()], said[found.end() :]) if found else ())
@@ -232,7 +236,7 @@ def is_footer(value: Line | None) -> bool:
 
 
 def flattened(table: Line, prefix: str = "") -> Iterator[tuple[str, object]]:
-    """The values of a table by their paths: TOML makes tables of keys with dots."""
+    """Yield each value of a nested table with its dotted path, undoing TOML's dotted keys."""
     for key, value in table.items():
         if isinstance(value, dict):
             yield from flattened(value, f"{prefix}{key}.")
@@ -241,7 +245,7 @@ def flattened(table: Line, prefix: str = "") -> Iterator[tuple[str, object]]:
 
 
 def rule_of(given: Line) -> Rule:
-    """One table of `events`, with the fields that all have."""
+    """Parse one `[[events]]` table of a mapping, already merged with the shared fields."""
     when, pattern = fields(given.pop("when", {}), "when"), given.pop("match", None)
     name = text(given.get("event", "$" if "from" in given else None), "event")
     if not name.startswith("$") and name not in KIND_OF:
@@ -250,7 +254,7 @@ def rule_of(given: Line) -> Rule:
 
 
 def mapping_of(content: Line) -> LogMapping:
-    """The mapping that a file holds. Raises MalformedError."""
+    """Validate the content of a mapping file, and return the mapping. Raises MalformedError."""
     content = orjson.loads(orjson.dumps(content))  # dates become text
     if content.get("format") != FORMAT:
         raise wrong("format", FORMAT, content.get("format"))
@@ -269,7 +273,7 @@ def mapping_of(content: Line) -> LogMapping:
 
 
 def read_mapping(name: str) -> LogMapping:
-    """The mapping in a file, or one that ships. Raises CommandError."""
+    """Load a mapping from a file, or a bundled mapping by name. Raises CommandError."""
     path = Path(name)
     try:
         if name.isalpha() and not path.is_file() and (files(PACKAGE) / f"{name}.toml").is_file():

@@ -1,4 +1,4 @@
-"""Broker names that are not strings, such as Erlang's `{name, node}`.
+"""Converts broker names that are not strings, such as Erlang's `{name, node}`, to strings.
 
 The reference names a broker by a string. So each such name in an event is replaced by one string,
 the same in all files. The first broker on a node gets the node's name: the events of its store may
@@ -15,15 +15,15 @@ from malachi_model.checker.judge.logs.report import Report
 from malachi_model.spec.commands import RegisterSegment, SetSegmentReplicas
 
 KEPT = 4096
-"""So many brokers are named after their nodes. Later ones keep their whole names."""
+"""The most brokers that are named after their nodes. Later ones keep their full names."""
 REPLICAS_AT = {RegisterSegment.tag: 3, SetSegmentReplicas.tag: 2}
-"""Where a command has its replicas."""
+"""The index of the replica list in an encoded command, by the command's tag."""
 FIELDS = ("args", "options", "command", "reply")
-"""The fields of an event that may name brokers, beside effects and stamps."""
+"""The fields of an event that may name brokers, apart from its effects and logged states."""
 
 
 class Names:
-    """The strings that stand for the brokers of one cluster."""
+    """Assigns a string name to each broker of one cluster, and rewrites events to use it."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
@@ -66,7 +66,7 @@ class Names:
                     roll[2:3] = map(self._name_of, roll[2:3])
 
     def _in_term(self, term: Any) -> None:  # noqa: ANN401 # any JSON value
-        """Look into arguments, replies and commands."""
+        """Replace the broker names inside arguments, a reply or a command, in place."""
         if type(term) is dict:
             self._in_object(term)
         elif type(term) is list and term:
@@ -90,7 +90,7 @@ class Names:
                 self._in_term(each)
 
     def _by_name(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
-        """Return a map by broker as an object. With names that are no strings it comes as pairs."""
+        """Convert a map by broker, logged as a list of pairs, to an object with string keys."""
         if type(pairs) is not list or any(type(each) is not list for each in pairs):
             return pairs
         for each in filter(None, pairs):
@@ -105,7 +105,7 @@ class Names:
                 return
 
     def _name_of(self, term: object) -> object:
-        """Return the string for a name. What is no name is left for its reader to refuse."""
+        """Return the string for a structured broker name. Any other term is returned unchanged."""
         if not term or not isinstance(term, list | dict):
             return term
         self._is_met, whole = True, json.dumps(term, sort_keys=True, ensure_ascii=False)

@@ -1,7 +1,7 @@
-"""The records in an export request of OpenTelemetry's JSON.
+"""Reads the log records in an OpenTelemetry JSON export request.
 
-A request mixes events with the records of other software. Each record is read by itself, so that
-none can take its neighbours with it. As in all JSON of protobuf, null is a field that is left out.
+A request mixes events with the records of other software. Each record is read separately, so that a
+bad record does not affect the others. As in all protobuf JSON, null means that a field is absent.
 """
 
 import re
@@ -19,12 +19,12 @@ OWN = frozenset(
 """Fields that tell an event from a foreign record that also has an `event`."""
 FIRST_KEY = re.compile(r'\{\s*"([^"]*)("?)')
 SURROGATE = re.compile(r"(?i)(\\ud[89ab]..\\ud[c-f]..)|\\ud[89a-f]..")
-"""The escape of a surrogate pair, as a group, or of half of one."""
+"""Matches an escaped surrogate pair (captured in group 1), or an escaped lone surrogate."""
 UNDECODED = "\N{REPLACEMENT CHARACTER}"
 
 
 class Cut(str):
-    """A body that begins as a JSON object and is none. It may be foreign, or a lost event."""
+    """A record body that starts like a JSON object but is invalid. It may be a lost event."""
 
     __slots__ = ()
 
@@ -47,7 +47,10 @@ def records_of(request: Line) -> Iterator[Line]:
 
 
 def with_plain_values(record: Line) -> tuple[Line, str]:
-    """Return a record as rules see it, and its body as text. Raises MalformedError."""
+    """Return a record with plain values, as mapping rules see it, and its body as a string.
+
+    Raises MalformedError.
+    """
     body = plain(record.get("body"))
     held = object_of(body) if isinstance(body, str) else body
     line = record | {"attributes": plain_pairs(record, "attributes"), "body": held}
@@ -55,9 +58,9 @@ def with_plain_values(record: Line) -> tuple[Line, str]:
 
 
 def object_of(body: str) -> object:
-    """Return the JSON that a body is, or the event that a logger has put text around, or the text.
+    """Return the JSON object or embedded event in a record's body, or else the body's text.
 
-    Raises MalformedError for an event that is damaged.
+    Raises MalformedError for a damaged event.
     """
     begun = FIRST_KEY.match(body)
     if not begun and not holds_event(body):
@@ -77,7 +80,7 @@ def objects(term: Line, key: str) -> list[Line]:
 
 
 def plain_pairs(term: object, key: str) -> Line:
-    """Return a list of keys and values as an object, without what is no such pair."""
+    """Convert an OpenTelemetry list of key-value pairs to an object, skipping invalid entries."""
     pairs = term.get(key) if isinstance(term, dict) else None
     return {
         one["key"]: plain(one.get("value"))
@@ -87,7 +90,7 @@ def plain_pairs(term: object, key: str) -> Line:
 
 
 def plain(value: Any) -> Any:  # noqa: ANN401 # any value of JSON
-    """Return a value without the name of its type. OpenTelemetry writes integers as strings."""
+    """Unwrap a typed OpenTelemetry value. An `intValue` string becomes an integer."""
     match value:
         case {"intValue": str(digits)} if re.fullmatch("-?[0-9]{1,19}", digits):
             return int(digits)

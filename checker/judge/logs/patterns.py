@@ -1,11 +1,11 @@
-"""The regular expressions of a mapping, also as PCRE, Elixir, Go and Java write them."""
+"""Compiles a mapping's regular expressions, accepting the syntax of PCRE, Elixir, Go and Java."""
 
 import re
 
 from malachi_model.checker.protocol.terms import MalformedError, Term, text
 
 LONGEST = 100_000
-"""A pattern has at most so many characters. Compiling takes 150 bytes for each."""
+"""The greatest length of a pattern. Compiling takes 150 bytes for each character."""
 CLASSES = {
     "alnum": "a-zA-Z0-9",
     "alpha": "a-zA-Z",
@@ -29,7 +29,7 @@ PIECE = re.compile(
       | \(\?[<'](?P<group>\w+)[>']""",
     re.VERBOSE | re.DOTALL,
 )
-"""What is written otherwise in Python, and the escapes and sets in which it is plain text."""
+"""Matches syntax that needs translating to `re`, and the escapes and sets that shield it."""
 
 
 def in_python(piece: re.Match[str]) -> str:

@@ -1,4 +1,4 @@
-"""What came of a log: impossible events, harm, and how much of each law could be judged."""
+"""The report on a log: impossible events, harm, and how much of each invariant was judged."""
 
 from bisect import insort
 from collections import Counter, defaultdict
@@ -13,17 +13,17 @@ from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 KEPT = 1000
-"""So many impossible events are kept, and as much harm. The others are counted."""
+"""The most impossible events, and the most cases of harm, that are kept. The rest are counted."""
 TOLD = 10
 IDLE = "no event puts it to the test"
 
 
 class Law(NamedTuple):
-    """One thing that is checked."""
+    """An invariant that is checked on an event log."""
 
     sentence: str
     kinds: tuple[str, ...]
-    """The kinds of events without which it cannot be judged whole."""
+    """The kinds of events that must be logged for the invariant to be judged completely."""
 
 
 LAWS: Mapping[str, Law] = {
@@ -42,13 +42,13 @@ LAWS: Mapping[str, Law] = {
 
 
 def roles_of(law: str) -> set[str]:
-    """The roles of the nodes whose events a law compares."""
+    """Return the roles of the nodes whose events an invariant compares."""
     roles = {ROLE_OF[kind] for kind in LAWS[law].kinds}
     return roles | {"frontend"} if law in {"continuity", "replies"} else roles
 
 
 class Violation(NamedTuple):
-    """An event that breaks a law."""
+    """An event that breaks an invariant."""
 
     place: Place
     law: str
@@ -59,14 +59,14 @@ class Violation(NamedTuple):
     about: frozenset[RangeId | SegmentId] = frozenset()
 
     def lines(self, word: str) -> Iterator[str]:
-        """For people."""
+        """Yield the lines of the human-readable report."""
         yield f"{self.place}: {word}"
         yield f"  {self.text}"
         yield f"  {self.clause}: {sentence_of(self.clause)}"
         yield from (f"  contradicts {each}" for each in self.contradicts)
 
     def content(self) -> dict[str, object]:
-        """For programs."""
+        """Return the content of the JSON report."""
         said = {name: getattr(self, name) for name in ("law", "clause", "text")}
         others = [each._asdict() for each in self.contradicts]
         return {"event": self.place._asdict(), **said, "contradicts": others}
@@ -90,61 +90,61 @@ class Variation(NamedTuple):
 
 
 class Share(NamedTuple):
-    """How much of a law was judged."""
+    """How often an invariant could be judged, out of how often it applied."""
 
     law: str
     judged: int
     of: int
     reason: str
-    """The most frequent reason for what was not; empty where the law was judged whole."""
+    """The most frequent reason for not judging; empty if the invariant was judged completely."""
 
 
 @dataclass(slots=True)
 class Report:
-    """What was found so far."""
+    """Collects the violations, the flaws of the log and the coverage counts found so far."""
 
     events: int = 0
     produces: int = 0
     """How many calls of `produce` and `produce_plan` are logged."""
     acknowledged: int = 0
-    """How often a frontend heard that a batch is stored."""
+    """How often a frontend learned that a batch is stored."""
     impossible: list[Violation] = field(default_factory=list)
-    """The earliest first."""
+    """The events that no correct node could have logged, the earliest first."""
     harm: list[Violation] = field(default_factory=list)
-    """Broken promises that need no impossible event: the protocol has holes."""
+    """Broken guarantees that can occur without an impossible event, through protocol holes."""
     variations: dict[str, Variation] = field(default_factory=dict)
     signs: list[Sign] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     tally: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
-    """How often a law applied, by the reason why it was not judged; by "" where it was."""
+    """Counts by (invariant, reason for not judging). An empty reason counts the judged cases."""
     kinds: set[str] = field(default_factory=set)
-    """The kinds that some header calls complete."""
+    """The kinds of events that some header declares to be logged completely."""
     flaws: dict[str, tuple[Exit, str]] = field(default_factory=dict)
-    """What is wrong with the log itself: the first of each sort."""
+    """Problems with the log itself: the exit code and the first message of each sort."""
     nodes: dict[str, set[str]] = field(default_factory=dict)
     """The nodes that have events, by role."""
     lacking: dict[str, str] = field(default_factory=dict)
-    """For a kind, a file whose nodes have such events and need not log them all."""
+    """For each kind of event, a file whose nodes produce it but whose header omits it."""
     margin: float = 0
-    """By how much two clocks differ at most."""
+    """The greatest difference between two nodes' clocks, in milliseconds."""
     has_history: bool = False
-    """Whether a client history that was read to the end is judged beside the log."""
+    """Whether a complete client history is judged together with the log."""
     announce: Callable[[str, Violation], None] | None = None
-    """Is told of each impossible event and each harm at once."""
+    """A callback that is given each impossible event and each harm as soon as it is found."""
     warn: Callable[[str, str], None] | None = None
-    """Is told at once of the first flaw of each sort that rules out exit code 0."""
+    """A callback that is given the first flaw of each sort that rules out exit code 0."""
     seen: set[str] = field(default_factory=set)
-    """The kinds of which an event came."""
+    """The kinds of events that occurred in the log."""
     has_unnumbered: bool = False
-    """Whether an event came without `n`."""
+    """Whether any event lacked its sequence number `n`."""
 
     def begin(self, header: Header) -> None:
-        """Note what a header promises."""
+        """Take note of a header's complete kinds of events and its clock skew."""
         self.kinds |= header.kinds
         self.margin = max(self.margin, 2 * (header.skew or 0))
 
     def meet(self, role: str, place: Place, header: Header) -> None:
-        """Note the first event of a node behind a header."""
+        """Register a node and its role at its first event after a header."""
         if len(self.nodes.setdefault(role, set())) < KEPT:
             self.nodes[role].add(place.node)
         # Of the replicated log, one whole replica is enough.
@@ -156,7 +156,7 @@ class Report:
         self._keep("impossible", self.impossible, found)
 
     def harmed(self, found: Violation) -> None:
-        """Note a broken promise."""
+        """Record harm: a guarantee to clients was broken."""
         self._keep("harm", self.harm, found)
 
     def allow(self, place: Place, allowance: str) -> None:
@@ -172,7 +172,7 @@ class Report:
             self.announce(sort, found)
 
     def flawed(self, sort: str, code: Exit, text: str) -> None:
-        """Note a flaw of the log."""
+        """Record a problem with the log itself, and the exit code that it implies."""
         self.counts[sort] += 1
         if sort not in self.flaws:
             self.flaws[sort] = code, text
@@ -180,7 +180,10 @@ class Report:
                 self.warn(sort, text)
 
     def note_absent_kinds(self) -> None:
-        """Name the listed kinds of which nothing came, if no `n` would show that or a law broke."""
+        """Report the kinds of events that a header lists, but that never occurred.
+
+        If all events are numbered, report only the kinds that a broken invariant needs.
+        """
         absent = self.kinds - self.seen
         if not self.has_unnumbered:
             absent &= {kind for each in self.impossible for kind in LAWS[each.law].kinds}
@@ -189,7 +192,7 @@ class Report:
             self.flawed("absent", Exit.OK, f"{said} filtered out, take them out of the header")
 
     def doubt(self, sort: str, sign: Sign) -> None:
-        """Note a sign that consumers missed a record. A whole client history overrules it."""
+        """Record a sign that consumers missed a record. A complete client history overrules it."""
         if len(self.signs) < KEPT:
             self.signs.append(sign)
         if not self.has_history:
@@ -198,14 +201,14 @@ class Report:
             self.tally["durability", "only a client history shows what readers get"] += 1
 
     def notes(self) -> list[str]:
-        """The flaws, a line for each sort."""
+        """Return one line for each sort of problem that the log has."""
         return [
             text + (f" (and {self.counts[sort] - 1:,} more)" if self.counts[sort] > 1 else "")
             for sort, (_, text) in self.flaws.items()
         ]
 
     def shares(self) -> Iterator[Share]:
-        """How much of each law was judged."""
+        """Yield, for each invariant, how often it was judged and why not always."""
         for name, law in LAWS.items():
             reasons = Counter({why: n for (each, why), n in self.tally.items() if each == name})
             total, judged = reasons.total(), reasons.pop("", 0)
@@ -221,9 +224,9 @@ class Report:
             yield Share(name, judged, total, reason if reason or total else IDLE)
 
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
-        """The exit code. It is 0 only where the required laws were judged whole.
+        """Return the exit code, which is 0 only if the required invariants were fully judged.
 
-        By default those are all that had an occasion: a night may pass without a heal.
+        By default, these are all that applied at least once: a night may pass without a heal.
         """
         if required is None:
             required = [each.law for each in self.shares() if each.reason != IDLE] or LAWS
@@ -237,7 +240,7 @@ class Report:
         return worst(codes)
 
     def lines(self, most: int = TOLD) -> Iterator[str]:
-        """For people."""
+        """Yield the lines of the human-readable report."""
         for each in self.impossible[:most]:
             yield from each.lines("impossible")
         for each in self.harm[:TOLD]:
@@ -272,7 +275,7 @@ class Report:
         yield said
 
     def content(self) -> dict[str, object]:
-        """For programs."""
+        """Return the content of the JSON report."""
         return {
             "events": self.events,
             "impossible": [each.content() for each in self.impossible],
@@ -287,6 +290,6 @@ class Report:
 
 
 def listing(role: str, nodes: set[str]) -> str:
-    """The nodes of a role, so that a reader sees whose file was forgotten."""
+    """List the nodes of a role, so that the user can see whose file is missing."""
     names = sorted(nodes)[:TOLD] + ["..."] * (len(nodes) > TOLD)
     return f"{counted(len(nodes), role)} ({', '.join(names)})"

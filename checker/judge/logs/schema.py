@@ -45,7 +45,7 @@ RECORD = one_of(
 
 
 def arguments_of(name: str) -> Schema:
-    """The arguments of a call."""
+    """Return the schema of the named call's arguments."""
     arguments = ARGUMENTS[name].values()
     needed = {each.said_as: each.form.used() for each in arguments if each.is_needed}
     others = {each.said_as: each.form.used() for each in arguments if not each.is_needed}
@@ -53,12 +53,12 @@ def arguments_of(name: str) -> Schema:
 
 
 def of_call(name: str) -> Schema:
-    """The fields of a frontend's event."""
+    """Return the schema of the event for the named call of a frontend."""
     return {**ref("call"), "properties": {"args": arguments_of(name)}}
 
 
 def events_schema() -> Schema:
-    """The schema of one line."""
+    """Return the JSON Schema of one line of an event log."""
     segment, entry = {"segment": ref("segment")}, {"index": COUNT}
     fields = {
         "command": line(

@@ -1,8 +1,8 @@
-"""What different nodes say of one segment, compared in whatever order their events come.
+"""Compares what different nodes log about one segment, in whatever order their events come.
 
-A frontend or the control plane *claims* that a store answered something. The claim waits until an
+A frontend or the control plane *claims* that a store gave some answer. The claim waits until an
 earlier event of a store supports it. It is refuted only once every replica is logged from before
-the segment was registered until after the claim, with room for the skew of the clocks.
+the segment was registered until after the claim, allowing for clock skew.
 """
 
 from collections import OrderedDict, deque
@@ -32,17 +32,17 @@ from malachi_model.spec.replies import CommandReply, Created, Ok, Refusal, Segme
 from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, Sequence, VnodeId
 
 SEGMENTS = 8192
-"""Of so many segments the facts are kept: those that were named last."""
+"""The most segments whose facts are kept. The least recently mentioned are dropped."""
 CLAIMS = 20_000
-"""So many claims wait at most, and so many batches are compared with later ones."""
+"""The most claims that may wait, and the most batches kept for comparison with later ones."""
 GAPS = 64
-"""So many gaps in the replicated log are told apart. Older ones count as one."""
+"""The most gaps in the replicated log that are tracked separately. Older ones are merged."""
 LAG = 60_000
-"""For so many milliseconds a claim waits for a node that has not logged its part."""
+"""How many milliseconds a claim waits for a node that has not yet logged its event."""
 STALE = 600_000
-"""A belief in an unlisted segment, or a heal, is taken to last so many milliseconds at most."""
+"""The assumed limit, in milliseconds, on a heal or on a frontend's use of an unlisted segment."""
 LATE = 1_000
-"""A store may log an answer so many milliseconds after it gave it."""
+"""The most milliseconds by which a store may log an answer after giving it."""
 OTHER_START = "a command that the log lacks may have named another start"
 STRANGER = "only a broker that no command names as its replica has answered that"
 Sort = Literal["stored", "refused", "fenced", "length"]
@@ -52,11 +52,11 @@ NEEDS: Mapping[Sort, tuple[str, str, str]] = {
     "fenced": ("answers", "fence", "ROL-46"),
     "length": ("lengths", "fence", "ROL-3"),
 }
-"""By sort of claim: its law, the kind of event that supports it, and its clause."""
+"""For each sort of claim: its invariant, the kind of event that supports it, and its clause."""
 
 
 class Claim(NamedTuple):
-    """That a store answered a number."""
+    """A node's statement that a store answered with a certain end offset or length."""
 
     place: Place
     until: float
@@ -67,7 +67,7 @@ class Claim(NamedTuple):
 
 
 class Segments:
-    """The facts of the segments that are in use, and the claims that wait."""
+    """Tracks the facts about recent segments, and checks claims against the stores' events."""
 
     def __init__(self, report: Report, stores: Mapping[str, Store]) -> None:
         self._report = report
@@ -76,23 +76,23 @@ class Segments:
         self._facts: OrderedDict[SegmentId, Facts] = OrderedDict()
         self._claims: deque[Claim] = deque()
         self._forgotten = -inf
-        """Up to which time facts were given up."""
+        """The time up to which facts about segments have been discarded."""
         self._gaps: list[tuple[float, float]] = []
-        """The times between which commands are missing."""
+        """The time intervals in which commands are missing from the log."""
         self._created: OrderedDict[RangeId, float] = OrderedDict()
         """When the newest ranges were created."""
         self._edges: OrderedDict[RangeId, float] = OrderedDict()
-        """Below which offset no segment of a range can begin any more."""
+        """For each range, the offset below which no new segment can start."""
         self._last_entry: Event | None = None
         self._entries: dict[VnodeId | None, Event] = {}
-        """The last entry of each vnode."""
+        """The latest entry of each vnode's replicated log."""
         self._batches: OrderedDict[tuple[SegmentId, int], Batch] = OrderedDict()
-        """By a batch's last offset, where it was first appended and first acknowledged."""
+        """The appends and acknowledgements of each batch, by its segment and last offset."""
         self._suspects: set[SegmentId] = set()
-        """Segments with a loss, until the replicated log has come as far."""
+        """Segments with an apparent loss, waiting for the replicated log to reach that time."""
 
     def miss_commands(self, since: float, until: float) -> None:
-        """The commands between two times are not in the log."""
+        """Record that the commands between two times are missing from the log."""
         self._gaps.append((since, until))
         if len(self._gaps) > GAPS:
             begins, ends = zip(*self._gaps[:2], strict=True)
@@ -102,7 +102,7 @@ class Segments:
         return any(begin < until and since < end for begin, end in self._gaps)
 
     def restored(self, event: Event, listed: Mapping[SegmentId, Segment]) -> None:
-        """Learn the active segments of a snapshot."""
+        """Record the facts about the active segments in a snapshot of the control plane."""
         for one, segment in listed.items():
             if segment.length is None and not (facts := self.of(one, event.until)).registered:
                 facts.registered = segment.start_offset, event.place
@@ -111,7 +111,7 @@ class Segments:
                 facts.starts.add(segment.start_offset)
 
     def of(self, segment_id: SegmentId, time: float) -> Facts:
-        """The facts of a segment that an event names."""
+        """Return a segment's facts, creating them if needed, and mark them as recently used."""
         facts = self._facts.get(segment_id)
         if facts is None:
             facts = self._facts[segment_id] = Facts()
@@ -124,7 +124,7 @@ class Segments:
         return facts
 
     def asked(self, event: Event, command: Command, reply: CommandReply) -> None:
-        """Learn from a command, as a frontend or the control plane tells it."""
+        """Update a segment's facts from a command that a frontend or the control plane logged."""
         if isinstance(command, commands.RegisterSegment | commands.SetSegmentReplicas):
             facts = self.of(command.segment_id, event.until)
             facts.replicas.update(command.replica_set)
@@ -136,7 +136,7 @@ class Segments:
                     facts.opened = min(facts.opened, event.place.time)
 
     def applied(self, event: Event, vnode: VnodeId, command: Command, reply: CommandReply) -> None:
-        """Learn from an entry of the replicated log."""
+        """Update the facts about segments and ranges from an entry of the replicated log."""
         self.asked(event, command, reply)
         self._last_entry = self._entries[vnode] = event
         match command, reply:
@@ -199,12 +199,12 @@ class Segments:
                 facts.deleted = facts.deleted or event.place
 
     def dropped(self, event: Event, segment_id: SegmentId) -> None:
-        """A store has removed or cut its copy."""
+        """Record that a store removed or truncated its copy of a segment."""
         if segment_id in self._facts and event.header.kinds >= GROWING:
             self.of(segment_id, event.until).dropped[event.node] = event.place
 
     def answered(self, event: Event, copy: Copy) -> None:
-        """Learn from what a store answered."""
+        """Update a segment's facts from a store's logged answer, and settle waiting claims."""
         facts, place = self.of(copy.segment_id, event.until), event.place
         is_taken = place.name == "append" and not copy.is_fenced
         if is_taken:
@@ -232,7 +232,7 @@ class Segments:
         self.settle()
 
     def acknowledge(self, event: Event, segment_id: SegmentId, last: int, count: int = 1) -> None:
-        """A frontend has heard that a batch of at least so many records is stored."""
+        """Record that a frontend learned that a batch of at least `count` records is stored."""
         facts, place = self.of(segment_id, event.until), event.place
         self._report.acknowledged += 1
         if facts.acknowledged is None or facts.acknowledged[0] <= last:
@@ -252,7 +252,10 @@ class Segments:
         self.claim(event, segment_id, "stored", last + 1)
 
     def found_nothing(self, event: Event, read: ReadEffect) -> None:
-        """A store has answered `eof`. One that has just become the primary may still catch up."""
+        """Record that a primary answered `eof` for an offset that it should hold.
+
+        This is only a sign of loss, because a new primary may still catch up.
+        """
         facts = self._facts.get(read.segment)
         if not facts or facts.deleted or facts.unanswered or read.primary not in facts.listed[:1]:
             return
@@ -262,7 +265,7 @@ class Segments:
                 facts.unanswered = read.offset, event.place
 
     def found(self, event: Event, read: ReadEffect, records: tuple[Record, ...]) -> None:
-        """A store has handed records to a consumer's page."""
+        """Record that a store returned records for a consumer's page."""
         facts, place = self.of(read.segment, event.until), event.place
         taken = facts.appended.get(read.primary)
         if taken and facts.sealed and facts.sealed[1].time + self._report.margin < taken.time:
@@ -278,7 +281,7 @@ class Segments:
         return self._batches.setdefault((segment_id, last), Batch())
 
     def _pair(self, facts: Facts, last: int, batch: Batch) -> None:
-        """Join an append with its acknowledgement."""
+        """Update a segment's facts once a batch has both an append and an acknowledgement."""
         appended, told, margin = batch.appended, batch.acknowledged, self._report.margin
         if appended is None or told is None:
             return
@@ -291,7 +294,7 @@ class Segments:
                 facts.newest = appended, last, told
 
     def claim(self, event: Event, segment_id: SegmentId, sort: Sort, number: int) -> None:
-        """Take the word of a node that a store answered so."""
+        """Register a node's claim about a store's answer, to be checked against store events."""
         facts = self.of(segment_id, event.until)
         if sort in {"stored", "length"}:
             self._suspect(segment_id, facts)
@@ -303,7 +306,7 @@ class Segments:
         self.settle()
 
     def _answers(self, claim: Claim, facts: Facts) -> list[Place]:
-        """The events in which a store answered what is claimed."""
+        """Return the events in which a store gave the claimed answer."""
         if claim.sort != "stored":
             starts = facts.starts if claim.sort == "length" else {0}
             return [at for (end, _), at in facts.latches.items() if end - claim.number in starts]
@@ -314,12 +317,12 @@ class Segments:
         return [batch.appended if batch and batch.appended and facts.is_rising else claim.place]
 
     def _in_time(self, claim: Claim, facts: Facts) -> list[Place]:
-        """Those of them that may have come before the claim."""
+        """Return the store events with the claimed answer that may have preceded the claim."""
         latest = inf if claim.header.skew is None else claim.until + self._report.margin + LATE
         return [each for each in self._answers(claim, facts) if each.time <= latest]
 
     def _is_supported(self, claim: Claim, facts: Facts) -> bool:
-        """Whether a store has answered what is claimed; for a length, one of the replicas."""
+        """Return whether a store gave the claimed answer. For a length, it must be a replica."""
         is_any = claim.sort != "length" or not facts.registered
         return any(is_any or each.node in facts.replicas for each in self._in_time(claim, facts))
 
@@ -343,7 +346,10 @@ class Segments:
             self._claims.popleft()
 
     def _may_hear_more(self, claim: Claim, doubt: str) -> bool:
-        """Whether later lines may still decide a claim. One that waits holds up all behind it."""
+        """Return whether later lines may still decide a claim.
+
+        A waiting claim blocks later ones.
+        """
         if NEEDS[claim.sort][1] not in self._report.kinds:
             return False
         if not self._stores or not all(is_past(one, claim) for one in self._stores.values()):
@@ -352,7 +358,7 @@ class Segments:
         return bool(doubt) and latest < claim.until + 2 * (claim.header.skew or 0) + LAG
 
     def _doubt(self, claim: Claim, facts: Facts) -> str:  # noqa: PLR0911 - one for each reason
-        """Why the answer may be missing from the log; nothing where it would have to be there."""
+        """Return why the claimed answer may be missing from the log; empty if it must be there."""
         kind = NEEDS[claim.sort][1]
         stores = [self._stores.get(each) for each in sorted(facts.replicas)]
         if claim.header.skew is None or any(one and one.last.header.skew is None for one in stores):
@@ -375,7 +381,7 @@ class Segments:
         return OTHER_START if is_open else ""
 
     def _may_have_other_start(self, one: SegmentId, begun: float) -> bool:
-        """Whether a frontend may count from a start that it asked for in vain, in a gap (F6)."""
+        """Return whether a log gap may hide a refused registration with another start (F6)."""
         if not self._has_gap(self._created.get(one.range_id, -inf)):
             return False
         before = self._facts.get(SegmentId(one.range_id, Sequence(one.seq - 1)))
@@ -384,14 +390,14 @@ class Segments:
         )
 
     def end(self) -> None:
-        """No event follows."""
+        """Decide all remaining claims and losses at the end of the log."""
         self.settle(is_last=True)
         self.consumers.end()
         for pair in self._facts.items():
             self._close(*pair)
 
     def _suspect(self, segment_id: SegmentId, facts: Facts) -> None:
-        """Report a lasting loss as soon as no missing command can explain it."""
+        """Report a permanent loss in a segment as soon as no missing command can explain it."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(lasting_losses(facts, margin), None)
@@ -404,7 +410,7 @@ class Segments:
             self._tell(segment_id, facts, loss)
 
     def _unknown(self, segment_id: SegmentId, facts: Facts, loss: Loss | None) -> str:
-        """Why the log does not decide whether records of a segment are lost."""
+        """Return why the log cannot decide whether a segment lost records; empty if it can."""
         if facts.is_reused or not (facts.registered or loss):
             return "the log does not show exactly one registration of the segment"
         since = facts.registered[1].time if facts.registered else -inf
@@ -421,7 +427,7 @@ class Segments:
         return self._undone_later(segment_id, facts, loss) if loss else ""
 
     def _undone_later(self, segment_id: SegmentId, facts: Facts, loss: Loss) -> str:
-        """Why an event behind the end of the log may still save a record."""
+        """Return why an event after the end of the log may still undo a loss; empty if none can."""
         last, place = self._newest_entry(facts), max(loss.acknowledged, loss.cause)
         if last is None:
             return ""
@@ -455,13 +461,17 @@ class Segments:
         return False
 
     def _newest_entry(self, facts: Facts) -> Event | None:
-        """How far the commands about a segment are logged. A vnode's own file may be cut off."""
+        """Return the latest log entry that shows how far a segment's commands are known.
+
+        If the segment's vnode has its own file, which may be cut off, that file's last entry
+        counts.
+        """
         last, own = self._last_entry, self._entries.get(facts.vnode)
         is_apart = own and last and own.header is not last.header and not own.header.is_ended
         return own if is_apart else last
 
     def _close(self, segment_id: SegmentId, facts: Facts) -> None:
-        """Give the verdict on the acknowledged records of a segment."""
+        """Decide whether a segment lost acknowledged records, and report the result."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(chain(lasting_losses(facts, margin), open_losses(facts)), None)
@@ -489,19 +499,19 @@ class Segments:
 
 
 def text_of(segment_id: SegmentId, loss: Loss) -> str:
-    """A loss in words."""
+    """Describe the loss of an acknowledged offset in one sentence."""
     return f"offset {loss.offset} is acknowledged in segment {key_text(segment_id)}, {loss.why}"
 
 
 def ends_before(last: Event, loss: Loss, margin: float) -> bool:
-    """Whether commands may be cut off that came before frontends and stores showed a loss."""
+    """Return whether the replicated log is cut off before the events that show a loss."""
     shown = (each for each in (loss.acknowledged, loss.cause) if KIND_OF[each.name] != "command")
     time, header = max(shown).time + margin, last.header
     return not header.is_ended and last.until <= time and header.until <= time + LAG
 
 
 def is_past(store: Store, claim: Claim) -> bool:
-    """Whether a store has logged all that it did before a claim."""
+    """Return whether a store's log covers everything that it did before a claim."""
     last = store.last
     if last.header.is_ended and last.header is claim.header:
         return True
@@ -510,7 +520,7 @@ def is_past(store: Store, claim: Claim) -> bool:
 
 
 def refuted(claim: Claim, facts: Facts, late: tuple[Place, ...] = ()) -> Violation:
-    """A claim that no store supports, or only with answers that came after it."""
+    """Return the violation for a claim that no store supports, or only with later answers."""
     law, _, clause = NEEDS[claim.sort]
     name, end = key_text(claim.segment_id), claim.number
     answers = {at: place for (at, node), place in facts.latches.items() if node in facts.replicas}

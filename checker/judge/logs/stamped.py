@@ -1,7 +1,8 @@
-"""A call with stamps, and what follows from its event alone.
+"""Precomputes the checks of a call that need only its own event and its logged states.
 
-That needs no order among events. So it is worked out for many at once, sorted by the name of the
-call: the processor then runs the same code many times in a row, which is much quicker.
+These checks do not depend on the order of events. So they run for many events at once, sorted by
+the name of the call: the processor then runs the same code many times in a row, which is much
+faster.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -35,40 +36,40 @@ INSTALLS = frozenset({"open", "put_cache"})
 PRODUCES = frozenset({"produce", "produce_plan"})
 UNREADABLE = (MalformedError, RecursionError)
 ALONE = frozenset(CALLS.keys() & KIND_OF) - INSTALLS - {*KINDS["start"]}
-"""The calls whose stamps and arguments are all that they depend on, but for options and journal."""
+"""The calls that depend only on their logged state and arguments, plus options and journal."""
 
 
 @dataclass(slots=True)
 class Stamped:
-    """A call between its stamps."""
+    """A logged call with its stamps: the frontend's logged states before and after it."""
 
     seen: Observed
     before: Stamp
     front: Frontend
-    """The frontend that holds the first stamp."""
+    """The frontend built from the logged state before the call."""
     after: Stamp
     documented: Frontend | None = None
-    """The state behind the call, where it is known to be just what the reference does."""
+    """The frontend after the call, if the call is known to match the reference exactly."""
     options: Options | None = None
-    """The options that a produce was taken to have for that."""
+    """For a produce, the options that were assumed when `documented` was computed."""
 
 
 @remembered
 def before_of(term: Term, name: str) -> tuple[Stamp, Frontend]:
-    """A stamp, and the frontend that holds it."""
+    """Parse a logged state, and return it with a frontend built from it."""
     stamp = stamps.read_stamp(term, name)
     return stamp, stamps.frontend_of(stamp)
 
 
 def first_stamp(event: Event) -> Stamp:
-    """The stamp before a call. Raises MalformedError."""
+    """Return the logged state before an event's call. Raises MalformedError."""
     if type(event.prepared) is Stamped:
         return event.prepared.before
     return before_of(event.fields["before"], "before")[0]
 
 
 def stamped_in(event: Event, seen: Observed) -> Stamped:
-    """The call of an event that has stamps. Raises MalformedError."""
+    """Parse the states before and after an event's call. Raises MalformedError."""
     line = event.fields
     before, front = before_of(line["before"], "before")
     after = stamps.read_stamp(line["after"], "after", before) if "after" in line else before
@@ -76,9 +77,10 @@ def stamped_in(event: Event, seen: Observed) -> Stamped:
 
 
 def prepare(events: Collection[Event], options_at: Callable[[str], Options | None]) -> None:
-    """Read the calls with stamps, and try the documented way. What fails is left for its turn.
+    """Parse the calls that have logged states, and try the reference on each in advance.
 
-    `options_at` tells those that a frontend is known to have now. Its produces likely keep them.
+    A call that fails here is judged later, in its turn. `options_at` returns a frontend's currently
+    known options, which its produces probably still have.
     """
     opened: dict[str, Options] = {}
     calls: list[tuple[Event, Options | None]] = []
@@ -103,7 +105,7 @@ def prepare(events: Collection[Event], options_at: Callable[[str], Options | Non
 
 
 def or_none(work: Callable[..., Value], *given: object) -> Value | None:
-    """What comes of some work, or none where the event cannot be read."""
+    """Return `work(*given)`, or None if it fails because the event is malformed."""
     try:
         return work(*given)
     except UNREADABLE:
@@ -111,7 +113,7 @@ def or_none(work: Callable[..., Value], *given: object) -> Value | None:
 
 
 def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | None:
-    """The state behind a call that its event shows whole, if it did what the reference does."""
+    """Return the frontend after a call, if its event alone shows that it matches the reference."""
     seen, front, op = call.seen, call.front, event.name
     if op not in ALONE or (op == "take_journal" and call.before.journal) or lacks_range(call):
         return None
@@ -124,20 +126,20 @@ def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | No
 
 
 def lacks_range(call: Stamped) -> bool:
-    """Whether the first stamp lacks the range that an argument names."""
+    """Return whether the logged state before a call lacks the range that an argument names."""
     args = call.seen.args
     one = args["roll"].range_id if "roll" in args else args.get("range")
     return one is not None and one not in call.before.ranges
 
 
 def told_options(event: Event) -> Options | None:
-    """The options that a produce says it had."""
+    """Return the options that a produce event reports, or None."""
     told = event.fields.get("options")
     return None if told is None else options_of(told, "options")
 
 
 def producing(event: Event, call: Stamped, options: Options | None) -> Frontend:
-    """The frontend before a produce: with its options, or else with some that explain it."""
+    """Return the frontend before a produce, with its known options or else inferred ones."""
     seen, front, limit = call.seen, call.front, event.header.segment_max_bytes
     known = options or rolling_as_seen(UNKNOWN_OPTIONS, limit, call.before, call.after)
     is_known = options is not None and is_placement_known(event, seen, front)
@@ -145,7 +147,7 @@ def producing(event: Event, call: Stamped, options: Options | None) -> Frontend:
 
 
 def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
-    """Whether the options, and the policies that the event shows, say where a produce places."""
+    """Return whether the options and the logged policies determine a produce's replica choice."""
     views = [front.view]
     # A view that comes with one registration may name another policy for the next.
     for _, got in seen.effects if seen.brings_view else ():
@@ -156,7 +158,7 @@ def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
 
 
 def policies_named(name: TopicName, views: Iterable[View]) -> list[PolicyName]:
-    """The policies that a topic has in some views, each once."""
+    """Return the distinct policy names that a topic has in the given views."""
     found = []
     for view in views:
         topic = metadata_of(view, name).topics.get(name)
@@ -168,7 +170,7 @@ def policies_named(name: TopicName, views: Iterable[View]) -> list[PolicyName]:
 def state_mismatch(
     event: Event, call: Stamped, begun: Frontend, front: Frontend
 ) -> Mismatch | None:
-    """Where the stamp after a call differs from a state of the reference."""
+    """Return the mismatch between the logged state after a call and the reference's, or None."""
     seen, before, after = call.seen, call.before, call.after
     if front is begun and after is before:
         return None
@@ -198,7 +200,7 @@ def state_mismatch(
 
 
 def stamp_mismatch(due: Stamp, after: Stamp, clause: Callable[[str], str]) -> Mismatch | None:
-    """The first part in which two stamps differ."""
+    """Return the mismatch for the first part in which two logged states differ, or None."""
     pairs: list[tuple[Any, ...]] = [
         (
             key_text(each),

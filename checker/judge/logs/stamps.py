@@ -1,6 +1,6 @@
-"""Stamps: the part of a frontend's state that one call concerns.
+"""Stamps: the part of a frontend's state that one call concerns, as an event logs it.
 
-A stamp is read into a small frontend. The reference does the same on that as on the whole one.
+A stamp is parsed into a small frontend, on which the reference behaves as on the full one.
 """
 
 from bisect import bisect_left
@@ -64,7 +64,7 @@ Listed = tuple[SegmentId, Segment]
 
 
 class RangeStamp(NamedTuple):
-    """What a frontend holds of one range, and what its view lists of it."""
+    """The logged state of one range: the frontend's own fields, and the entries in its view."""
 
     counter: Offset | None
     sequence: Sequence | None
@@ -84,13 +84,13 @@ FIELDS = {
     "fence": "fencing",
     "unrecovered": "unrecovered",
 }
-"""The parts that a frontend holds itself, each with its field in the reference."""
+"""Maps each part of a range's logged state outside the view to its field in `Frontend`."""
 HELD = len(FIELDS)
 NOTHING = RangeStamp(None, None, None, None, None, False, None, ())
 
 
 class TopicStamp(NamedTuple):
-    """What a view lists of one topic."""
+    """The logged state of one topic, as the frontend's view lists it."""
 
     topic: Topic | None
     migrating: bool
@@ -99,16 +99,16 @@ class TopicStamp(NamedTuple):
 
 @dataclass(slots=True)
 class Stamp:
-    """Some ranges and topics of a frontend."""
+    """The logged part of a frontend's state: some ranges and topics, and the journal's length."""
 
     ranges: Mapping[RangeId, RangeStamp]
     topics: Mapping[TopicName, TopicStamp]
     journal: int | None
-    """How many commands its journal holds; none where it keeps none."""
+    """The number of commands in the frontend's journal; None if it keeps no journal."""
 
 
 class Selection(NamedTuple):
-    """What a stamp is taken of."""
+    """The ranges, segments and topics to include in a stamp of a frontend's state."""
 
     ranges: Mapping[RangeId, Collection[SegmentId]]
     topics: Collection[TopicName]
@@ -124,11 +124,14 @@ EMPTY: Map[Any, Any] = Map()
 
 
 VIEWS: dict[tuple[int, ...], tuple[View, object]] = {}
-"""Views by the identities of their parts, which are kept with them. Most calls change no view."""
+"""A cache of views, keyed by the ids of their parts, which it keeps alive.
+
+Most calls do not change the view.
+"""
 
 
 def view_of(stamp: Stamp, ring: View = ONE_VNODE) -> View:
-    """The view that lists what a stamp shows."""
+    """Build a view that contains the topics, ranges and segments of a logged state."""
     key = (id(ring), *map(id, stamp.topics.values()))
     for one in stamp.ranges.values():
         key += id(one.block), id(one.segments)
@@ -152,7 +155,7 @@ def view_of(stamp: Stamp, ring: View = ONE_VNODE) -> View:
 
 
 def frontend_of(stamp: Stamp) -> Frontend:
-    """The frontend that holds what a stamp shows. Its journal is empty."""
+    """Build a frontend from a logged state. Its journal is empty."""
     offsets = sequences = heads = rolling = fencing = EMPTY
     waiting: frozenset[RangeId] = frozenset()
     for each, (counter, sequence, head, roll, fence, waits, _, _) in stamp.ranges.items():
@@ -169,7 +172,7 @@ def frontend_of(stamp: Stamp) -> Frontend:
 
 
 def held_of(front: Frontend, one: RangeId) -> tuple[Any, ...]:
-    """What a frontend holds of a range, in the order of `FIELDS`."""
+    """Return a frontend's own fields for one range, in the order of `FIELDS`."""
     return (
         front.offsets.get(one),
         front.sequences.get(one),
@@ -181,7 +184,7 @@ def held_of(front: Frontend, one: RangeId) -> tuple[Any, ...]:
 
 
 def stamp_of(front: Frontend, selection: Selection) -> Stamp:
-    """Take a stamp."""
+    """Extract the selected part of a frontend's state as a stamp."""
     ranges, topics = {}, {}
     for range_id, ids in selection.ranges.items():
         known = metadata_of(front.view, range_id.topic)
@@ -197,7 +200,7 @@ def stamp_of(front: Frontend, selection: Selection) -> Stamp:
 
 
 def bare(one: Segment) -> Segment:
-    """A segment without its size and its times, which no frontend looks at."""
+    """Return a segment without its size and its times, which no frontend uses."""
     if one.byte_size is None and one.opened_at is None:
         return one
     return Segment(one.range_id, one.replica_set, one.start_offset, one.state, one.length)
@@ -212,13 +215,16 @@ OF_HELD = frozenset(
 
 
 def has_positions(event: Line) -> bool:
-    """Whether the stamps of an event show what groups have committed."""
+    """Return whether the logged states of an event include the groups' committed positions."""
     name = event["event"]
     return KIND_OF[name] in {"admin", "heal"} or name in {"replay_journal", "put_cache", "open"}
 
 
 def topics_due(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
-    """The topics that a call names, and those of its ranges if it may change the view."""
+    """Return the topics that a call's logged states must include.
+
+    These are the topics that it names, and those of its ranges if it may change the view.
+    """
     args = event.get("args", {})
     named = [args.get("topic"), args.get("name")]
     if has_positions(event) or KIND_OF[event["event"]] == "seal":
@@ -229,7 +235,7 @@ def topics_due(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
 
 
 def ranges_due(event: Line, named: Iterable[RangeId | SegmentId], view: View) -> set[RangeId]:
-    """The ranges that an event names, and for a read their ancestors."""
+    """Return the ranges that an event names and, for a read of history, their ancestors."""
     ranges = set(map(range_of, named))
     if KIND_OF[event["event"]] == "read" and event["event"] != "read":
         for each in list(ranges):
@@ -239,7 +245,7 @@ def ranges_due(event: Line, named: Iterable[RangeId | SegmentId], view: View) ->
 
 
 def selection_of(event: Line, before: Frontend, after: Frontend, *between: Frontend) -> Selection:
-    """What the stamps of a call have to show."""
+    """Return the ranges, segments and topics that a call's logged states must include."""
     named, name = named_by(event), event["event"]
     ranges, fronts = ranges_due(event, named, before.view), (before, after, *between)
     topics = topics_due(event, ranges)
@@ -270,7 +276,7 @@ def selection_of(event: Line, before: Frontend, after: Frontend, *between: Front
 
 @once
 def by_range(metadata: Metadata) -> Mapping[RangeId, list[Listed]]:
-    """The segments of each range, by ascending id."""
+    """Group the segments in the metadata by range, each list sorted by id."""
     found: dict[RangeId, list[Listed]] = {}
     for pair in sorted(metadata.segments.items()):
         found.setdefault(pair[0].range_id, []).append(pair)
@@ -280,7 +286,11 @@ def by_range(metadata: Metadata) -> Mapping[RangeId, list[Listed]]:
 def segments_due(
     front: Frontend, range_id: RangeId, named: Iterable[SegmentId], offset: int | None
 ) -> set[SegmentId]:
-    """The segments that a call can look at: some anchors, and their neighbours."""
+    """Return the segments of a range that a call may look at, and so must be logged.
+
+    These are the first, the last, those that the call refers to, and their neighbours. If the
+    listed segments may overlap, all are returned.
+    """
     listed = by_range(metadata_of(front.view, range_id.topic)).get(range_id, [])
     ids = [each for each, _ in listed]
     if any(
@@ -311,7 +321,7 @@ COMMITTED = form_of(Map[Group, Positions])
 
 @lru_cache(KEPT)
 def written_range(range_id: RangeId, one: RangeStamp) -> Line:
-    """The stamp of a range as a term."""
+    """Encode the logged state of one range as JSON."""
     head, roll, fence, block = one.head, one.roll, one.fence, one.block
     return {
         "range": RANGE.encode(range_id),
@@ -334,7 +344,7 @@ def written_range(range_id: RangeId, one: RangeStamp) -> Line:
 
 
 def written_topic(name: TopicName, one: TopicStamp) -> Line:
-    """The stamp of a topic as a term."""
+    """Encode the logged state of one topic as JSON."""
     term: Line = {"name": name, "topic": TOPIC.encode(one.topic)}
     if one.migrating:
         term["migrating"] = True
@@ -344,7 +354,7 @@ def written_topic(name: TopicName, one: TopicStamp) -> Line:
 
 
 def written(stamp: Stamp, before: Stamp | None = None) -> Line:
-    """A stamp as a term, without what is as it was before."""
+    """Encode a stamp as JSON, omitting the ranges and topics that are unchanged from `before`."""
     ranges, topics = ({}, {}) if before is None else (before.ranges, before.topics)
     term: Line = {
         "ranges": [
@@ -364,7 +374,7 @@ ROWS = {
     "block": "key start, key end, keyspace size, state, ancestors",
     "segments": "number, start, length, replicas",
 }
-"""The parts of a range's stamp that are rows, with their items."""
+"""The parts of a range's logged state that are written as lists, with their item names."""
 PARTS = itemgetter("range", *RangeStamp._fields)
 NUMBER = (int, NoneType)
 SHAPES: Mapping[str, set[tuple[type, ...]]] = {
@@ -378,7 +388,10 @@ SHAPES: Mapping[str, set[tuple[type, ...]]] = {
 
 @remembered
 def row_of(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
-    """The value of a row. The term is the name of the part, the range, and the row."""
+    """Parse one list in a range's logged state.
+
+    `term` is the part's name, the range, and the list.
+    """
     part, range_id, row = term[0], range_id_of(term[1], name), term[2]
     if type(row) is not list or tuple(map(type, row)) not in SHAPES[part]:
         raise wrong(f"{name}.{part}", f"[{ROWS[part]}]", row)
@@ -402,7 +415,7 @@ def row_of(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
 
 @remembered
 def listing_of(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401
-    """A range, its block and its segments."""
+    """Parse the view's part of a range's logged state: its id, its `Range` and its segments."""
     one, block, segments = term
     listed = dict([row_of(["segments", one, each], name) for each in items(segments, name)])
     return (
@@ -414,7 +427,7 @@ def listing_of(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Liste
 
 @remembered
 def read_range(term: Term, name: str) -> tuple[RangeId, RangeStamp]:
-    """The stamp of a range. Every part has to be there: null says that there is none."""
+    """Parse the logged state of one range. Every part must be present, even if it is null."""
     try:
         one, counter, sequence, head, roll, fence, waits, block, listed = PARTS(fields(term, name))
     except KeyError as error:
@@ -438,7 +451,7 @@ def read_range(term: Term, name: str) -> tuple[RangeId, RangeStamp]:
 
 @remembered
 def read_topic(term: Term, name: str) -> tuple[TopicName, TopicStamp]:
-    """The stamp of a topic."""
+    """Parse the logged state of one topic."""
     given = fields(term, name)
     return TopicName(text(field(given, "name", name), f"{name}.name")), TopicStamp(
         TOPIC.decode(field(given, "topic", name), f"{name}.topic"),
@@ -448,7 +461,7 @@ def read_topic(term: Term, name: str) -> tuple[TopicName, TopicStamp]:
 
 
 def read_stamp(term: Term, name: str, before: Stamp | None = None) -> Stamp:
-    """A stamp. What it leaves out is as it was before."""
+    """Parse a logged state. Ranges and topics that it omits are taken from `before`."""
     given = fields(term, name)
     ranges, topics = ({}, {}) if before is None else ({**before.ranges}, {**before.topics})
     for each in () if given.get("ranges") is None else items(given["ranges"], name):
@@ -462,7 +475,7 @@ def read_stamp(term: Term, name: str, before: Stamp | None = None) -> Stamp:
 
 
 def stamp_schema() -> Schema:
-    """The schema of a stamp."""
+    """Return the JSON Schema of a stamp, the logged state of a frontend."""
 
     def row(said: str, *parts: Schema) -> Schema:
         shape = {"prefixItems": list(parts), "minItems": len(parts), "items": False}

@@ -1,4 +1,4 @@
-"""The events of one store, judged by the store of the reference."""
+"""Checks the events of one store against the reference's store."""
 
 from collections import OrderedDict
 from typing import NamedTuple
@@ -15,27 +15,27 @@ from malachi_model.spec.replies import Appended, Sealed
 from malachi_model.spec.vocabulary import ByteSize, Offset, Record, SegmentId
 
 COPIES = 4096
-"""Of so many segments a store's copy is remembered."""
+"""The most segment copies that are remembered for one store."""
 ONE = (Record(None, b""),)
 GROWING = frozenset({"append", "copy"})
-"""The kinds of events by which an open copy grows."""
+"""The kinds of events that make an unfenced copy grow."""
 
 
 class Copy(NamedTuple):
-    """A copy of a segment after an event."""
+    """The state of a store's copy of a segment after an event."""
 
     segment_id: SegmentId
     end: int
     is_fenced: bool
     place: Place
     size: int | None = None
-    """The bytes that a fence answered."""
+    """The size in bytes that a fence reported."""
     failed: frozenset[str] = frozenset()
-    """The kinds of requests that have failed since. They may have been done all the same."""
+    """The kinds of requests that failed since this state. They may still have taken effect."""
 
 
 def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
-    """What an event says of its copy; none for a failure, which says nothing."""
+    """Return the state of a copy after a store's event, or None if the request failed."""
     line, place = event.fields, event.place
     if place.name == "copy":
         return Copy(segment_id, whole(field(line, "end", ""), "end"), False, place)
@@ -55,7 +55,7 @@ def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
 
 
 class Store:
-    """What is known of one store."""
+    """Judges the events of one store, and tracks its copies of segments."""
 
     def __init__(self, report: Report, first: Event) -> None:
         self._report = report
@@ -64,15 +64,15 @@ class Store:
         """The copies that lost events may have changed."""
         self.last = first
         self.since = first.place.time if first.header.since is None else first.header.since
-        """From when on none of its events is lost."""
+        """The time since which none of the store's events is missing."""
 
     def lose(self, event: Event) -> None:
-        """Events are missing, up to this one."""
+        """Record that events are missing before this one, so every known copy is uncertain."""
         self._unsure = set(self._copies)
         self.since = event.until
 
     def take(self, event: Event) -> Copy | None:
-        """Judge an event, and answer what it says of its copy."""
+        """Judge a store's event, and return the copy's new state; None after a drop or failure."""
         if event.is_behind_gap:
             self.lose(event)
         self.last = event
@@ -114,7 +114,10 @@ class Store:
 
 
 def departure(event: Event, kinds: frozenset[str], before: Copy, after: Copy) -> Mismatch | None:
-    """Run the reference on the possible copy that is nearest to what the event says."""
+    """Return a mismatch if the reference's store cannot give the logged answer, else None.
+
+    The reference runs on the possible earlier state of the copy that best fits the event.
+    """
     name = event.name
     if name == "copy":
         if after.end == before.end or (after.end > before.end and not before.is_fenced):

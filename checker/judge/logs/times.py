@@ -14,7 +14,7 @@ UNITS: Mapping[str, tuple[str, int]] = {
 }
 """The name of each unit, and its length in nanoseconds."""
 LATEST = 10**14
-"""As milliseconds, this is after the year 5000. As microseconds, it is in 1973."""
+"""The upper limit of a time. In milliseconds it is after the year 5000; in microseconds, 1973."""
 SECONDS = 1_577_836_800, 2_840_140_800
 """The years 2020 to 2059 in seconds. As milliseconds, they are two weeks in 1970."""
 
@@ -35,10 +35,11 @@ def is_ordinary(time: float) -> bool:
 
 
 def time_of(term: Any, name: str, unit: str | None = None) -> float:  # noqa: ANN401 # any JSON value
-    """Return milliseconds for a number or a date of RFC 3339. Raises MalformedError.
+    """Convert a number or an RFC 3339 date to milliseconds.
 
-    Clock skew and all windows of the judge are in milliseconds, so a time in another unit would
-    give wrong verdicts. A number that looks like one is refused.
+    Raises MalformedError. Clock skew and all windows of the judge are in milliseconds, so a time in
+    another unit would give wrong verdicts. A number that looks like another unit is refused, unless
+    `unit` names it.
     """
     if type(term) is Milliseconds:
         if abs(term) < LATEST:

@@ -1,7 +1,8 @@
-"""From an anomaly that clients saw to the event that caused it.
+"""Traces an anomaly that clients saw back to the logged event that caused it.
 
 The history is judged first. While the log is read, the records of its anomalies are followed by
-their values: where they were planned, stored, delivered or passed, and what became of the segment.
+their values: where they were planned, stored, delivered or skipped, and what happened to the
+segment.
 """
 
 from collections.abc import Iterable, Iterator
@@ -35,40 +36,40 @@ from malachi_model.spec.words import rank_of
 
 POSITION = form_of(ConsumeCursor)
 FOLLOWED = 20
-"""So many anomalies are traced."""
+"""The most anomalies that are traced."""
 SIGHTINGS = 50
-"""Of each sort, so many events are kept for one anomaly."""
+"""The most events of each sort that are kept for one anomaly."""
 PROBABLY = "probably it follows from this event, which names that {} and is impossible"
 Cause = tuple[Place, str]
 
 
 class Position(NamedTuple):
-    """Where an event puts a record."""
+    """The segment and offset at which an event stores a record, or plans to."""
 
     place: Place
     segment_id: SegmentId
     offset: int
     is_certain: bool
-    """A plan only expects an offset."""
+    """Whether the record was stored there. A produce plan only predicts an offset."""
     key_hash: int
     facts: Facts
 
 
 @dataclass(slots=True)
 class Trail:
-    """What the log says of the record of one anomaly."""
+    """The events in the log that concern the record of one anomaly."""
 
     anomaly: Anomaly
     positions: list[Position] = field(default_factory=list)
     delivered: list[Place] = field(default_factory=list)
     passed: list[Cause] = field(default_factory=list)
-    """Pages that should have held it, or events that took the group's position back."""
+    """Pages that should have held the record, or events that moved a group's position back."""
     learned: list[Cause] = field(default_factory=list)
-    """The other events that gave a frontend that position."""
+    """The other events that gave a frontend the group's wrong position."""
 
     @property
     def position(self) -> Position | None:
-        """Where the record came to stand."""
+        """The record's latest stored position, or else its latest planned one."""
         return max(reversed(self.positions), key=lambda each: each.is_certain, default=None)
 
 
@@ -92,7 +93,7 @@ class Tracer:
         self._of_groups = self._by_value.pop(None, [])
 
     def watching(self, events: Iterable[Event]) -> Iterator[Event]:
-        """The same events."""
+        """Yield the events unchanged, noting those that concern the traced anomalies."""
         for event in events:
             with suppress(MalformedError):  # the judge tells it
                 self._see_writes(event)
@@ -146,7 +147,7 @@ class Tracer:
                     keep(trail.passed, (event.place, "this page passes it"))
 
     def _see_positions(self, event: Event) -> None:
-        """Note where a frontend's view gets the position that a group was wrongly answered."""
+        """Note each event that puts a group's wrongly reported position into a frontend's view."""
         line = event.fields
         if "after" not in line or "before" not in line:
             return
@@ -164,7 +165,7 @@ class Tracer:
                             )
 
     def traced(self) -> Iterator[Traced]:
-        """Each anomaly with its cause, once the log is judged."""
+        """Yield each anomaly with its cause. Call this after the log is judged."""
         for trail in self._trails:
             at, found = trail.position, cause_of(trail, self._judge.report.impossible)
             found, where = found or likely_cause(trail, self._judge.report), ""
@@ -178,7 +179,7 @@ class Tracer:
 
 
 def note_position(trail: Trail, event: Event, *, is_back: bool) -> None:
-    """Keep an event that puts the position of an anomaly into a view."""
+    """Add to a trail an event that puts the anomaly's wrong position into a view."""
     if event.name == "commit_offset" and event.fields.get("reply", "ok") != "ok":
         keep(trail.passed, (event.place, "this commit is refused, and changes the frontend's view"))
     elif is_back:
@@ -188,7 +189,10 @@ def note_position(trail: Trail, event: Event, *, is_back: bool) -> None:
 
 
 def likely_cause(trail: Trail, report: Report) -> Cause | None:
-    """Where nothing befell the record itself: what disturbed its range, or else its topic."""
+    """Guess an anomaly's cause from other trouble in its record's range, or else its topic.
+
+    This is used when no event explains the record itself.
+    """
     at = trail.position
     if trail.anomaly.kind == "position":
         return max(trail.learned, default=None)
@@ -208,13 +212,13 @@ def likely_cause(trail: Trail, report: Report) -> Cause | None:
 
 
 def keep(kept: list[Any], one: object) -> None:
-    """Add to a list that does not grow for ever."""
+    """Append an item to a list, unless the list already has `SIGHTINGS` items."""
     if len(kept) < SIGHTINGS:
         kept.append(one)
 
 
 def batches_in(event: Event) -> Iterator[tuple[Any, int, list[Any], bool]]:
-    """The batches of an event: segment, last offset, records, and whether they were stored."""
+    """Yield each batch in an event: segment, last offset, records, and whether it was stored."""
     match event.fields:
         case {"segment": one, "records": list(records), "reply": {"ok": int(last)}}:
             yield one, last, records, True
@@ -239,7 +243,7 @@ def batches_in(event: Event) -> Iterator[tuple[Any, int, list[Any], bool]]:
 
 
 def mechanisms(trail: Trail) -> Iterator[Cause]:
-    """The events that can have brought an anomaly about, the most direct first."""
+    """Yield the events that may have caused an anomaly, the most direct first."""
     at, kind = trail.position, trail.anomaly.kind
     if at is not None and kind == "lost":
         facts = at.facts
@@ -266,7 +270,10 @@ def mechanisms(trail: Trail) -> Iterator[Cause]:
 
 
 def cause_of(trail: Trail, impossible: list[Violation]) -> Cause | None:
-    """An impossible event that handled the record or its segment; else how the protocol did it."""
+    """Return an anomaly's cause: an impossible event on its record or segment, if there is one.
+
+    Otherwise return the allowed event that most directly explains it, or None.
+    """
     at, direct = trail.position, next(mechanisms(trail), None)
     handled = {*trail.delivered, *(each[0] for each in (*trail.passed, *trail.positions))}
     how = "" if direct is None else direct[1].replace("here", f"at {direct[0]}") + "; "

@@ -1,4 +1,4 @@
-"""Views that frontends install, compared with each other where the replicated log is not known."""
+"""Compares the views that frontends install with each other, if the replicated log is unknown."""
 
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
@@ -21,18 +21,21 @@ from malachi_model.reference import vnodes
 from malachi_model.spec.vocabulary import RangeId, TopicName, VnodeId
 
 READS = 8192
-"""So many ranges and topics are kept, each as it was read at one index."""
+"""The most (vnode, index, range or topic) entries that are kept for comparison."""
 
 
 class Views:
-    """[RFR-1] Whoever reads a vnode at the same index gets the same view."""
+    """[RFR-1] Checks that all frontends that read a vnode at the same index get the same view."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
         self._read: OrderedDict[object, tuple[Any, Place]] = OrderedDict()
 
     def installed(self, event: Event, after: Stamp, indexes: Mapping[VnodeId, int]) -> None:
-        """Compare the stamp behind an install. A vnode that was not reached has the index 0."""
+        """Compare a newly installed view with earlier ones that were read at the same index.
+
+        A vnode that was not reached has the index 0, and is skipped.
+        """
         shown: dict[Any, Any] = {**after.topics}
         shown.update(after.ranges)
         for name, one in shown.items():
@@ -50,7 +53,7 @@ class Views:
 
 
 def differences(name: RangeId | TopicName, first: Any, other: Any) -> Iterator[Mismatch]:  # noqa: ANN401
-    """Where two stamps of a range or of a topic cannot show the same view."""
+    """Yield a mismatch if two logged states of a range or topic cannot come from the same view."""
     if not isinstance(name, RangeId):
         if first != other:
             yield Mismatch(f"topic {name}", written_topic(name, first), written_topic(name, other))

@@ -46,7 +46,7 @@ class Settings:
 
 
 class Ending(NamedTuple):
-    """Why the tracing ended or did not begin, in a word of `relay.erl` or `session.ex`."""
+    """Why the tracing ended or never began: a status word from `relay.erl` or `session.ex`."""
 
     word: str
     text: str = ""
@@ -88,7 +88,7 @@ class Relay:
                 left = left[self._outgoing.write(left) :]
 
     def receive(self) -> tuple[str, bytes] | None:
-        """Return the word and the text of the next frame, or None if none comes in a moment."""
+        """Return the next frame's type and payload, or None if none comes within `POLL_SECONDS`."""
         if not select.select([self._incoming], [], [], POLL_SECONDS)[0]:
             return None
         try:

@@ -52,11 +52,11 @@ command line calls `click`."""
 
 
 class NoPyodideError(Exception):
-    """Pyodide cannot be had; the text says why."""
+    """Raised when Pyodide cannot be obtained; the message says why."""
 
 
 def pyodide() -> dict[str, bytes]:
-    """The files of Pyodide: from the cache, or else from npm. Raises NoPyodideError."""
+    """Return the files of Pyodide from the cache, or else from npm. Raises NoPyodideError."""
     name, archive = f"pyodide-{VERSION}.base64", b""
     with suppress(ValueError):
         archive = b64decode(cache.read_file(name) or "")
@@ -72,12 +72,12 @@ def pyodide() -> dict[str, bytes]:
 
 
 def is_genuine(archive: bytes) -> bool:
-    """Whether it is the package that the explorer was tested with."""
+    """Return whether an archive has the checksum of the Pyodide package that was tested."""
     return sha512(archive).digest() == b64decode(INTEGRITY)
 
 
 def fetched() -> bytes:
-    """The package as npm has it."""
+    """Download the Pyodide package with npm and return the archive."""
     npm, package = which("npm"), f"pyodide@{VERSION}"
     if npm is None:
         raise NoPyodideError("npm, which fetches Pyodide, is not installed")
@@ -91,7 +91,7 @@ def fetched() -> bytes:
 
 
 def sources(traces: Mapping[str, Trace]) -> bytes:
-    """This package as an archive, with the counterexamples that are known."""
+    """Return a zip archive of this package's sources and the recorded counterexamples."""
     content = dict(STAND_INS)
     for package in ("spec", "reference", "checker"):
         root = Path(str(files(f"malachi_model.{package}")))
@@ -114,7 +114,10 @@ def sources(traces: Mapping[str, Trace]) -> bytes:
 def write_explorer(
     folder: Path, runtime: Mapping[str, bytes] | None, traces: Mapping[str, Trace]
 ) -> None:
-    """Write the page; without the files of Pyodide, one that says how to do without."""
+    """Write the explorer's web page to a folder.
+
+    Without the files of Pyodide, the page only explains how to run the explorer locally.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     for name in ("index.html", "explorer.css", "explorer.js"):
         copyfile(WEB / name, folder / name)

@@ -1,4 +1,4 @@
-"""A case of calls as a stage: its own steps, and others that can be put between them."""
+"""Lets the explorer step through a case of calls, and insert other steps between its own."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -34,25 +34,28 @@ NEXT = "next"
 """The token of the case's next step."""
 CASE = "The case"
 HEARING = {"adopt_offsets": (Appended, "last"), "forget_sealed": (Sealed, "end_offset")}
-"""The calls that take the answer to a batch, with that answer and the argument that holds it."""
+"""For each call that handles a batch's reply: the reply type, and the argument with its value."""
 Heard = Mapping[tuple[str, int], object]
 Offer = tuple[Choice, AnyStep]
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """What is kept of the machine after a step."""
+    """A snapshot of the case runner's state after a step."""
 
     step: AnyStep | None
     cluster: Cluster
     shown: dict[str, Term]
     messages: list[Offer]
     heard: Heard
-    """By message, the answer that a call has handed to its frontend, in place of a step `hear`."""
+    """For each message, the reply that reached its frontend through a call, not a `hear` step."""
 
 
 class CallStage:
-    """The machine that `malachi-model run` plays a case on. To go back, it begins again."""
+    """Executes a case of calls step by step, as `malachi-model run` does.
+
+    To go back, it replays the case from the start.
+    """
 
     has_ranges = True
 
@@ -65,21 +68,28 @@ class CallStage:
         self._run = Run(case)
         self.first = Visit(cast("Any", self._run.state()))
         self._at: Visit | None = self.first
-        """Where the machine stands."""
+        """The visited state that the case runner is currently in."""
         self._kept = {self.first: self._snapshot(None, {})}
         self._done = {self.first: 0}
-        """How many steps of the case lie behind each state."""
+        """For each visited state, the number of the case's steps that were taken to reach it."""
 
     def steps(self, path: Path) -> tuple[AnyStep, ...]:
-        """The steps of a path, as a case has them."""
+        """Return the steps of a path in the form that a case uses."""
         return tuple(step for each in path if (step := self._kept[each].step) is not None)
 
     def choices(self, path: Path) -> list[Choice]:
-        """The case's next step, the fate of each message, and some calls of each frontend."""
+        """Return the possible next steps.
+
+        These are the case's next step, each thing that can happen to a message, and some calls of
+        each frontend.
+        """
         return [choice for choice, _ in self._offers(path)]
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Take a step, and judge it. Raises ExplorerError for a call that cannot be made."""
+        """Take a step and check the invariants.
+
+        Raises ExplorerError for a call that cannot be made.
+        """
         if token in path[-1].following:
             return path[-1].following[token]
         step = next((step for each, step in self._offers(path) if each.token == token), None)
@@ -107,15 +117,18 @@ class CallStage:
         return visit
 
     def cluster(self, visit: Visit) -> Cluster:
-        """What the picture shows."""
+        """Return a visited state as a `Cluster`, for drawing."""
         return self._kept[visit].cluster
 
     def values(self, visit: Visit) -> dict[str, str]:
-        """The state as a recording has it."""
+        """Return the fields of a visited state as strings, in the format of a recording."""
         return {name: in_brief(term, 4000) for name, term in self._kept[visit].shown.items()}
 
     def _due(self, path: Path) -> int:
-        """The index of the case's next step. On another way, messages may be gone: skip theirs."""
+        """Return the index of the case's next step.
+
+        If the path has left the case's own steps, skip the steps whose messages no longer exist.
+        """
         due, steps = self._done[path[-1]], self.case.steps
         possible = {choice.label for choice, _ in self._kept[path[-1]].messages}
         while not is_recorded(path) and due < len(steps):
@@ -140,7 +153,7 @@ class CallStage:
                     yield Choice(slug(f"{name} {words}"), f"{name} {words}", group), call
 
     def _heard(self, before: Visit, step: AnyStep, made: Called | None) -> Heard:
-        """The answers that are no longer on their way after a step."""
+        """Return the replies that have been delivered through calls, including by this step."""
         heard = self._kept[before].heard
         if made is None or not isinstance(step, CallStep) or step.call not in HEARING:
             return heard
@@ -186,12 +199,15 @@ class CallStage:
 
 
 def is_recorded(path: Path) -> bool:
-    """Whether a run has taken no steps but those of the case."""
+    """Return whether a path consists only of the case's own steps."""
     return all(each.token == NEXT for each in path[1:])
 
 
 def calls_of(name: str, front: Frontend, fresh: str) -> Iterator[tuple[str, CallStep]]:
-    """What a frontend can be asked without typing arguments; `fresh` names what it sends."""
+    """Yield each call that a frontend offers without user input, with its label.
+
+    `fresh` is the name for the data that the call sends.
+    """
     listed = merged(front.view)
     for topic in sorted(listed.topics):
         args: dict[str, Term] = {"topic": topic, "records": [{"key": fresh, "value": fresh}]}
@@ -208,7 +224,7 @@ def calls_of(name: str, front: Frontend, fresh: str) -> Iterator[tuple[str, Call
 
 
 def phrase(step: AnyStep, made: Called | None) -> str:
-    """A step that was taken, with the gist of its answer."""
+    """Describe a step that was taken, with a summary of its reply."""
     if made is None:
         return announced(step)
     match made.reply:
@@ -234,7 +250,11 @@ def phrase(step: AnyStep, made: Called | None) -> str:
 
 
 def called(step: CallStep, args: Mapping[str, Term]) -> str:
-    """Who calls what. A case also writes what happens around a frontend as a call of it."""
+    """Describe a call and its caller.
+
+    A case also writes events outside a frontend as calls of that frontend; these are described with
+    their real actor.
+    """
     if step.call == "authority_command":
         return f"somebody commands {brief(args.get('command'))}"
     if step.call == "snapshot":
@@ -244,7 +264,7 @@ def called(step: CallStep, args: Mapping[str, Term]) -> str:
 
 
 def announced(step: AnyStep) -> str:
-    """A step in words, before it is known what it answers."""
+    """Describe a step that has not been taken yet, so without its reply."""
     match step:
         case CallStep():
             answers = f", answered by {inline(dict(step.answers))}" if step.answers else ""

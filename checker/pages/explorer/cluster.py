@@ -1,7 +1,7 @@
-"""A state as a cluster: who knows what, what is stored where, and what is on its way.
+"""Converts a model state to a `Cluster`: views, stored logs and messages in flight.
 
-Parts are recognised by the types of their values, so a new scope needs nothing here. A part of an
-unknown type is shown in the words that counterexamples have for it.
+The parts of a state are recognised by the types of their values, so a new scope needs no code here.
+A part of an unknown type is shown as it is in counterexamples.
 """
 
 import re
@@ -42,13 +42,13 @@ from malachi_model.spec.vocabulary import (
 )
 
 PRIMARY, FOLLOWERS = "primary", "followers"
-"""Who holds a copy, where brokers are not told apart."""
+"""The names for the holders of a copy in models that have no individual brokers."""
 PRODUCERS, CONSUMERS, COORDINATOR, OTHERS = "Producers", "Consumers", "Coordinator", "Others"
 LEFT = "Left in this scope"
 COPY = re.compile(r"(?:(b\d+)\.)?(?:r(\d+)\.)?s(\d+)")
 """The name of a part that holds copies of one segment: `s0`, `b1.s0`, `r1.s0`."""
 LONGEST, FEW = 16, 4
-"""So many characters of a value, and so many records of a list, are said."""
+"""The most characters of a value, and the most records of a list, that are shown."""
 BROKER = re.compile(r"b\d+")
 
 
@@ -64,42 +64,42 @@ class Message(NamedTuple):
 
 @dataclass(slots=True)
 class Cluster:
-    """All that the picture shows of one state."""
+    """Everything that the explorer draws of one state."""
 
     plane: View | None = None
     now: int | None = None
-    """The time of a world, which stands still: a fence that was sent before is overdue."""
+    """The model's constant clock: a fence that was sent before this time is overdue."""
     frontends: dict[str, Frontend] = field(default_factory=dict)
     reads: list[tuple[str, View]] = field(default_factory=list)
-    """What a frontend has read of the control plane, and not installed yet."""
+    """The views that frontends have read from the control plane but not yet installed."""
     messages: list[Message] = field(default_factory=list)
     copies: dict[SegmentId, dict[str, Log]] = field(default_factory=lambda: defaultdict(dict))
     brokers: dict[str, bool] = field(default_factory=dict)
-    """Whether each is up, where brokers can stop."""
+    """Whether each broker is up, in models where brokers can stop."""
     acknowledged: set[tuple[SegmentId, int, bytes]] = field(default_factory=set)
     cursors: list[tuple[str, RangeId, ConsumeCursor]] = field(default_factory=list)
     facts: dict[str, dict[str, str]] = field(default_factory=lambda: defaultdict(dict))
-    """What else there is to say, by the participant that it is about."""
+    """Further facts to display, grouped by the participant that they describe."""
 
     def acknowledge(self, batch: Acknowledged) -> None:
-        """Note that a client was told where its records stand."""
+        """Record that the records of a batch were acknowledged to a client at their offsets."""
         for offset, record in enumerate(batch.records, batch.first):
             self.acknowledged.add((batch.segment_id, offset, record.value))
 
 
 def span(first: int, last: int) -> str:
-    """Offsets, both included."""
+    """Format an inclusive range of offsets."""
     return f"offset {first}" if first == last else f"offsets {first} to {last}"
 
 
 def value_of(content: bytes) -> str:
-    """The beginning of a key or a value, as text."""
+    """Decode a key or a value for display, and truncate it if it is long."""
     text = content.decode(errors="replace")
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}…"
 
 
 def values_of(records: Iterable[Record]) -> str:
-    """The last of some records, with their offsets where they have any."""
+    """Format the last few records of a list, with their offsets if they have any."""
     said = [
         f"“{value_of(each.value)}”" + f" at offset {each.offset}" * (each.offset is not None)
         for each in records
@@ -108,7 +108,7 @@ def values_of(records: Iterable[Record]) -> str:
 
 
 def message_of(frontend: str, name: str, body: Dispatch | Roll, answer: object = None) -> Message:
-    """A batch or a fence, or what was answered to it."""
+    """Return the `Message` that shows a batch or a fence, or its reply if there is one."""
     match answer:
         case None:
             says = f"expects {span(body.first, body.last)}" if isinstance(body, Dispatch) else ""
@@ -125,7 +125,7 @@ def message_of(frontend: str, name: str, body: Dispatch | Roll, answer: object =
 
 
 def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> Cluster:
-    """The cluster that the parts of a world stand for."""
+    """Convert the parts of a model state to a `Cluster`."""
     if any(isinstance(each, fencecore.Store) for each in parts.values()):
         return _of_fencecore(parts)
     cluster = Cluster(now=NOW)
@@ -142,7 +142,10 @@ def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> Cluster:
 
 
 def _add_stored(cluster: Cluster, name: str, value: Hashable) -> bool:
-    """Add a part of the control plane or the brokers; answer whether it is one."""
+    """Add a part of the state if it belongs to the control plane or a broker.
+
+    Return whether it was added.
+    """
     match value:
         case View() if cluster.plane is None:
             cluster.plane = value
@@ -171,7 +174,7 @@ def _add_stored(cluster: Cluster, name: str, value: Hashable) -> bool:
 
 
 def _add_sent(cluster: Cluster, owner: str, name: str, value: Hashable) -> bool:
-    """Add a fence or a batch; answer whether the part is one."""
+    """Add a part of the state if it is a fence or a batch. Return whether it was added."""
     match value:
         case part.Fence(roll, closed):
             cluster.messages.append(message_of(owner, name, roll, closed))
@@ -196,7 +199,10 @@ def _add_sent(cluster: Cluster, owner: str, name: str, value: Hashable) -> bool:
 
 
 def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
-    """Add a part of a world with clients, behind its disks; answer whether the part is one."""
+    """Add a part of the state if it is specific to models with scripted clients.
+
+    The disks must have been added before. Return whether the part was added.
+    """
     match value:
         case Surroundings():
             known = {each for front in cluster.frontends.values() for each in front.options.brokers}
@@ -233,7 +239,7 @@ def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
 
 
 def _carried(task: Task) -> Message | None:
-    """The batch or fence that a task delivers, or the answer to it."""
+    """Return the batch, fence or reply that a task delivers, or None."""
     match task.given:
         case (_, Dispatch() as sent, *reply):
             return message_of(task.front, values_of(sent.records), sent, *reply)
@@ -246,7 +252,7 @@ def _carried(task: Task) -> Message | None:
 
 
 def _add_other(cluster: Cluster, owner: str, name: str, value: Hashable, said: Parts) -> None:
-    """Add any other part, with what counterexamples say of it."""
+    """Add a part of the state that has no drawing, as the text that counterexamples show."""
     facts, words = cluster.facts, {key: shown(each) for key, each in said.items()}
     match value:
         case part.Reading(left, view, is_recovering):
@@ -284,7 +290,7 @@ def _add_other(cluster: Cluster, owner: str, name: str, value: Hashable, said: P
 
 
 def page_in_words(page: Page | Refusal) -> str:
-    """What a consumer is answered."""
+    """Describe the page or the error that a consumer receives."""
     if not isinstance(page, Page):
         return f"error {page.name}"
     skips = (
@@ -302,11 +308,14 @@ CHANNELS = {
     "fences": ("fence", "", False),
     "ends": ("fence", "ends at {}", True),
 }
-"""The messages that FenceCore counts: name, words, and whether they are answers."""
+"""For each message counter of FenceCore: the message's name and text, and whether it is a reply."""
 
 
 def _of_fencecore(parts: Mapping[str, Any]) -> Cluster:
-    """FenceCore keeps plain numbers where other worlds keep the values of the reference."""
+    """Convert a state of the FenceCore model to a `Cluster`.
+
+    FenceCore stores plain integers where other models store the values of the reference.
+    """
     cluster, size = Cluster(_view(parts["cp"])), ByteSize(0)
     for name in (each.removeprefix("view ") for each in parts if each.startswith("view ")):
         head, owed = parts[f"cached {name}"], parts[f"owed {name}"]

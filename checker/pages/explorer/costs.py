@@ -1,4 +1,4 @@
-"""What a broken invariant can cost a user, told by the property that its clause helps to keep."""
+"""Describes how a broken invariant can affect users, based on the property of its clause."""
 
 from malachi_model.spec.clauses import Clause
 
@@ -34,11 +34,14 @@ OF_CHAPTERS = {
     "healing": "S5",
     "reading": "S16",
 }
-"""The property that stands in where a clause names none; for other chapters that of the view."""
+"""By chapter, the default property for a clause that names none.
+
+Chapters that are not listed use the property of the view.
+"""
 
 
 def cost_of(clause: Clause) -> str:
-    """What users may see where a clause is not kept."""
+    """Describe what users may observe if a clause is violated."""
     costs = {name: cost for names, cost in COSTS.items() for name in names.split()}
     named = (*clause.properties, OF_CHAPTERS.get(clause.chapter, "S21"))
     return next(costs[each] for each in named if each in costs)

@@ -1,4 +1,7 @@
-"""The few events of a log that lead to a verdict, drawn: all that a link to a log holds."""
+"""An excerpt of an event log: pictures of the few events that lead to a verdict.
+
+A link to a log contains only this excerpt.
+"""
 
 import json
 import re
@@ -13,7 +16,7 @@ from malachi_model.checker.pages.explorer.picture import Box
 
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """One event, and what the log has told up to there."""
+    """One event of a log, with a picture of the state that is known after it."""
 
     label: str
     picture: list[Box]
@@ -23,22 +26,22 @@ class Frame:
 
 @dataclass(frozen=True, slots=True)
 class Excerpt:
-    """Frames, and what `judge` says of one of them."""
+    """The frames of a log excerpt, and the verdict of `judge` on one of them."""
 
     title: str
     about: str
     frames: list[Frame]
-    """The first one is the state before the first event."""
+    """The first frame shows the state before the first event."""
     at: int
     word: str
-    """What that event is: impossible, or harm. Empty where `judge` found nothing."""
+    """The verdict on the event: `impossible` or `harm`. Empty if `judge` found nothing."""
     text: str
     clause: str
     contradicts: list[int]
     report: list[str]
 
     def packed(self) -> str:
-        """As it stands in a link."""
+        """Return the excerpt compressed and encoded for use in a link."""
         text = json.dumps(astuple(self), separators=(",", ":"))
         if len(text) > FILE_BYTES:
             raise ExplorerError("these events are too large to draw: use `malachi-model judge`")
@@ -49,7 +52,7 @@ hints_of = lru_cache(get_type_hints)
 
 
 def read(kind: Any, term: Any) -> Any:  # noqa: ANN401 - by the annotation
-    """The value of a type from its JSON. Raises ValueError."""
+    """Decode a JSON term as a value of the type `kind`. Raises ValueError."""
     if type(term) is kind:
         return term
     if type(term) is list is get_origin(kind):
@@ -65,7 +68,7 @@ def read(kind: Any, term: Any) -> Any:  # noqa: ANN401 - by the annotation
 
 @lru_cache(maxsize=4)
 def excerpt_in(word: str) -> Excerpt:
-    """The excerpt that was packed. Raises ExplorerError."""
+    """Decode an excerpt from its packed form in a link. Raises ExplorerError."""
     damaged = ExplorerError(DAMAGED.format("its events cannot be read"))
     try:
         found: Excerpt = read(Excerpt, json.loads(unpacked(word)))

@@ -12,9 +12,9 @@ class Task:
     """One step of a lesson."""
 
     text: str
-    """What to see in the picture, and what to do now."""
+    """The instruction: what to look at in the picture, and what to do next."""
     step: str
-    """The label of the step that does it."""
+    """The label of the step that completes this task."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,25 +28,25 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Lesson:
-    """A short run with a story."""
+    """A guided tutorial: a short run with explanations and a question."""
 
     title: str
     question: str
     story: str
     scope: str
     given: list[str]
-    """The labels of the steps that are taken before it begins."""
+    """The labels of the steps that are taken before the lesson begins."""
     tasks: list[Task]
     ending: str
     answers: list[Answer]
     beside: str = ""
-    """A defect under which the run is worth seeing again."""
+    """A defect under which the reader is invited to watch the same run again."""
     what_if: str = ""
 
 
 @cache
 def lessons() -> Mapping[str, Lesson]:
-    """The lessons in their order, by the names that open them."""
+    """Return the lessons in order, keyed by the names that open them."""
     entries = shipped_toml("malachi_model.checker.pages.explorer", "lessons.toml")["lesson"]
     return {
         f"lesson-{number}": Lesson(

@@ -1,4 +1,4 @@
-"""A place in the explorer as text: what stands behind the `#` of its address."""
+"""Encodes a position in the explorer as the URL fragment, the text after the `#`."""
 
 import re
 import zlib
@@ -14,31 +14,31 @@ from malachi_model.checker.inputs import FILE_BYTES
 MOST_STEPS = 2_000
 DAMAGED = "this link is damaged or cut off ({}): ask for it again"
 RULES = ("spec", "reference", "checker.world")
-"""The packages that decide where steps lead."""
+"""The packages whose code determines the outcomes of steps."""
 
 
 class ExplorerError(Exception):
-    """What cannot be opened or done: one line that says why, and what to do."""
+    """An error for the explorer's user: one line that says what failed and what to do."""
 
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """What is explored, and where in it."""
+    """The content of an explorer link: the subject, its rules and the steps taken."""
 
     open: str = ""
-    """A defect, a finding, an assumption or a lesson; a scope too, where people write a link."""
+    """The name of a defect, finding, assumption or lesson; in a handwritten link, also a scope."""
     scope: str = ""
     rule: str = ""
-    """The rules that run, where they are not those of what is opened."""
+    """The name of the rules to run, if they differ from the subject's own rules."""
     beside: str = ""
-    """The rules under which the same steps are shown a second time."""
+    """The name of a second set of rules, under which the same steps are shown for comparison."""
     version: str = ""
     state: str = ""
-    """A checksum of the state that whoever made the link saw."""
+    """A checksum of the state that the author of the link saw."""
     at: int | None = None
-    """How many of the steps are taken; none for the place where the subject begins."""
+    """The number of steps taken; None for the subject's default position."""
     steps: tuple[str, ...] | None = None
-    """None for the recorded ones."""
+    """The tokens of the steps; None means the subject's recorded steps."""
     case: str = ""
     """The text of a case file, packed."""
     log: str = ""
@@ -55,7 +55,7 @@ class Link:
 
 
 def link_of(text: str) -> Link:
-    """The link in an address, or in its end. Keys that this version lacks are ignored."""
+    """Parse a URL or its fragment into a `Link`, ignoring keys unknown to this version."""
     fragment = text.strip().rpartition("#")[2]
     if not re.match(r"\w+=", fragment):
         return Link(unquote(fragment))
@@ -70,12 +70,12 @@ def link_of(text: str) -> Link:
 
 
 def packed(text: str) -> str:
-    """A text in few characters, all of which may stand in an address."""
+    """Compress a string and encode it with URL-safe characters."""
     return urlsafe_b64encode(zlib.compress(text.encode(), 9)).decode().rstrip("=")
 
 
 def unpacked(word: str) -> str:
-    """The text that was packed."""
+    """Decode and decompress a string that `packed` produced."""
     stream = zlib.decompressobj()
     try:
         text = stream.decompress(urlsafe_b64decode(f"{word}=="), FILE_BYTES + 1).decode()
@@ -87,13 +87,16 @@ def unpacked(word: str) -> str:
 
 
 def checksum(text: str) -> str:
-    """Eight digits that tell a text from others."""
+    """Return the CRC-32 of a string as eight hexadecimal digits."""
     return f"{zlib.crc32(text.encode(errors='replace')):08x}"
 
 
 @cache
 def version() -> str:
-    """A checksum of the rules: most changes of a specification have no release number."""
+    """Return a checksum of the source code of the rules.
+
+    It serves as their version, because most changes of the specification have no release number.
+    """
     roots = [Path(str(files(f"malachi_model.{package}"))) for package in RULES]
     paths = (path for root in roots for path in sorted(root.rglob("*")))
     return checksum("".join(p.read_text("utf-8") for p in paths if p.suffix in {".py", ".toml"}))

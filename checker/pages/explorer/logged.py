@@ -1,7 +1,7 @@
-"""What the events of a log have told of some ranges, and its picture.
+"""Tracks and draws the state of selected ranges as the events of a log report it.
 
-Only what an event says is drawn, also where it cannot be true. The reference runs nothing here, so
-a log may begin in the middle, and what is not logged is never drawn as empty or missing.
+Only what an event says is drawn, even if it cannot be true. The reference is not run here, so a log
+may begin in the middle of a run, and state that is not logged is never drawn as empty or missing.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -28,21 +28,21 @@ from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, State
 
 SEGMENTS, RECORDS = 3, 5
-"""So many of the last segments of a range are drawn, and so many records of a copy."""
+"""How many of a range's last segments, and how many records of a copy, are drawn."""
 PARTIAL = "a stamp may leave out segments"
 REMEMBERED = 1024
-"""Of so many segments the copies are kept."""
+"""The maximum number of segments whose copies are remembered."""
 
 
 class LogNames(Detail):
-    """Names as `judge` prints them."""
+    """Formats the ids of ranges and segments as `judge` prints them."""
 
     def range(self, range_id: RangeId) -> str:
-        """`t.0`."""
+        """Return the name of a range, such as `t.0`."""
         return key_text(range_id)
 
     def segment(self, segment_id: SegmentId) -> str:
-        """`t.0.1`."""
+        """Return the name of a segment, such as `t.0.1`."""
         return key_text(segment_id)
 
 
@@ -51,29 +51,35 @@ NAMES = LogNames(has_topics=False, has_ranges=True, has_replicas=True)
 
 @dataclass(slots=True)
 class Stored:
-    """What a store has said of its copy."""
+    """The state of one copy of a segment, as its store's events report it."""
 
     first: int
-    """The lowest offset that its events have named."""
+    """The lowest offset that appears in the events of this copy."""
     end: int = 0
     latch: int | None = None
     records: dict[int, Record] = field(default_factory=dict)
 
 
 def stamps_of(line: Line) -> tuple[Stamp, Stamp]:
-    """The state before and after a call; empty without stamps. Raises MalformedError."""
+    """Return the logged states before and after a call; empty states if none were logged.
+
+    Raises MalformedError.
+    """
     before = read_stamp(line.get("before", {}), "before")
     return before, read_stamp(line["after"], "after", before) if "after" in line else before
 
 
 def latest(ids: Iterable[SegmentId]) -> Iterator[SegmentId]:
-    """The last few of each range."""
+    """Yield the last few segment ids of each range."""
     for _, some in groupby(sorted(ids), lambda each: each.range_id):
         yield from list(some)[-SEGMENTS:]
 
 
 class Logged:
-    """Takes events in the order of the log. The `named` segments are always drawn."""
+    """Accumulates the state that events report, given in log order.
+
+    The `named` segments are always drawn.
+    """
 
     def __init__(
         self, ranges: Collection[RangeId], named: Collection[SegmentId], kinds: Collection[str]
@@ -82,14 +88,17 @@ class Logged:
         self._has_commands = "command" in kinds
         self._indexes: dict[str, int] = {}
         self._listed: dict[SegmentId, Segment | str] = {}
-        """Words for a segment that is deleted, or whose registration is not in the log."""
+        """The listed segments.
+
+        A string describes one that is deleted or whose registration is not logged.
+        """
         self._retired: set[RangeId] = set()
         self._copies: dict[SegmentId, dict[str, Stored | None]] = {}
         self._held: dict[str, dict[RangeId, RangeStamp]] = {}
         self._incarnations: dict[str, Term] = {}
 
     def take(self, event: Event) -> None:
-        """Note what an event says. Raises MalformedError."""
+        """Update the known state from an event. Raises MalformedError."""
         line, kind = event.fields, KIND_OF[event.place.name]
         if kind == "command":
             self._take_entry(event)
@@ -102,7 +111,7 @@ class Logged:
                     self._apply(each.get("request"), each.get("reply"))
 
     def hold(self, event: Event, stamp: Stamp) -> None:
-        """Note the state of the frontend that logged an event."""
+        """Record the state of the frontend that logged an event."""
         node, incarnation = event.place.node, event.fields.get("incarnation")
         if event.place.name == "open" or self._incarnations.get(node) != incarnation:
             self._held.pop(node, None)
@@ -171,13 +180,13 @@ class Logged:
             del self._copies[next(each for each in self._copies if each not in self.named)]
 
     def segments(self) -> set[SegmentId]:
-        """The segments that are worth drawing now."""
+        """Return the segments to draw: the named ones and the latest ones of each range."""
         views = (dict(one.segments[-1:]) for held in self._held.values() for one in held.values())
         known: list[Iterable[SegmentId]] = [self._listed, self._copies, *views]
         return {*self.named, *(each for some in known for each in latest(some))}
 
     def picture(self, frontends: Iterable[str], shown: set[SegmentId]) -> list[Box]:
-        """The picture of some frontends and segments."""
+        """Return the picture of the given frontends and segments."""
         plane = [
             listing(each, self._listed, shown, "no segment is known", each in self._retired)
             for each in sorted(self.ranges)
@@ -218,7 +227,7 @@ class Logged:
 
 
 def is_retired(stamp: RangeStamp) -> bool:
-    """Whether a stamp shows its range as split or merged."""
+    """Return whether a logged state shows its range as split or merged."""
     return stamp.block is not None and stamp.block.state is State.SEALED
 
 
@@ -229,7 +238,7 @@ def listing(
     nothing: str,
     is_over: bool,
 ) -> Box:
-    """A range with some of its segments."""
+    """Return the box that shows a range and those of its segments that are in `shown`."""
     boxes: list[Box] = []
     ids = sorted(each for each in listed if each.range_id == range_id)
     for is_shown, some in groupby(ids, shown.__contains__):
@@ -245,7 +254,7 @@ def listing(
 
 
 def row(copy: Stored | None, listed: Segment | None) -> list[Box]:
-    """The last records of a copy, with latch and edge."""
+    """Return the boxes for the last records of a copy, with its fence and its sealed end."""
     if copy is None:
         return [Box("nothing", text="removed or cut")]
     first = copy.first if listed is None else min(copy.first, listed.start_offset)

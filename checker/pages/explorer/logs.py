@@ -1,7 +1,8 @@
-"""From an event log of any length to its excerpt.
+"""Builds the explorer's excerpt from an event log of any length.
 
-The log is read twice. First `judge` names an event, and with it some ranges. Then the events of
-these ranges are followed, and only the last ones before it and those that it contradicts are drawn.
+The log is read twice. First `judge` picks an event, which determines the relevant ranges. Then the
+events of these ranges are followed. Only the last ones before the picked event, and those that it
+contradicts, are drawn.
 """
 
 import re
@@ -36,19 +37,25 @@ from malachi_model.checker.wording import counted, in_brief
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 EVENTS = 30
-"""So many events are drawn before the one that the verdict names."""
+"""The number of events that are drawn before the event that the verdict names."""
 RANGES, FRONTENDS, NAMED = 4, 3, 8
-"""So many ranges and frontends are drawn at most, and so many segments that an event names."""
+"""The most ranges, frontends and segments named by the event that are drawn."""
 RECENT = 256
-"""An event that is refused later than so many others takes another reading to find."""
+"""The number of recent events kept in memory.
+
+If `judge` rejects an older event, the log is read again to find it.
+"""
 UNREAD = (MalformedError, RecursionError)
-"""What an event raises that `judge` reports as unreadable."""
+"""The exceptions raised for an event that `judge` reports as unreadable."""
 Reading = Callable[[Report], Iterable[Event]]
-"""Reads the log from its beginning."""
+"""A function that reads the log from its beginning."""
 
 
 def excerpt_of(name: str, read: Reading) -> Excerpt:
-    """The way to the first impossible event; else to the first harm, or to the end."""
+    """Return the excerpt of a log that leads up to its first impossible event.
+
+    Without one, it leads to the first harm, or else to the end of the log.
+    """
     report, found, event = judged(read)
     ranges = ranges_of(event, found)
     named = sorted(each for each in (found.about if found else ()) if isinstance(each, SegmentId))
@@ -74,13 +81,16 @@ def excerpt_of(name: str, read: Reading) -> Excerpt:
 
 
 def excerpt_of_text(name: str, text: str) -> Excerpt:
-    """The excerpt of a log that is in memory."""
+    """Return the excerpt of a log that is given as a string."""
     lines = text.encode().splitlines(keepends=True)
     return excerpt_of(name, lambda report: events_in(lines, report, name))
 
 
 def judged(read: Reading) -> tuple[Report, Violation | None, Event]:
-    """What `judge` reports, what it names first, and that event; or else the last of a range."""
+    """Judge a log, and return the report, the first violation and its event.
+
+    Without a violation, the event is the last one that concerns a range.
+    """
     report, recent, refused = Report(), deque[Event](maxlen=RECENT), list[Event]()
 
     def watched() -> Iterator[Event]:
@@ -106,12 +116,12 @@ def judged(read: Reading) -> tuple[Report, Violation | None, Event]:
 
 
 def changed(place: Place) -> ExplorerError:
-    """The complaint about an event that is gone at the second reading."""
+    """Return the error for an event that is missing when the log is read again."""
     return ExplorerError(f"{place.file} changed while it was read: open a copy of it")
 
 
 def ranges_of(event: Event, found: Violation | None) -> set[RangeId]:
-    """The ranges that a verdict is about, or else all that its event shows."""
+    """Return the ranges that a violation concerns, or else those that the event shows."""
     ranges = sorted(set(map(range_of, found.about))) if found else []
     with suppress(*UNREAD):
         before, after = stamps_of(event.fields)
@@ -126,7 +136,7 @@ def ranges_of(event: Event, found: Violation | None) -> set[RangeId]:
 
 
 class Frames:
-    """Draws the events before one place, and those at some others."""
+    """Draws the events that precede one position in a log, and those at some other positions."""
 
     def __init__(self, logged: Logged, place: Place, others: Iterable[Place]) -> None:
         self._logged, self._place, self._pinned = logged, place, {place, *others}
@@ -137,7 +147,7 @@ class Frames:
         self.numbers: dict[Place, int] = {}
 
     def follow(self, events: Iterable[Event]) -> None:
-        """Read on until all the places have come."""
+        """Read and draw events until all wanted positions in the log have been reached."""
         due, waiting = set(self._pinned), deque[Event]()
         for event in filter(self._is_concerned, events):
             waiting.append(event)
@@ -155,7 +165,7 @@ class Frames:
         raise changed(min(due))
 
     def _is_concerned(self, event: Event) -> bool:
-        """Whether an event reads or changes one of the ranges, or may do so."""
+        """Return whether an event may read or change one of the tracked ranges."""
         place, line, ranges = event.place, event.fields, self._logged.ranges
         if place in self._pinned or place.name in {"open", "snapshot"} or not ranges:
             return True
@@ -209,5 +219,5 @@ class Frames:
 
 
 def is_call(place: Place) -> bool:
-    """Whether an event is one of a frontend."""
+    """Return whether the event at a position in the log comes from a frontend."""
     return KIND_OF[place.name] in FRONTEND_KINDS

@@ -1,4 +1,4 @@
-"""Calls and events in one short line each, from the terms that files have for them."""
+"""Formats calls and events, given as JSON terms, as one short line each."""
 
 from collections.abc import Mapping
 
@@ -7,12 +7,12 @@ from malachi_model.checker.wording import counted, in_brief
 UNTOLD = frozenset(
     {"now", "window", "retry_after", "byte_size", "sealed_at", "broker_attributes", "fault"}
 )
-"""Arguments that a phrase leaves out."""
+"""The arguments that are omitted from the description of a call."""
 LONGEST = 80
 
 
 def gist(term: object, depth: int = 6) -> object:  # noqa: PLR0911 - a case for each sort
-    """A term with the name of each record, batch and roll in place of its fields."""
+    """Simplify a JSON term by replacing each record, batch and roll with its short name."""
     match term:
         case dict() | list() if not depth:
             return term
@@ -38,19 +38,19 @@ def gist(term: object, depth: int = 6) -> object:  # noqa: PLR0911 - a case for 
 
 
 def brief(term: object) -> str:
-    """The beginning of a term's gist."""
+    """Return a simplified JSON term as a string, truncated if it is long."""
     text = in_brief(gist(term))
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}…"
 
 
 def call_in_words(frontend: str, call: str, args: object) -> str:
-    """Who calls what, with the arguments that tell it from other calls."""
+    """Describe a call in one line: the caller, the function and the given arguments."""
     said = brief(args) if args and call != "open" else "empty"
     return f"{frontend} calls {call}" + f"({said})" * (said != "empty")
 
 
 def event_in_words(node: str, line: Mapping[str, object]) -> str:  # noqa: PLR0911 - one a kind
-    """An event of a log."""
+    """Describe an event of a log in one line."""
     segment = brief(line.get("segment"))
     reply = f": {brief(line['reply'])}" if "reply" in line else ""
     match line:

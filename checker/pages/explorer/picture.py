@@ -1,7 +1,8 @@
-"""A cluster as a tree of boxes, which the page and the terminal lay out each in their way.
+"""Draws a cluster as a tree of boxes, which the web page and the terminal each lay out.
 
-From top to bottom: the control plane, the frontends with their messages, the brokers' logs, and
-everybody else. A frontend's view is drawn like the control plane, so that the two can be compared.
+From top to bottom: the control plane, the frontends with their messages, the brokers' logs, and all
+other participants. A frontend's view is drawn like the control plane, so that the two can be
+compared.
 """
 
 from collections import Counter
@@ -36,14 +37,14 @@ from malachi_model.spec.vocabulary import (
 )
 
 MOST_RECORDS = 12
-"""Of a longer log the last ones are drawn."""
+"""The most records that are drawn of a log; of a longer log, the last ones."""
 GONE = {"fact": ("fact", "none"), "listed": ("nothing", "not listed")}
-"""By its kind, the kind and text of what marks the place of a box that is gone."""
+"""For each kind of box, the kind and text of the placeholder shown when it has disappeared."""
 
 
 @dataclass(slots=True)
 class Box:
-    """Something in the picture."""
+    """One element of the picture, which may contain other boxes."""
 
     kind: str
     title: str = ""
@@ -51,13 +52,16 @@ class Box:
     boxes: list["Box"] = field(default_factory=list)
     style: str = ""
     note: str = ""
-    """How it stands to the rest, which may change while the thing itself does not."""
+    """A remark on how the box relates to the rest.
+
+    It may change while the box's content does not.
+    """
     is_changed: bool = False
     was: str = ""
 
 
 def mark_changes(now: list[Box], before: list[Box]) -> None:
-    """Mark each box that is new, or says something else than it did."""
+    """Mark each box in `now` that is new or differs from its counterpart in `before`."""
     known = dict(_keyed(before))
     for key, box in _keyed(now):
         old = known.get(key)
@@ -82,9 +86,10 @@ def _keyed(boxes: list[Box]) -> Iterator[tuple[object, Box]]:
 
 
 def pictures(*clusters: Cluster, has_ranges: bool = False) -> list[list[Box]]:
-    """The pictures of some clusters, in which the same things have the same names.
+    """Return a picture of each cluster, with the same naming scheme in all of them.
 
-    Topics are named where there are several; ranges too, or where `has_ranges` asks for it.
+    Names include the topic if there are several topics. They include the range if there are several
+    ranges, or if `has_ranges` is set.
     """
     views = [front.view for each in clusters for front in each.frontends.values()]
     views += [each.plane for each in clusters if each.plane is not None]
@@ -103,29 +108,29 @@ def pictures(*clusters: Cluster, has_ranges: bool = False) -> list[list[Box]]:
 
 @dataclass(frozen=True, slots=True)
 class Detail:
-    """What has to be told apart."""
+    """The level of detail in a picture: whether it names topics, ranges and replicas."""
 
     has_topics: bool
     has_ranges: bool
     has_replicas: bool
 
     def range(self, range_id: RangeId) -> str:
-        """`r0`, or `t.r0`."""
+        """Return the name of a range: `r0` or `t.r0`."""
         return f"{range_id.topic}." * self.has_topics + f"r{range_id.seq}"
 
     def segment(self, segment_id: SegmentId) -> str:
-        """`s1`, `r0.s1` or `t.r0.s1`."""
+        """Return the name of a segment: `s1`, `r0.s1` or `t.r0.s1`."""
         return f"{self.range(segment_id.range_id)}." * self.has_ranges + f"s{segment_id.seq}"
 
     def listed(self, segment: Segment) -> str:
-        """What a listing says of a segment."""
+        """Describe a segment as the control plane or a view lists it."""
         start, edge = segment.start_offset, edge_of(segment)
         said = f"sealed {start} → {'?' if edge is None else edge}"
         said = f"open from {start}" if segment.state is State.ACTIVE else said
         return said + f" on {' '.join(segment.replica_set) or 'no broker'}" * self.has_replicas
 
     def command(self, command: Command) -> str:
-        """An entry of a journal."""
+        """Describe a command in a frontend's journal."""
         segment_id = getattr(command, "segment_id", None)
         verb = command.tag.replace("_segment", "").replace("_", " ")
         return verb if segment_id is None else f"{verb} {self.segment(segment_id)}"
@@ -140,7 +145,7 @@ class Drawing:
         self.truth = list(self.listing(self.plane))
 
     def boxes(self) -> Iterator[Box]:
-        """The whole picture."""
+        """Yield the top-level boxes of the picture."""
         cluster = self.cluster
         yield Box("plane", "Control plane", "what is agreed", self.truth)
         yield Box("lanes", boxes=[self.lane(*each) for each in cluster.frontends.items()])
@@ -156,11 +161,11 @@ class Drawing:
             yield Box("left", LEFT, boxes=left)
 
     def facts(self, owner: str) -> list[Box]:
-        """What is said of a participant in words."""
+        """Return a box for each textual fact about a participant."""
         return [Box("fact", *each) for each in self.cluster.facts.get(owner, {}).items()]
 
     def listing(self, listed: Metadata) -> Iterator[Box]:
-        """The ranges with their segments, then policies and committed positions."""
+        """Yield boxes for the ranges and their segments, the policies and the commits."""
         detail = self.detail
         for range_id, block in sorted(listed.ranges.items()):
             segments = [
@@ -188,7 +193,7 @@ class Drawing:
                 )
 
     def lane(self, name: str, front: Frontend) -> Box:
-        """A frontend, with what comes from the control plane and what goes to the brokers."""
+        """Return a frontend's column: its pending reads, its own state and its messages."""
         reads = [
             Box("read", "read", "not installed yet", list(self.listing(merged(view))))
             for owner, view in self.cluster.reads
@@ -212,7 +217,7 @@ class Drawing:
         return Box("lane", boxes=[Box("wire", boxes=reads), own, Box("wire", boxes=messages)])
 
     def memory(self, front: Frontend) -> Iterator[Box]:
-        """Head and counter, and whatever else a frontend has in mind."""
+        """Yield boxes for a frontend's local state: heads, offset counters and the rest."""
         detail, now = self.detail, self.cluster.now
 
         def fact(title: str, words: Iterable[str], nothing: str = "") -> list[Box]:
@@ -242,7 +247,7 @@ class Drawing:
         yield from fact("places on", front.options.brokers if detail.has_topics else ())
 
     def brokers(self) -> Iterator[Box]:
-        """Who is up, and each segment that is listed, stored, or was acknowledged."""
+        """Yield boxes for the brokers' status and each listed, stored or acknowledged segment."""
         cluster = self.cluster
         states = ((name, "up" if is_up else "down") for name, is_up in cluster.brokers.items())
         if machines := [Box("broker", name, said, style=said) for name, said in states]:
@@ -253,7 +258,7 @@ class Drawing:
             yield Box("nothing", text="no record")
 
     def segment(self, segment_id: SegmentId) -> Box:
-        """The copies of a segment, the primary's first."""
+        """Return the box that shows the copies of a segment, the primary's first."""
         listed, held = self.plane.segments.get(segment_id), self.cluster.copies.get(segment_id, {})
         first = listed.replica_set[:1] if listed else ()
         edge = None if listed is None else edge_of(listed)
@@ -279,7 +284,10 @@ class Drawing:
         return Box("segment", f"segment {self.detail.segment(segment_id)}", boxes=rows, note=note)
 
     def row(self, segment_id: SegmentId, log: Log, edge: int | None) -> Iterator[Box]:
-        """The records of one copy, with latch, edge and consumers where they stand."""
+        """Yield boxes for the records of one copy.
+
+        Markers between them show the fence, the sealed end and the positions of consumers.
+        """
         hidden = max(0, len(log.records) - MOST_RECORDS)
         if hidden:
             yield Box("nothing", text=counted(hidden, "earlier record"))
@@ -302,7 +310,7 @@ class Drawing:
         yield from (box for _, box in sorted(placed, key=lambda each: each[0]))
 
     def cell(self, segment_id: SegmentId, offset: int, record: Record, edge: int | None) -> Box:
-        """One stored record."""
+        """Return the box for one stored record."""
         text = value_of(record.value)
         text = f"“{text}”" if text.isdigit() else text  # not to be taken for an offset
         text += " ✓" * ((segment_id, offset, record.value) in self.cluster.acknowledged)
@@ -314,7 +322,7 @@ class Drawing:
         return cell
 
     def segment_at(self, range_id: RangeId, offset: int) -> SegmentId | None:
-        """The last stored segment that holds an offset or ends there."""
+        """Return the last stored segment of a range that holds an offset or ends at it."""
         found = (
             each
             for each, held in self.cluster.copies.items()
@@ -323,14 +331,17 @@ class Drawing:
         return max(found, default=None)
 
     def place_of(self, range_id: RangeId, cursor: ConsumeCursor) -> tuple[RangeId | None, int]:
-        """The range and the offset at which a consumer reads on; no range past the last source."""
+        """Return the range and the offset at which a consumer continues to read.
+
+        The range is None if the cursor is past the last source range.
+        """
         block = self.plane.ranges.get(range_id)
         sources = dict(enumerate((*(block.parents if block else ()), range_id)))
         source, offset = (0, 0) if cursor == START else cursor
         return sources.get(source), offset
 
     def consumers(self) -> Iterator[Box]:
-        """Where each consumer stands."""
+        """Yield a box with the read position of each consumer."""
         for name, range_id, cursor in self.cluster.cursors:
             source, offset = self.place_of(range_id, cursor)
             where = "at the start" if cursor == START else f"at offset {offset}"

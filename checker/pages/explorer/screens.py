@@ -1,4 +1,4 @@
-"""All that is shown at a place, as plain data; and the one function that the page calls."""
+"""Builds the explorer's screens as plain data; `answer` is the web page's only entry point."""
 
 import json
 import re
@@ -34,21 +34,21 @@ from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import in_words
 
 OF_A_LOG = re.compile(rb'^(?! *(#|\w+ =)).*("malachi-events/|"event"\s*:)', re.MULTILINE)
-"""A header or an event, which is neither in a comment nor in a value of a case."""
+"""Recognises an event log by a header or an event outside the comments and values of a case."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A place, and what to do there."""
+    """A request to the explorer: a link, and an action to perform at its position."""
 
     link: str
     at: int | None = None
-    """Look at the state after so many steps."""
+    """Show the state after this number of steps."""
     take: tuple[str, ...] = ()
     beside: str | None = None
     swap: bool = False
     search: float = 0
-    """Search from here, for so many seconds at most."""
+    """Search from the current state for at most this number of seconds."""
     save: bool = False
 
 
@@ -65,12 +65,12 @@ class Violation:
     cost: str
     verb: str = "breaks"
     contradicts: tuple[tuple[int, str], ...] = ()
-    """Other steps, with their labels."""
+    """The steps that the violating step contradicts, as pairs of number and label."""
 
 
 @dataclass(frozen=True, slots=True)
 class Side:
-    """The state under one set of rules."""
+    """One panel of a screen: the state and the verdict under one set of rules."""
 
     rules: str
     picture: list[Box]
@@ -83,13 +83,13 @@ class Side:
 
 @dataclass(frozen=True, slots=True)
 class Guide:
-    """What a lesson says at a place."""
+    """The text of a lesson at the current position."""
 
     question: str
     text: str
     progress: str = ""
     back: int | None = None
-    """Where the reader has left the lesson's way."""
+    """The step to go back to, if the reader has left the lesson's path."""
     answers: list[Answer] = field(default_factory=list)
     beside: str = ""
     what_if: str = ""
@@ -98,7 +98,7 @@ class Guide:
 
 @dataclass(frozen=True, slots=True)
 class Screen:
-    """What is shown."""
+    """Everything that the explorer displays at one position of a run."""
 
     link: str
     title: str
@@ -107,12 +107,12 @@ class Screen:
     notices: list[str]
     at: int
     labels: list[str]
-    """The start and every step, those ahead too."""
+    """The labels of the initial state and of every step, including those after the current one."""
     breaking: list[int]
     noted: list[int]
-    """The steps at which a case expects something else."""
+    """The steps whose outcome differs from what the case expects."""
     flags: dict[int, str]
-    """What the list of steps says of other steps that stand out."""
+    """Remarks on other notable steps, by step number, for the list of steps."""
     sides: list[Side]
     choices: list[Choice]
     ahead: str
@@ -121,14 +121,14 @@ class Screen:
     switches: list[Entry]
     guide: Guide | None
     left: tuple[str, str] | None = None
-    """The link and the words of the run that was given up for this one."""
+    """The link and the description of the run that was abandoned for this one."""
     searched: Searched | None = None
     saved: str = ""
     is_log: bool = False
 
 
 def screen_for(request: Request) -> Screen:
-    """Do what is asked, and answer what is to be seen then. Raises ExplorerError."""
+    """Perform a request and return the resulting screen. Raises ExplorerError."""
     link = link_of(request.link)
     try:
         return screen_of_log(link, request) if link.log else _after(Walk(link), request)
@@ -158,7 +158,7 @@ def _after(walk: Walk, request: Request) -> Screen:
 
 
 def screen_of(walk: Walk) -> Screen:
-    """What is to be seen where a walk stands."""
+    """Return the screen for the current position of a walk."""
     subject, guide = walk.subject, guide_of(walk)
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
@@ -187,7 +187,7 @@ def screen_of(walk: Walk) -> Screen:
 
 
 def screen_of_log(link: Link, request: Request) -> Screen:
-    """One event of a log, at first the one that `judge` names."""
+    """Return the screen for one event of a log; by default, the event that `judge` names."""
     if request.search or request.save or request.beside or link.beside:
         raise ExplorerError(
             "a log tells one run, and only in part: it cannot be searched, played under other"
@@ -235,7 +235,7 @@ def screen_of_log(link: Link, request: Request) -> Screen:
 
 
 def cited(step: int, sentence: str, name: str, verb: str = "breaks") -> Violation:
-    """A violation of a clause, with the words of the clause and its cost."""
+    """Return a `Violation` of a clause, with the clause's text and the impact on users."""
     clause = next((each for each in clauses() if each.id == name), None)
     if clause is None:
         return Violation(step, sentence, name, "", "", "", verb)
@@ -243,7 +243,7 @@ def cited(step: int, sentence: str, name: str, verb: str = "breaks") -> Violatio
 
 
 def reported(walk: Walk, path: Path) -> list[Violation]:
-    """What went wrong in the run that a case was saved from, once a path has come to that step."""
+    """Return the failure that a saved case records, if the path has reached its step."""
     subject, found = walk.subject, walk.subject.failure
     if found is None or path[0] is not subject.stage(subject.rule).first:
         return []
@@ -252,7 +252,11 @@ def reported(walk: Walk, path: Path) -> list[Violation]:
 
 
 def sides_of(walk: Walk) -> list[Side]:
-    """The state with what the last step changed; or two states with what tells them apart."""
+    """Return the panels of a screen.
+
+    One panel marks what the last step changed. When two sets of rules are compared, two panels mark
+    how their states differ.
+    """
     stage, past = walk.stage, walk.past
     path, notes = walk.under(walk.beside) if walk.beside else (past[:-1] or past, [])
     clusters = (
@@ -272,7 +276,7 @@ def sides_of(walk: Walk) -> list[Side]:
 
 
 def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[str]) -> Side:
-    """One picture with its verdict."""
+    """Return one panel: the picture of a state with its verdict."""
     stage, case = walk.subject.stage(rule), walk.subject.case
     broken = list(violations(path, rule, case.breaks.law if case and case.breaks else ""))
     verdict = f"{counted(len(broken), 'invariant')} broken"
@@ -290,7 +294,10 @@ def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[s
 
 
 def violations(path: Path, rule: str, first: str) -> Iterator[Violation]:
-    """What a run has broken, the latest first; of one step, the law `first` before others."""
+    """Yield the violations in a run, the latest first.
+
+    Within one step, the invariant named `first` comes before the others.
+    """
     for each in sorted(broken_on(path).values(), key=lambda one: (-one.step, one.law != first)):
         plain = cited(each.step, each.sentence, each.clause)
         match evidence_named((each.finding or rule).partition(" ")[0].removesuffix(REMEDY)):
@@ -305,7 +312,7 @@ def violations(path: Path, rule: str, first: str) -> Iterator[Violation]:
 
 
 def guide_of(walk: Walk) -> Guide | None:
-    """What the lesson says here, if this is one."""
+    """Return the lesson's text for the current position, or None outside a lesson."""
     lesson, planned = walk.subject.lesson, walk.subject.recorded
     if lesson is None or walk.rule != walk.subject.rule:
         return None
@@ -334,7 +341,7 @@ def _fields(value: Any) -> dict[str, object]:  # noqa: ANN401 - any part of a sc
 
 
 def link_to_text(name: str, text: str) -> Link:
-    """The link to a case or an event log."""
+    """Return a link that embeds the given case, or an excerpt of the given event log."""
     if not OF_A_LOG.search(text.encode()):
         return Link(case=packed(text))
     # The site compiles what it imports, and most readers open no log.
@@ -344,7 +351,7 @@ def link_to_text(name: str, text: str) -> Link:
 
 
 def answer(text: str) -> str:
-    """Answer a request of the page, both in JSON: with a screen, the catalog, or an error.
+    """Handle a JSON request of the web page; return a screen, the catalog or an error as JSON.
 
     In place of a link the request may hold a `file`: a case or a log in base 64, and its `name`.
     """

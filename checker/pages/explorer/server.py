@@ -1,4 +1,4 @@
-"""The explorer's page and its screens, served on the loopback."""
+"""An HTTP server on the loopback interface for the explorer's page and its screens."""
 
 import json
 from contextlib import suppress
@@ -21,15 +21,15 @@ FILES = {
     "/engine.js": ("engine-server.js", "text/javascript"),
 }
 LONGEST = 200
-"""A longer link is printed as a short address that leads to it."""
+"""The longest link that is printed in full; a longer one gets a short address that redirects."""
 FORWARD = '<!doctype html><link rel="icon" href="data:,"><script>location.replace({})</script>'
 JSON = "application/json"
 ONE_AT_A_TIME = Lock()
-"""Stages remember what was visited, and several tabs share them."""
+"""Serialises requests: stages cache the visited states, and several browser tabs share them."""
 
 
 class Server(ThreadingTCPServer):
-    """Listens on a port of the loopback; on any free one for 0."""
+    """The explorer's HTTP server on a loopback port; port 0 selects any free port."""
 
     allow_reuse_address = daemon_threads = True
 
@@ -39,7 +39,10 @@ class Server(ThreadingTCPServer):
         self.links: dict[str, str] = {}
 
     def address_of(self, link: str) -> str:
-        """An address that fits on a terminal. It cannot be guessed, as a link may hold records."""
+        """Return a URL for a link that is short enough for a terminal.
+
+        A shortened URL cannot be guessed, because a link may contain records.
+        """
         if len(link) <= LONGEST:
             return f"{self.address}#{link}".removesuffix("#")
         name = token_urlsafe(12)
@@ -48,13 +51,16 @@ class Server(ThreadingTCPServer):
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Answers one request."""
+    """Handles one HTTP request to the explorer."""
 
     disable_nagle_algorithm = True
     server: Server
 
     def parse_request(self) -> bool:
-        """Refuse any request for another host: a site can make its own name lead to this port."""
+        """Parse the request, and refuse it if its Host header is not local.
+
+        This prevents DNS rebinding, where another site makes its own name resolve to this address.
+        """
         if not super().parse_request():
             return False
         is_own = self.headers.get("Host", "").partition(":")[0].lower() in {LOOPBACK, "localhost"}
@@ -63,7 +69,7 @@ class Handler(BaseHTTPRequestHandler):
         return is_own
 
     def do_GET(self) -> None:
-        """Send a file of the page."""
+        """Send a static file of the web page, or redirect a shortened link."""
         found = FILES.get(self.path.partition("?")[0])
         if link := self.server.links.get(self.path):
             # A header could not hold every link. Links are quoted, and so have no markup.
@@ -75,7 +81,10 @@ class Handler(BaseHTTPRequestHandler):
             self.send(page.read_bytes(), found[1])
 
     def do_POST(self) -> None:
-        """Send a screen. Pages of other sites cannot send this host JSON."""
+        """Reply to a JSON request with a screen.
+
+        Only JSON is accepted, which pages of other sites cannot send to this host.
+        """
         length = self.headers.get("Content-Length", "")
         if self.headers.get_content_type() != JSON:
             self.send_error(HTTPStatus.FORBIDDEN)
@@ -91,7 +100,7 @@ class Handler(BaseHTTPRequestHandler):
             self.send(said.encode(), JSON)
 
     def send(self, content: bytes, kind: str) -> None:
-        """Answer, if the page is still there."""
+        """Send a response, and ignore a client that has disconnected."""
         with suppress(ConnectionError):
             self.send_response(HTTPStatus.OK)
             self.send_header("Content-Type", f"{kind}; charset=utf-8")
@@ -101,4 +110,4 @@ class Handler(BaseHTTPRequestHandler):
             self.wfile.write(content)
 
     def log_message(self, *_: object, **__: object) -> None:
-        """Write no line for each request."""
+        """Suppress the log line that is written for each request by default."""

@@ -1,4 +1,4 @@
-"""Where steps are taken: the states that somebody has visited, and what can happen in each."""
+"""Executes steps for the explorer, and tracks the visited states and the choices in each."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -26,19 +26,19 @@ from malachi_model.checker.world.behaviours.parts import Left, Troubles
 
 BROKERS, FAULTS = "Brokers", "Faults"
 TWIN = "x"
-"""Ends the token of an outcome that has the label of an earlier one."""
+"""The token suffix for an outcome that has the same label as an earlier outcome."""
 MISHAPS = ("spares", "shortages", "failovers", "deaths", "failures", "restarts", "mutes", "crashes")
-"""The counts of `Left` and `Troubles` that count faults."""
+"""The fields of `Left` and `Troubles` that count faults."""
 
 
 class Choice(NamedTuple):
-    """Something that can happen next."""
+    """A step, with one specific outcome, that the user can take next."""
 
     token: str
-    """Its name in a link: the step, and behind `~` a checksum of its outcome."""
+    """The id of the choice in a link: the step's name, `~`, and a checksum of the outcome."""
     label: str
     group: str
-    """Who does it, or that it is a fault."""
+    """The heading under which it is listed: the actor of the step, or the group of faults."""
 
 
 @dataclass(slots=True, eq=False)
@@ -51,7 +51,7 @@ class Visit:
     label: str = "The start"
     broken: tuple[Broken, ...] = ()
     notes: tuple[str, ...] = ()
-    """What else is to be said here, as where a case expects something else."""
+    """Remarks to show at this state, for example that the case expects another outcome."""
     following: dict[str, "Visit"] = field(default_factory=dict)
 
 
@@ -60,46 +60,46 @@ Path = Sequence[Visit]
 
 
 class Stage(Protocol):
-    """A world, or the machine of a case of calls."""
+    """The interface for executing steps, either of a model or of a case of calls."""
 
     first: Visit
     laws: Mapping[str, str]
-    """The invariants that judge each step, with their clauses."""
+    """The invariants that are checked at each step, each mapped to its clause."""
     has_ranges: bool
-    """Whether its steps name ranges while there is only one."""
+    """Whether step labels name the range even while there is only one range."""
 
     def choices(self, path: Path) -> list[Choice]:
-        """What can happen at the end of a path."""
+        """Return the steps that are possible at the end of a path."""
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Where a choice leads; none where it cannot be taken."""
+        """Take the choice `token` after a path and return the new state; None if impossible."""
 
     def cluster(self, visit: Visit) -> Cluster:
-        """What the picture shows."""
+        """Return a visited state as a `Cluster`, for drawing."""
 
     def values(self, visit: Visit) -> dict[str, str]:
-        """The whole state in words, as the command line prints it."""
+        """Return all parts of a state as strings, as the command line prints them."""
 
 
 def slug(words: str) -> str:
-    """Words as they stand in a link."""
+    """Replace spaces and punctuation by hyphens, so that a phrase can appear in a link."""
     return re.sub(r"[^\w.]+", "-", words)
 
 
 def token_of(step: str, label: str) -> str:
-    """The name of one outcome of a step, whatever other steps there are."""
+    """Return the token for one outcome of a step; it does not depend on the other steps."""
     return f"{slug(step)}~{checksum(label)[:4]}"
 
 
 def alike(choices: Sequence[Choice], token: str) -> list[Choice]:
-    """The choice of that name; where there is none, the other outcomes of the same step."""
+    """Return the choice with this token, or else the other outcomes of the same step."""
     step = token.partition("~")[0]
     same = [each for each in choices if each.token.partition("~")[0] == step]
     return [each for each in same if each.token == token] or same
 
 
 class WorldStage:
-    """The model that the checker searches, one step at a time."""
+    """Executes the model that the checker searches, one step at a time."""
 
     def __init__(self, model: Model, show: Callable[[Parts], Parts]) -> None:
         self.model, self.show = model, show
@@ -133,18 +133,18 @@ class WorldStage:
         return self._known[visit]
 
     def _unlike(self, first: Parts, after: Parts) -> str:
-        """What tells an outcome from an earlier one with the same label."""
+        """Return a label suffix that distinguishes two outcomes with the same label."""
         old, new = self.show(first), self.show(after)
         places = [each for name in old for each in differences(old[name], new[name], name)]
         said = "; ".join(f"{each.path}: {shown(each.after)}" for each in places[:2])
         return f" (in another way{', with ' * bool(said)}{said})"
 
     def choices(self, path: Path) -> list[Choice]:
-        """Every outcome of every step."""
+        """Return every outcome of every step that is enabled at the end of a path."""
         return [choice for choice, *_ in self._outcomes(path[-1]).values()]
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Take a step, and judge it and the state behind it."""
+        """Take a step, and check the invariants on the step and on the resulting state."""
         visit = path[-1]
         if token not in visit.following and token in self._outcomes(visit):
             _, step, after, label = self._outcomes(visit)[token]
@@ -153,7 +153,7 @@ class WorldStage:
         return visit.following.get(token)
 
     def follow(self, start: Visit, moves: Iterable[Move]) -> list[Visit]:
-        """Take the moves that a search or a case has taken under the same rules."""
+        """Replay the moves of a search or a case with the same rules, and return the states."""
         path = [start]
         for move in moves:
             token = token_of(move.step, move.label)
@@ -166,21 +166,21 @@ class WorldStage:
         return path
 
     def cluster(self, visit: Visit) -> Cluster:
-        """What the picture shows."""
+        """Return a visited state as a `Cluster`, for drawing."""
         return cluster_of(visit.parts, self.show)
 
     def values(self, visit: Visit) -> dict[str, str]:
-        """The state as counterexamples have it."""
+        """Return all parts of a state as strings, as counterexamples show them."""
         return {name: shown(value) for name, value in self.show(visit.parts).items()}
 
 
 def task_in(part: object) -> Task | None:
-    """What an actor of a script does next, if a part is one."""
+    """Return the next task of a script's actor, or None if the part is not an actor."""
     return part[0] if isinstance(part, tuple) and part and isinstance(part[0], Task) else None
 
 
 def is_fault(step: Step, before: Parts, after: Parts) -> bool:
-    """Whether a step loses something, or uses up some of what may go wrong."""
+    """Return whether a step is a fault: it loses a message or spends from a fault budget."""
 
     def budgets(parts: Parts) -> Iterator[object]:
         for name in step.writes:
@@ -200,7 +200,10 @@ def is_fault(step: Step, before: Parts, after: Parts) -> bool:
 
 
 def actor_of_script(task: Task, words: str) -> str:
-    """Who does a task. Its step writes every part, and c0 or b0 in its words may be a record."""
+    """Return the name of the participant that performs a script's task.
+
+    The step cannot tell: it writes every part, and c0 or b0 in its label may name a record.
+    """
     if re.search(r"consumer|is read through", words):
         return CONSUMERS
     if words.startswith("the coordinator "):
@@ -211,7 +214,10 @@ def actor_of_script(task: Task, words: str) -> str:
 
 
 def actor(step: Step, label: str, before: Parts) -> str:  # noqa: PLR0911 - one for each participant
-    """Who takes a step: the subject of its label, or else whose parts it writes."""
+    """Return the name of the participant that takes a step.
+
+    This is the subject of the label, or else the owner of the parts that the step writes.
+    """
     subject = re.sub(r"^(the|a new|a) ", "", label).partition(" ")[0]
     written = [re.split(r"[./]", name)[0] for name in step.writes]
     if re.fullmatch(r"f\d+", subject):

@@ -1,4 +1,4 @@
-"""What can be opened: a scope, a lesson, a defect, a finding, an assumption or a case."""
+"""The subjects that the explorer opens: scopes, lessons, defects, findings, assumptions, cases."""
 
 import re
 from collections.abc import Collection, Iterator
@@ -36,17 +36,17 @@ from malachi_model.checker.world.scopes import (
 from malachi_model.checker.world.seeding import Defect
 
 SPECIFIED, REMEDY = "specified", "-remedy"
-"""The name of the unchanged rules, and what follows a finding's name in that of its remedy."""
+"""The name of the unchanged rules, and the suffix that turns a finding's name into its remedy's."""
 REPAIRED = "repaired"
-"""The name of the rules with all repairs. Some repairs are `repaired:NAME+NAME`."""
+"""The name of the rules with all repairs. A subset of repairs is named `repaired:NAME+NAME`."""
 MODES = ("raft", "authoritative")
 RECORDED = "recorded"
-"""The folder of this package in which the site keeps counterexamples, to spare their search."""
+"""The folder in this package where the site stores counterexamples, to avoid searching again."""
 Evidence = Defect | Finding | Assumption
 
 
 class Entry(NamedTuple):
-    """Something in a list to choose from."""
+    """An entry of a menu, with its group, name and description."""
 
     group: str
     name: str
@@ -64,12 +64,12 @@ class Failure(NamedTuple):
 
 @dataclass(slots=True)
 class Subject:
-    """What is explored, with its recorded run where it has one."""
+    """A scope, lesson, defect or case opened in the explorer, with its recorded run if any."""
 
     title: str
     about: str
     scope: str
-    """Empty for a case of calls."""
+    """The name of the scope; empty for a case of calls."""
     rule: str = SPECIFIED
     case: Case | None = None
     lesson: Lesson | None = None
@@ -78,7 +78,7 @@ class Subject:
     stages: dict[str, Stage] = field(default_factory=dict)
 
     def stage(self, rule: str) -> Stage:
-        """Where its steps are taken under some rules."""
+        """Return the `Stage` that executes this subject's steps under the named rules."""
         if rule not in self.stages:
             if not isinstance(self.case, CallCase):
                 scope = scope_of(self.scope)
@@ -92,7 +92,7 @@ class Subject:
 
 
 def scope_of(name: str) -> Scope:
-    """The scope of a name."""
+    """Return the scope with this name. Raises ExplorerError if there is none."""
     scope = scope_named(name)
     if scope is None:
         raise ExplorerError(no_such_scope(name))
@@ -100,7 +100,7 @@ def scope_of(name: str) -> Scope:
 
 
 def evidence_named(name: str) -> Evidence | None:
-    """The defect, finding or assumption of a name or title."""
+    """Return the defect, finding or assumption with this name or title, or None."""
     return defect_named(name) or finding_named(name) or assumption_named(name)
 
 
@@ -110,14 +110,14 @@ def rule_of_repairs(repairs: Collection[str]) -> str:
 
 
 def repairs_in(rule: str) -> Collection[str]:
-    """Return the repairs of some rules, by the name of those rules."""
+    """Return the names of the repairs that the named set of rules includes."""
     kind, _, named = rule.partition(":")
     names = named.split("+") if named else list(REPAIRS)
     return names if kind == REPAIRED and {*names} <= REPAIRS.keys() else ()
 
 
 def world_of(scope: str, rule: str) -> World:
-    """A scope under some rules, as a case names it."""
+    """Return the `World` by which a case refers to a scope under the named rules."""
     if repairs_in(rule) and is_scripted(scope):
         return World(repaired_scope(scope_of(scope), repairs_in(rule))[0])
     match evidence_named(rule.removesuffix(REMEDY)):
@@ -139,7 +139,7 @@ def world_of(scope: str, rule: str) -> World:
 
 
 def model_of(scope: Scope, rule: str) -> Model:
-    """The world of a scope under some rules, judged by all its invariants."""
+    """Return the model of a scope under the named rules, with all its invariants."""
     assumption = assumption_named(rule)
     if assumption is not None and assumption.scope == scope.name:
         return assumption.build()
@@ -148,7 +148,7 @@ def model_of(scope: Scope, rule: str) -> Model:
 
 
 def rule_in_words(rule: str) -> str:
-    """What some rules are."""
+    """Return a description of the named set of rules, for display."""
     match evidence_named(rule.removesuffix(REMEDY)):
         case Defect() as defect:
             return f"{defect.name}: {defect.change}"
@@ -166,7 +166,7 @@ def rule_in_words(rule: str) -> str:
 
 @lru_cache(maxsize=32)
 def switches(scope: str, rule: str) -> list[Entry]:
-    """The rules that a run can be compared under, its own among them."""
+    """Return menu entries for the rules that a run can be compared under, its own included."""
     finding = finding_named(rule.removesuffix(REMEDY))
     if not scope:
         groups = {"Modes": list(dict.fromkeys((rule, *MODES)))}
@@ -189,7 +189,7 @@ def switches(scope: str, rule: str) -> list[Entry]:
 
 
 def catalog() -> Iterator[Entry]:
-    """All that opens by its name."""
+    """Yield a menu entry for every subject that can be opened by name."""
     yield from (Entry("Lessons", name, each.title) for name, each in lessons().items())
     yield from (Entry("Scopes", each.name, each.sentence) for each in SCOPES)
     yield from (Entry("Findings", each.name, each.seen_as or each.meaning) for each in FINDINGS)
@@ -199,7 +199,7 @@ def catalog() -> Iterator[Entry]:
 
 @lru_cache(maxsize=16)
 def subject_of(name: str, packed_case: str = "") -> Subject:
-    """What a name or a packed case stands for."""
+    """Return the subject for a packed case if one is given, or else for a name."""
     if packed_case:
         return of_case(parse(unpacked(packed_case)))
     if name in lessons():
@@ -215,7 +215,7 @@ def subject_of(name: str, packed_case: str = "") -> Subject:
 
 
 def of_lesson(name: str, lesson: Lesson) -> Subject:
-    """A lesson, with the steps that its labels stand for."""
+    """Return the subject for a lesson, with its step labels resolved to a recorded run."""
     title = f"{name.replace('-', ' ').capitalize()}: {lesson.title}"
     subject = Subject(title, lesson.story, lesson.scope, lesson=lesson)
     stage = subject.stage(SPECIFIED)
@@ -231,13 +231,13 @@ def of_lesson(name: str, lesson: Lesson) -> Subject:
 
 
 def counterexample(found: Evidence, trace: Trace) -> str:
-    """The text of the case that holds the steps of some evidence."""
+    """Return the counterexample of a defect, finding or assumption as the text of a case."""
     show = scope_of(found.scope).show
     return written(worlds.case_of(trace, World(found.scope), show, found.name))
 
 
 def of_evidence(found: Evidence) -> Subject:
-    """A defect, finding or assumption with its shortest counterexample."""
+    """Return the subject for a defect, finding or assumption, with its shortest counterexample."""
     match found:
         case Defect():
             about = f"A fault that is built in on purpose: {found.change}."
@@ -259,7 +259,7 @@ def of_evidence(found: Evidence) -> Subject:
 
 
 def of_case(case: Case) -> Subject:
-    """A case of either kind."""
+    """Return the subject for a case, which consists of calls or of the steps of a model."""
     name, about = case.heading.name, case.heading.about
     refuse_long(len(case.steps))
     if isinstance(case, CallCase):
@@ -271,7 +271,10 @@ def of_case(case: Case) -> Subject:
 
 
 def failure_in(case: CallCase) -> Failure | None:
-    """The failure that the heading of a saved run tells. Such a run ends where it fails."""
+    """Return the failure that the heading of a saved case records, or None.
+
+    A saved run ends at the step that fails.
+    """
     heading, last, verb = case.heading, len(case.steps), "fails in the implementation"
     if said := re.fullmatch(r"The broker failed in (\w+) \((.*?)\): (.*)", heading.about):
         return Failure(last, f"{said[1]}: {said[3]}", said[2], verb)
@@ -282,7 +285,7 @@ def failure_in(case: CallCase) -> Failure | None:
 
 
 def refuse_long(steps: int) -> None:
-    """Refuse a run that is too long to show."""
+    """Raise ExplorerError if a run has too many steps to show."""
     if steps > MOST_STEPS:
         raise ExplorerError(
             f"this run has {steps:,} steps, and the explorer takes {MOST_STEPS:,}:"
@@ -291,9 +294,10 @@ def refuse_long(steps: int) -> None:
 
 
 def with_run(subject: Subject, case: WorldCase) -> Subject:
-    """Play a case as `run` does, and note what only a whole run shows at the steps concerned.
+    """Play a case as `run` does, and return the subject with that run as its recorded one.
 
-    That is where the case expects something else, and what never comes about.
+    Results that need the whole run are attached to the steps concerned: outcomes that differ from
+    what the case expects, and progress goals that are never reached.
     """
     stage = subject.stage(subject.rule)
     assert isinstance(stage, WorldStage), "the case names a scope"

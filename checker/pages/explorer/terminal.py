@@ -35,15 +35,15 @@ In the picture * marks what the last step changed, or what differs under other r
 [0: x ✓] is the acknowledged record x at offset 0. The latch is where a broker has closed its log, \
 and the edge is where the control plane says that the segment ends."""
 RECENT = 3
-"""So many of the last steps stand above the picture."""
+"""The number of recent steps that are listed above the picture."""
 WIDE = 120
-"""From so many columns on, two pictures stand side by side."""
+"""The terminal width, in columns, from which two pictures are printed side by side."""
 IN_A_ROW = {"range", "copy", "machines", "left"}
 FORMS = {"record": "[{}]", "listed": "[{}]", "latch": "|{}|", "edge": "|{}|", "cursor": "<{}>"}
 
 
 def words_of(box: Box) -> str:
-    """A box without those inside it."""
+    """Return the text of a box, without the boxes nested in it."""
     between = ": " if box.kind in {"fact", "record", "plane", "frontend", "brokers"} else " "
     said = FORMS.get(box.kind, "{}").format(between.join(filter(None, (box.title, box.text))))
     arrow = ("<-- " if box.style == "up" else "--> ") * (box.kind == "message")
@@ -51,7 +51,7 @@ def words_of(box: Box) -> str:
 
 
 def drawn(boxes: Iterable[Box], indent: str = "") -> Iterator[str]:
-    """A picture, line by line."""
+    """Yield the lines of text that render a tree of boxes."""
     for box in boxes:
         said = words_of(box)
         if box.kind == "lane":
@@ -70,7 +70,7 @@ def drawn(boxes: Iterable[Box], indent: str = "") -> Iterator[str]:
 
 
 def side_lines(side: Side) -> Iterator[str]:
-    """A picture with its verdict."""
+    """Yield the lines of one panel: its picture and its verdict."""
     yield f"-- {side.rules}"
     yield from drawn(side.picture)
     yield from side.notes
@@ -83,7 +83,7 @@ def side_lines(side: Side) -> Iterator[str]:
 
 
 def steps_of(screen: Screen) -> list[str]:
-    """The run, a line for each step."""
+    """Return one line for each step of the run."""
     return [
         f"{'>' if at == screen.at else ' '} step {at}: {label}{' (!)' * (at in screen.breaking)}"
         + f"  {screen.flags.get(at, '')}".rstrip()
@@ -92,7 +92,7 @@ def steps_of(screen: Screen) -> list[str]:
 
 
 def lines_of(screen: Screen, width: int) -> Iterator[str]:
-    """A whole screen."""
+    """Yield the lines of a whole screen."""
     yield " ".join(screen.notices)
     yield from steps_of(screen)[: screen.at + 1][-RECENT:]
     if len(screen.sides) > 1 and width >= WIDE:
@@ -113,7 +113,7 @@ def lines_of(screen: Screen, width: int) -> Iterator[str]:
 
 
 def guide_lines(guide: Guide) -> Iterator[str]:
-    """What a lesson says."""
+    """Yield the lines of a lesson's text at the current position."""
     yield f"-- {guide.question}" + f" ({guide.progress})" * bool(guide.progress)
     yield guide.text.replace("**", "")
     if guide.back is not None:
@@ -126,14 +126,14 @@ def guide_lines(guide: Guide) -> Iterator[str]:
 
 
 def listed(entries: Iterable[Entry]) -> Iterator[str]:
-    """Names to choose from, by group."""
+    """Yield the lines of a menu, with the entries under their group headings."""
     for group, some in groupby(entries, lambda each: each.group):
         yield group
         yield from (f"  {e.name}  {e.words.removeprefix(f'{e.name}: ')}" for e in some)
 
 
 def fitted(lines: Iterable[str], width: int) -> Iterator[str]:
-    """Lines that are no wider than that, and that a terminal only shows."""
+    """Wrap lines to `width` columns, and escape their control characters."""
     for line in (printable(each) for some in lines for each in some.split("\n")):
         indent = " " * (len(line) - len(line.lstrip()))
         yield from wrap(
@@ -142,14 +142,14 @@ def fitted(lines: Iterable[str], width: int) -> Iterator[str]:
 
 
 class Terminal:
-    """A dialogue: one line in, one screen or answer out."""
+    """An interactive session that prints a screen or a message for each line of input."""
 
     def __init__(self, screen: Screen) -> None:
         self.screen = screen
         self.branches: dict[str, str] = {}
 
     def run(self, typed: Iterable[str]) -> None:
-        """Obey lines until they end, or one says to quit."""
+        """Execute the typed commands until the input ends or the user quits."""
         self.write([*self.introduced(), LOG_KEYS if self.screen.is_log else KEYS])
         for line in typed:
             key, _, rest = line.strip().partition(" ")
@@ -161,24 +161,24 @@ class Terminal:
                 self.write([str(error)])
 
     def write(self, lines: Iterable[str]) -> None:
-        """Print lines, and a prompt where somebody is watching."""
+        """Print lines, followed by a prompt if the session is interactive."""
         say("\n".join(fitted(lines, get_terminal_size().columns)))
         say("\nexplore> " if is_watched() else "\n", nl=False)
         deliver()
 
     def introduced(self) -> list[str]:
-        """The screen with its title."""
+        """Return the lines of the current screen, preceded by its title and description."""
         screen = self.screen
         return [screen.title, screen.about, *lines_of(screen, get_terminal_size().columns)]
 
     def ask(self, request: Request) -> Iterable[str]:
-        """Go to another screen."""
+        """Perform a request, make its screen the current one, and return that screen's lines."""
         self.screen = screen_for(request)
         self.branches.update([self.screen.left] if self.screen.left else [])
         return lines_of(self.screen, get_terminal_size().columns)
 
     def obey(self, key: str, rest: str) -> Iterable[str]:  # noqa: C901, PLR0911 - a case a key
-        """Do what one line says, and answer what to print."""
+        """Execute one typed command and return the lines to print."""
         screen, here, found = self.screen, Request(self.screen.link), self.screen.searched
         match key:
             case _ if key.isdecimal():
@@ -212,7 +212,7 @@ class Terminal:
                 return self.told(key)
 
     def told(self, key: str) -> Iterable[str]:
-        """The answer to a key that changes nothing."""
+        """Return the lines to print for a command that only shows information."""
         screen = self.screen
         branches = [f"r {at}  {words}" for at, words in enumerate(self.branches.values(), 1)]
         answers: dict[str, Iterable[str]] = {
@@ -232,7 +232,7 @@ class Terminal:
         return answers.get(key, [KEYS])
 
     def search(self, seconds: int) -> Iterator[str]:
-        """Search from here."""
+        """Search for a violation from the current state, and yield the result as lines."""
         self.ask(Request(self.screen.link, search=seconds))
         found = self.screen.searched
         assert found is not None, "it was asked for"
@@ -243,7 +243,7 @@ class Terminal:
 
 
 def number_in(text: str, least: int, most: int) -> int:
-    """The number that was typed."""
+    """Parse a typed integer between `least` and `most`. Raises ExplorerError."""
     if text not in map(str, range(least, most + 1)):
         said = f"Choose a number from {least} to {most}."
         raise ExplorerError(said if most >= least else "There is nothing to choose here.")
@@ -251,7 +251,7 @@ def number_in(text: str, least: int, most: int) -> int:
 
 
 def save(path: Path, text: str) -> str:
-    """Write a new file, and say what to do with it."""
+    """Write a case to a new file, and return a message that says how to run it."""
     try:
         with path.expanduser().open("x", encoding="utf-8") as file:
             file.write(text)

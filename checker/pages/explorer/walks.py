@@ -1,4 +1,4 @@
-"""A link that is opened: its steps taken, searched from, compared under other rules, or saved."""
+"""An opened link: takes its steps, searches from its state, compares rules and saves the run."""
 
 import sys
 from contextlib import suppress
@@ -24,23 +24,23 @@ from malachi_model.checker.world.findings import FINDINGS
 from malachi_model.checker.world.seeding import judged_by
 
 SECONDS, MOST_SECONDS = 5, 80
-"""How long a search takes at first, and when somebody keeps asking for more."""
+"""The time limit of the first search, and the highest limit of repeated searches, in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Searched:
-    """The answer to "could this break?"."""
+    """The result of searching for a violation from the current state."""
 
     words: str
     way: tuple[str, ...] = ()
-    """The tokens of the shortest way there."""
+    """The tokens of the shortest path to the violation."""
     labels: tuple[str, ...] = ()
     longer: int = 0
-    """Where the search is unfinished, the seconds to try next."""
+    """The time limit in seconds to offer next, if the search did not finish."""
 
 
 def broken_on(path: Path) -> dict[str, Broken]:
-    """The invariants that a run breaks, each with the first step that does."""
+    """Return the invariants that a run breaks, each with the first step that breaks it."""
     found: dict[str, Broken] = {}
     for number, visit in enumerate(path):
         for each in visit.broken:
@@ -49,7 +49,7 @@ def broken_on(path: Path) -> dict[str, Broken]:
 
 
 def is_played_alike(case: WorldCase, trace: Trace) -> bool:
-    """Whether `run` comes to the states of a trace."""
+    """Return whether playing a case as `run` does reproduces the moves of a trace."""
     run = worlds.run_of(case)
     with suppress(MalformedError):
         run.result()
@@ -57,14 +57,14 @@ def is_played_alike(case: WorldCase, trace: Trace) -> bool:
 
 
 def of_another_version(link: Link) -> str:
-    """Say that a link was made with other rules than these; nothing where it was not."""
+    """Return a warning if a link comes from another version of the rules, else an empty string."""
     if link.version in {"", version()}:
         return ""
     return f"This link was made with version {link.version} of the model, and this is {version()}."
 
 
 class Walk:
-    """A run of a subject, and the place in it that is looked at."""
+    """A run of a subject, and the position in it that the user is looking at."""
 
     def __init__(self, link: Link) -> None:
         self.given, self.beside = link, link.beside
@@ -83,7 +83,7 @@ class Walk:
         self._compare_with_sender(wanted)
 
     def _compare_with_sender(self, wanted: int) -> None:
-        """Say where the place is not the one that whoever made the link saw."""
+        """Add notices if the position differs from the one that the link's author saw."""
         link, notices = self.given, self.notices
         if link.scope not in {"", self.subject.scope}:
             notices.insert(0, f"The scope was {link.scope}, and is {self.subject.scope} now.")
@@ -98,17 +98,17 @@ class Walk:
 
     @property
     def past(self) -> Path:
-        """The states up to the one that is looked at."""
+        """The states from the initial one up to the current position."""
         return self.path[: self.at + 1]
 
     @property
     def tokens(self) -> tuple[str, ...]:
-        """The steps of the whole run."""
+        """The tokens of all steps of the run."""
         return tuple(each.token for each in self.path[1:])
 
     @property
     def link(self) -> Link:
-        """The link to this place."""
+        """The link to the current position."""
         return replace(
             self.given,
             open="" if self.given.open == self.subject.scope else self.given.open,
@@ -122,7 +122,7 @@ class Walk:
         )
 
     def extend(self, tokens: tuple[str, ...]) -> None:
-        """Take steps at the end of the run as far as they go, and say where they do not."""
+        """Append steps to the run; stop with a notice at the first one that cannot be taken."""
         refuse_long(len(self.path) - 1 + len(tokens))
         for token in tokens:
             step = f"Step {len(self.path)}, “{token.partition('~')[0].replace('-', ' ')}”,"
@@ -142,16 +142,17 @@ class Walk:
             self.path.append(visit)
 
     def take(self, tokens: tuple[str, ...]) -> None:
-        """Go on from the place that is looked at; other steps that followed there are dropped."""
+        """Take steps from the current position, and drop any different steps that followed it."""
         if self.tokens[self.at : self.at + len(tokens)] != tokens:
             del self.path[self.at + 1 :]
             self.extend(tokens)
         self.at = min(self.at + len(tokens), len(self.path) - 1)
 
     def under(self, rule: str) -> tuple[Path, list[str]]:
-        """The run so far under other rules, and how its steps differ there.
+        """Replay the run so far under other rules; return its states and notes on differences.
 
-        A step that cannot be taken there is left out: the state before it stands twice.
+        A step that cannot be taken under those rules is skipped, and the state before it is
+        repeated.
         """
         stage = self.subject.stage(rule)
         taken, aligned, notes = [stage.first], [stage.first], []
@@ -179,13 +180,13 @@ class Walk:
         return aligned, notes
 
     def swap(self) -> None:
-        """Go on under the rules that stand beside, with the present ones beside them."""
+        """Swap the current rules with the rules that they are being compared to."""
         self.path = list(dict.fromkeys(self.under(self.beside)[0]))
         self.rule, self.beside = self.beside, self.rule
         self.stage, self.at = self.subject.stage(self.rule), len(self.path) - 1
 
     def search(self, seconds: float) -> Searched:
-        """Look for the shortest way from here that breaks an invariant which has held so far."""
+        """Search for the shortest path from here that breaks an invariant not yet broken."""
         if not isinstance(self.stage, WorldStage):
             return self._look_ahead()
         broken = broken_on(self.past)
@@ -214,7 +215,10 @@ class Walk:
         return Searched(said + see * bool(known))
 
     def _look_ahead(self) -> Searched:
-        """Calls have no bounds to search within, but the steps ahead are known."""
+        """Look for a violation in the remaining steps of a case of calls.
+
+        Such a case has no bounds, so other runs cannot be searched.
+        """
         for each in broken_on(self.path).values():
             if each.step > self.at:
                 return Searched(
@@ -228,7 +232,7 @@ class Walk:
         )
 
     def saved(self) -> str:
-        """The run so far as a case that `malachi-model run` finds as expected."""
+        """Return the run so far as the text of a case that passes under `malachi-model run`."""
         if not self.at:
             raise ExplorerError("a case has at least one step: take one first")
         heading, own = Heading(self.subject.title, "Saved from the explorer."), self.subject.case

@@ -1,11 +1,12 @@
-"""Which successors of a state need not be made, because another order of steps makes them.
+"""Finds successors that need not be generated, because another order of steps reaches them.
 
-Two steps commute if neither writes a part that the other reads or writes. Say that `t` was first
-reached from `s` by step `a`, and that an earlier step `b` commutes with `a`. Then `t.b` is also
-`s.b.a`, and `s.b` lies in no later layer than `t`. There `a` is taken, or is skipped for a still
+Two steps commute if neither writes a part that the other reads or writes. Suppose that `t` was
+first reached from `s` by step `a`, and that an earlier step `b` commutes with `a`. Then `t.b` is
+also `s.b.a`, and `s.b` is in no later layer than `t`. There `a` is taken, or is skipped for a still
 later step, which cannot go on for ever. So every state is found, in the same layer.
 
-A skipped step is still looked up, judged and counted. Only the visited set is spared its successor.
+A skipped step is still looked up, checked and counted. Only its successor is not looked up in the
+visited set.
 """
 
 from collections.abc import Sequence
@@ -15,9 +16,10 @@ from malachi_model.checker.search.compiled.memory import FULL_WORD
 
 
 def skipped_after(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]) -> list[int]:
-    """Answer for each step two words, with a bit for each arrival after which it is skipped.
+    """Return a two-word bit mask for each step: the arrivals after which the step is skipped.
 
-    Nothing is skipped after arrival 0, which is unknown, nor after the last, which several share.
+    A state's arrival is the step that first reached it. Nothing is skipped after arrival 0, which
+    means unknown, nor after the last arrival, which several steps share.
     """
     written = [sum(1 << part for part in set(parts)) for parts in writes]
     touched = [sum(1 << part for part in {*a, *b}) for a, b in zip(reads, writes, strict=True)]

@@ -1,9 +1,9 @@
-"""From kernels in Python to machine code, by way of LLVM.
+"""Compiles the search kernels from a subset of Python to machine code, using LLVM.
 
-Every value of a kernel is a signed word of 64 bits, so there are no types to infer, and each
-construct of Python becomes a few lines of LLVM's language. A kernel may use assignments, `if`,
-`while`, `for` over `range`, `break`, `return`, arithmetic, comparisons, `min`, `max`,
-the constants and functions of its module, and the instructions of `memory`.
+Every value of a kernel is a signed 64-bit word, so there are no types to infer, and each Python
+construct becomes a few lines of LLVM IR. A kernel may use assignments, `if`, `while`, `for` over
+`range`, `break`, `return`, arithmetic, comparisons, `min`, `max`, the constants and functions of
+its module, and the instructions of `memory`.
 """
 
 import ast
@@ -31,7 +31,7 @@ COMPARISONS: Mapping[type, str] = {
     ast.GtE: "sge",
 }
 ATTRIBUTES = 'nounwind null_pointer_is_valid "no-builtins"'
-"""Addresses are offsets from the null pointer, and no function of the C library is called."""
+"""LLVM function attributes: addresses are offsets from null, and no C library call is made."""
 PLACE = (
     "%step = mul i64 %b, {}\n%offset = add i64 %a, %step\n"
     "%place = getelementptr i8, ptr null, i64 %offset\n"
@@ -58,7 +58,7 @@ INSTRUCTIONS: Mapping[str, tuple[str, str]] = {
         ),
     ),
 }
-"""The parameters and the body of each function that kernels call and do not define."""
+"""The parameters and LLVM IR body of each primitive that kernels call, such as `load`."""
 
 
 def processor() -> tuple[str, str]:
@@ -70,9 +70,9 @@ def processor() -> tuple[str, str]:
 
 
 def machine_code(source: str, constants: Mapping[str, object], called: Iterable[str]) -> bytes:
-    """Answer an object file for this processor, in which those called are named `kernel.NAME`.
+    """Compile kernel source to an object file that exports each of `called` as `kernel.NAME`.
 
-    SyntaxError for what no kernel may use.
+    The code is for this processor. Raises SyntaxError for a construct that kernels may not use.
     """
     target = llvm.Target.from_default_triple().create_target_machine(*processor(), opt=2, jit=True)
     module = llvm.parse_assembly(translated(source, constants, set(called)))
@@ -87,7 +87,7 @@ def machine_code(source: str, constants: Mapping[str, object], called: Iterable[
 
 
 def translated(source: str, constants: Mapping[str, object], called: set[str]) -> str:
-    """Answer the functions of a module in LLVM's language; those not called are inlined."""
+    """Translate a module's functions to LLVM IR. Functions not in `called` are inlined."""
     texts = [
         _defined(name, parameters, f"start:\n{body}", is_called=False)
         for name, (parameters, body) in INSTRUCTIONS.items()
@@ -109,7 +109,10 @@ def _defined(name: str, parameters: Sequence[str], body: str, *, is_called: bool
 
 
 class Function:
-    """One function as lines of LLVM's language. Its variables lie on the stack; LLVM lifts them."""
+    """Translates one function to LLVM IR.
+
+    Variables are on the stack; LLVM moves them to registers.
+    """
 
     def __init__(
         self,
@@ -120,7 +123,7 @@ class Function:
         self._constants, self._arities = constants, arities
         self._numbers = count()
         self._exits: list[str] = []
-        """Where `break` leads, for each loop that is open."""
+        """The label that `break` jumps to, for each enclosing loop."""
         self.parameters = [each.arg for each in node.args.args]
         names = (each for each in ast.walk(node) if isinstance(each, ast.Name))
         stored = {each.id for each in names if isinstance(each.ctx, ast.Store)}
@@ -175,7 +178,7 @@ class Function:
         self.lines += [f"br label %{head}", f"{self._exits.pop()}:"]
 
     def _value(self, node: ast.expr) -> str:  # noqa: PLR0911 - one for each construct
-        """Answer a register or a number that holds the value."""
+        """Emit code for an expression, and return the register or constant with its value."""
         match node:
             case ast.Name(name) if name in self._variables:
                 return self._made(f"load i64, ptr %{name}.at")
@@ -203,7 +206,7 @@ class Function:
                 return self._chosen(node)
 
     def _chosen(self, node: ast.expr) -> str:
-        """The same for expressions of which only a part is evaluated."""
+        """Emit code for a conditional or short-circuit expression, and return its register."""
         cell, end = self._cell("0"), self._name()
         match node:
             case ast.IfExp(test, body, last):
@@ -249,14 +252,14 @@ class Function:
         return register
 
     def _cell(self, value: str) -> str:
-        """Answer a further variable, which holds a value."""
+        """Allocate a temporary stack variable, store a value in it, and return its name."""
         cell = f"%{self._name()}"
         self.lines.insert(1, f"{cell} = alloca i64")
         self.lines.append(f"store i64 {value}, ptr {cell}")
         return cell
 
     def _when(self, condition: str) -> str:
-        """Go on where a condition holds; answer the label for where it does not."""
+        """Emit a branch on a condition, start its true block, and return the false label."""
         yes, no = self._name(), self._name()
         self.lines += [f"br i1 {condition}, label %{yes}, label %{no}", f"{yes}:"]
         return no

@@ -1,19 +1,20 @@
-"""The inner loops of the compiled search.
+"""The inner loops (kernels) of the compiled search.
 
-A kernel works on rows of WORDS 64-bit words. It finds them through a context: an array of words
-that holds addresses and counts at the places named below. Kernels allocate nothing and raise
-nothing; one that runs out of room stops and says how far it came.
+A kernel works on rows: states packed into WORDS 64-bit words. It finds them through a context: an
+array of words that holds addresses and counts at the indices named below. Kernels allocate nothing
+and raise nothing; a kernel that runs out of room stops and records how far it came.
 
-A table maps (who asks, the words that it reads) to a word of information. A slot is that word
-behind the words read. The information holds who asked, counted from 1, in its upper 16 bits, then
-the number of outcomes in 16 bits, then the place of the first outcome in 32. An empty slot is 0.
+A table maps a key to an information word. The key is an asker (a step, guard, invariant or goal)
+and the bits of a row that it reads. A slot holds the words read, then the information word. That
+word holds the asker, counted from 1, in its upper 16 bits, then the number of outcomes in 16 bits,
+then the index of the first outcome in 32. An empty slot is 0.
 
-Each known row is stored once, in a log. The index of a log has entries of 32 bits: the place of a
-row in the log, counted from 1, and above it some bits of the row's hash, which spare most
+Each known row is stored once, in a log. The log's hash index has entries of 32 bits: the position
+of a row in the log, counted from 1, and above it some bits of the row's hash, which save most
 comparisons. A row counts as known only when all its words were compared.
 
-Beside its state, a row tells by which step it was first reached: its arrival. That is no part of
-what is hashed and compared; `arrivals` says what it is for.
+Besides its state, a row records the step that first reached it: its arrival. The arrival is neither
+hashed nor compared; the module `arrivals` explains its use.
 """
 
 from malachi_model.checker.search.compiled.memory import (
@@ -28,111 +29,136 @@ from malachi_model.checker.search.compiled.memory import (
 )
 
 WORDS = 2
-"""Words in a row; the machine code is made for each width by itself."""
+"""The number of words in a row. Separate machine code is compiled for each width."""
 SLOT = 4
-"""Words in a slot: WORDS + 1, rounded up to a power of two."""
+"""The number of words in a table slot: WORDS + 1, rounded up to a power of two."""
 
 # Places in a context.
 ROWS, FIRST, LAST, NEXT = 0, 1, 2, 3
-"""Rows to work on, from FIRST up to LAST; NEXT is where the kernel stopped."""
+"""Context fields: the input rows, the index range to process, and where the kernel stopped."""
 ASKERS, MASKS = 4, 5
-"""How many ask, and by asker the words that it reads, as masks."""
+"""Context fields: the number of askers, and for each a mask of the row bits that it reads."""
 TABLE, TABLE_SHIFT, TABLE_LAST = 6, 7, 8
-"""Slots, how far a hash is shifted to be a slot's place, and the last place."""
+"""Context fields: the hash table, the shift from a hash to a slot index, and the last index."""
 OUTCOMES, KEEPS = 9, 10
-"""Outcomes (WORDS words to set, and the step), and by step the words that it keeps, as masks."""
+"""Context fields: the outcomes, and for each step a mask of the row bits that it keeps.
+
+An outcome is WORDS words to set, followed by its step.
+"""
 OUT, OUT_COUNT, OUT_ROOM, OUT_MARGIN = 11, 13, 15, 16
-"""Two buffers of successors, one for each partition; a row never makes more than the margin."""
+"""Context fields: one successor buffer per partition, with their counts and capacity.
+
+OUT_MARGIN is the maximum number of successors of one row.
+"""
 MISSES, MISS_COUNT, MISS_ROOM = 17, 18, 19
-"""Pairs of a row, by its place among ROWS, and an asker whose key the table lacks."""
+"""Context fields: the list of table misses, each a row's index in ROWS and an asker."""
 TRANSITIONS = 20
 SEEN, SEEN_SHIFT, SEEN_LAST, SEEN_LIMIT = 21, 22, 23, 24
-"""The index of a log: how far a hash is shifted to be a row's place, the last place, and how many
-rows may be in before it must grow."""
+"""Context fields: the hash index of the visited rows.
+
+These are its address, the shift from a hash to a position, the last position, and the number of
+rows at which it must grow.
+"""
 IN, IN_COUNT = 25, 26
-"""A buffer of rows to take in."""
+"""Context fields: a buffer of rows to add to the visited set, and their count."""
 LOG, LOG_COUNT = 27, 28
-"""All rows of one partition in the order of discovery."""
+"""Context fields: all rows of one partition in order of discovery, and their count."""
 KEYS, KEY_COUNT, KEY_ROOM = 30, 31, 32
-"""New keys: who asks, the place of the slot, a row that has the key."""
+"""Context fields: the list of new table keys, each an asker, its slot and a row with the key."""
 TABLE_COUNT, TABLE_LIMIT = 33, 34
 HITS, HIT_COUNT = 35, 36
-"""Pairs of a row and a question that was answered with an outcome."""
+"""Context fields: the list of hits, each a row and a question that had an outcome for it."""
 FIELDS, FIELD_COUNT = 37, 38
-"""For a new layout: word, shift, width as mask, new word, new shift of each field."""
+"""Context fields: the bit fields to copy when the row layout changes, and their count.
+
+Each has its word, shift, width as a mask, new word and new shift.
+"""
 STRIDE, TO, TO_STRIDE = 39, 40, 41
-"""How far apart rows are read for a new layout, where they are written, and how far apart."""
+"""Context fields for a change of layout: source stride, target address and target stride."""
 ACTIVE = 42
-"""The askers, by number, of which ASKERS says how many."""
+"""Context field: the numbers of the askers to look up. ASKERS holds their count."""
 GUARDS, MOVED = 43, 44
-"""How far behind a step its guard stands among the askers. MOVED is that to ask guards, else 0."""
+"""Context fields: GUARDS is the offset from a step's asker number to that of its guard.
+
+MOVED equals that offset while guards are looked up, and is 0 otherwise.
+"""
 HASHES = 45
-"""Room for the hashes of a batch of rows, and for their places in the index."""
+"""Context field: scratch space for the hashes of a batch of rows and their index positions."""
 KEY = 46
-"""A key to compare with what the first mask reads."""
+"""Context field: the key that `match` compares with each row under the first mask."""
 SUCCESSORS = 47
-"""Room for successors before they are handed to their partitions."""
+"""Context field: scratch space for successors before they are sent to their partitions."""
 ENTRIES = 48
-"""Room to note for a block of rows what was found, and where it is looked for."""
+"""Context field: scratch space for the table entries and slots of a block of rows."""
 MEMBERS = 29
-"""For each group of askers where its members stand in this very list, and how many; then these."""
+"""Context field: an array with each asker group's offset and member count, then the members."""
 MADE, MADE_COUNT, MADE_ROOM, MOST = 49, 50, 51, 52
-"""Outcomes of groups, put together; and by group how many one of its keys has at most."""
+"""Context fields: the combined outcomes of asker groups, with their count and capacity.
+
+MOST holds, for each group, the largest number of outcomes of any of its keys.
+"""
 PORTION, PORTION_SHIFT = 53, 54
-"""The rows to take in now: those of which the upper bits of the hash are PORTION."""
+"""Context fields that select the rows to insert now: those whose top hash bits are PORTION."""
 CANONICAL, CANONICAL_COUNT = 56, 58
-"""Two further buffers of successors, for the rows that stand for others."""
+"""Context fields: a second pair of successor buffers, for the canonical rows."""
 EXCHANGES, EXCHANGE_COUNT, EXCHANGE_WORDS = 60, 61, 62
-"""For each exchange how many fields it renames, WORDS words that it keeps, as masks, and for each
-field where its id stands (word, shift, width as mask), the words that ids become, and where these
-belong (word, mask, shift). Fields stand in the order in which renamed rows are compared."""
+"""Context fields: the symmetry permutations, their count, and the words that each takes.
+
+A permutation holds the number of fields that it renames, then WORDS mask words of the bits that it
+keeps. Then for each field: where its id is (word, shift, width as mask), the words that ids become,
+and where these belong (word, mask, shift). Fields are in the order in which renamed rows are
+compared.
+"""
 IMAGE = 63
-"""Room for a renamed row."""
+"""Context field: scratch space for a row renamed by a symmetry."""
 TALLIES = 55
-"""By asker: how many rows were answered with an outcome."""
+"""Context field: for each asker, the number of rows for which it had an outcome."""
 SKIPPED = 64
-"""By step two words: a bit for each arrival after which its successors need not be made."""
+"""Context field: two mask words per step, of the arrivals after which the step is skipped."""
 PLACES = 65
-"""Words in a context."""
+"""The number of words in a context."""
 
 BLOCK = 64
-"""So many rows are looked up for one asker at a time; a set of them is a word, a bit a row."""
+"""The number of rows looked up together for one asker; a subset of them fits a 64-bit mask."""
 AHEAD = 24
-"""Memory is fetched so many rows before it is read."""
+"""The prefetch distance, in rows."""
 BATCH = 128
-"""The hashes of so many rows are held at a time: a power of two, and more than twice AHEAD."""
+"""The number of row hashes held at a time: a power of two, and more than twice AHEAD."""
 WHO, COUNT, COUNT_MASK, START_MASK = 48, 32, 0xFFFF, 0xFFFFFFFF
 PENDING = START_MASK
-"""Where the first outcome stands while nobody knows."""
+"""The placeholder for a slot's first outcome index, until its outcomes are computed."""
 ARRIVAL, ARRIVALS = 56, 127
-"""Where the arrival stands in the first word, and the largest: a step, counted from 1."""
+"""The bit offset of the arrival in a row's first word, and its largest value.
+
+The arrival is the step that first reached the row, counted from 1.
+"""
 MIX, MIX_AGAIN = -0x61C8864680B583EB, -0x3D4D51C2D82B14B1
 
 
 def factor(word: int) -> int:
-    """Answer the odd number by which a word of a row is multiplied for a hash."""
+    """Return the odd multiplier that the row hash uses for the word at index `word`."""
     mixed = product(word + 1, MIX)
     return product(mixed ^ shifted(mixed, 29), MIX_AGAIN) | 1
 
 
 def finished(mixed: int) -> int:
-    """Answer the hash of a row, given the products of its words."""
+    """Return a row's final hash, given the combined terms of its words."""
     mixed = product(mixed ^ shifted(mixed, 32), MIX_AGAIN)
     return mixed ^ shifted(mixed, 32)
 
 
 def term(word: int, place: int) -> int:
-    """Answer what one word adds to the hash of a row."""
+    """Return the contribution of one word to the hash of a row."""
     return product(word ^ shifted(word, 31), factor(place))
 
 
 def state_in(row: int, place: int) -> int:
-    """Answer a word of a row, without its arrival."""
+    """Return one word of a row, without the bits that record which step reached the row."""
     return load(row, place) & (-1 if place else ~(ARRIVALS << ARRIVAL))
 
 
 def hash_of(row: int) -> int:
-    """Answer the hash of a row; the lowest bit names its partition, the upper ones its slot."""
+    """Return the hash of a row; the lowest bit selects its partition, the upper bits its slot."""
     mixed = 0
     for j in range(WORDS):
         mixed ^= term(state_in(row, j), j)
@@ -140,7 +166,7 @@ def hash_of(row: int) -> int:
 
 
 def key_hash(row: int, masks: int, who: int) -> int:
-    """Answer the hash of what an asker reads of a row."""
+    """Return the hash of a table key: the asker `who` and the row bits selected by `masks`."""
     mixed = product(who, MIX)
     for j in range(WORDS):
         mixed += product(load(row, j) & load(masks, j), factor(j))
@@ -148,7 +174,7 @@ def key_hash(row: int, masks: int, who: int) -> int:
 
 
 def difference(slot: int, row: int, masks: int) -> int:
-    """Answer 0 exactly where a slot is of what a mask reads of a row."""
+    """Return 0 if and only if the key in a slot equals the masked row."""
     different = 0
     for j in range(WORDS):
         different |= load(slot, j) ^ (load(row, j) & load(masks, j))
@@ -156,13 +182,13 @@ def difference(slot: int, row: int, masks: int) -> int:
 
 
 def find(table: int, shift: int, last: int, row: int, masks: int, who: int) -> int:
-    """Answer the address of the slot of a key, or of the empty slot where it would go."""
+    """Return the address of the slot of a key, or of the empty slot where it would go."""
     place = shifted(key_hash(row, masks, who), shift)
     return find_from(place, table, last, row, masks, who)
 
 
 def find_from(place: int, table: int, last: int, row: int, masks: int, who: int) -> int:
-    """Answer the same for a key whose place is known."""
+    """Probe the table from index `place`; return the address of the key's slot or an empty one."""
     while True:
         slot = table + place * (SLOT * 8)
         information = load(slot, WORDS)
@@ -174,7 +200,7 @@ def find_from(place: int, table: int, last: int, row: int, masks: int, who: int)
 
 
 def emit(context: int, row: int, information: int, target: int) -> int:
-    """Write the successors of a row that an entry tells of; answer the address behind them."""
+    """Write a row's successors for one table entry at `target`, and return the end address."""
     count = shifted(information, COUNT) & COUNT_MASK
     outcome = load(context, OUTCOMES) + (information & START_MASK) * ((WORDS + 1) * 8)
     keeps, arrival = load(context, KEEPS), shifted(load(row, 0), ARRIVAL) & ARRIVALS
@@ -191,7 +217,7 @@ def emit(context: int, row: int, information: int, target: int) -> int:
 
 
 def hand_on(context: int, row: int, end: int) -> None:
-    """Hand the rows between two addresses to the buffers of their partitions."""
+    """Copy each row between two addresses to the output buffer of its partition."""
     while row < end:
         size, odd = min(BLOCK, (end - row) // (WORDS * 8)), 0
         for number in range(size):
@@ -208,12 +234,12 @@ def hand_on(context: int, row: int, end: int) -> None:
 
 
 def room_left(context: int) -> int:
-    """Answer how many more successors fit into the fuller of the two buffers."""
+    """Return how many more successors fit into the fuller of the two output buffers."""
     return load(context, OUT_ROOM) - max(load(context, OUT_COUNT), load(context, OUT_COUNT + 1))
 
 
 def rows_that_fit(context: int) -> int:
-    """Answer how many more rows are sure to find room for their successors and misses."""
+    """Return how many more rows can be expanded without overflowing the output or miss buffers."""
     misses = load(context, MISS_ROOM) - load(context, MISS_COUNT)
     return min(
         room_left(context) // max(1, load(context, OUT_MARGIN)),
@@ -222,7 +248,7 @@ def rows_that_fit(context: int) -> int:
 
 
 def note(context: int, pairs: int, count: int, index: int, who: int) -> None:
-    """Append a pair to a list whose address and count stand at these places."""
+    """Append (index, who) to the list whose address and count are in the given context fields."""
     number = load(context, count)
     place = load(context, pairs) + number * 16
     store(place, 0, index)
@@ -231,10 +257,10 @@ def note(context: int, pairs: int, count: int, index: int, who: int) -> None:
 
 
 def expand(context: int) -> int:
-    """Look up every asker for every row; hand on successors, note misses.
+    """Expand rows: look up each step's cached outcomes, emit successors and record the misses.
 
-    One asker goes through a block of rows before the next: neighbours share most of their keys, so
-    that the slots stay in the processor's cache.
+    One asker processes a whole block of rows before the next asker does: neighbouring rows share
+    most of their keys, so the slots stay in the processor's cache.
     """
     rows, last, entries = load(context, ROWS), load(context, LAST), load(context, ENTRIES)
     index, made = load(context, FIRST), load(context, SUCCESSORS)
@@ -253,9 +279,10 @@ def expand(context: int) -> int:
 
 
 def look_up(context: int, first: int, size: int, who: int) -> int:
-    """Note an asker's entries for a block of rows, and its misses; answer the rows with outcomes.
+    """Look up one asker for a block of rows, and return a bit mask of the rows with outcomes.
 
-    Most keys lie in the first slot that is tried, and are found without a branch.
+    Records the entries found and the misses. Most keys are in the first slot that is tried, and are
+    found without a branch.
     """
     rows = load(context, ROWS) + first * (WORDS * 8)
     mask, entries = load(context, MASKS) + who * (WORDS * 8), load(context, ENTRIES)
@@ -291,12 +318,12 @@ def look_up(context: int, first: int, size: int, who: int) -> int:
 
 
 def has_outcomes(information: int) -> bool:
-    """Answer whether an entry tells of any outcome."""
+    """Return whether a table entry has at least one outcome."""
     return information & (COUNT_MASK << COUNT) != 0
 
 
 def answer_misses(context: int) -> int:
-    """Look up again what was missed, from FIRST on; every key is known by now."""
+    """Emit the successors for the recorded misses, from FIRST on, now that the table has them."""
     rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     index, last = load(context, FIRST), load(context, MISS_COUNT)
@@ -314,7 +341,7 @@ def answer_misses(context: int) -> int:
 
 
 def collect(context: int) -> int:
-    """Enter the keys of misses into the table, from FIRST on, and list those that are new."""
+    """Insert the keys of the misses into the table, from FIRST on, and list the new keys."""
     rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     index, last = load(context, FIRST), load(context, MISS_COUNT)
@@ -333,7 +360,10 @@ def collect(context: int) -> int:
 def enter(
     table: int, shift: int, last: int, row: int, masks: int, who: int, keys: int, count: int
 ) -> int:
-    """Enter what an asker reads of a row, and list it at this place; answer 0 where it is known."""
+    """Insert an asker's key for a row into the table, and list it at index `count` of `keys`.
+
+    Return 1, or 0 if the key was already there.
+    """
     mask = masks + who * (WORDS * 8)
     slot = find(table, shift, last, row, mask, who)
     if load(slot, WORDS) != 0:
@@ -349,10 +379,10 @@ def enter(
 
 
 def take_in(context: int) -> int:
-    """Take rows in, from FIRST on: append those never seen to the log, and enter them in its index.
+    """Add the unseen input rows, from FIRST on, to the log of visited rows and to its index.
 
-    Three rows are under way, so that nothing waits for memory: the index is fetched for one, the
-    log for another, and the third is compared. Rows of other portions than PORTION are passed over.
+    Three rows are pipelined, to hide memory latency: the index is prefetched for one, the log for
+    another, and the third is compared. Rows outside PORTION are skipped.
     """
     rows, last = load(context, IN), load(context, IN_COUNT)
     seen, shift = load(context, SEEN), load(context, SEEN_SHIFT)
@@ -386,12 +416,12 @@ def take_in(context: int) -> int:
 
 
 def in_batch(index: int) -> int:
-    """Answer where the hash of a row is held."""
+    """Return the position of a row's hash in the ring buffer of BATCH hashes."""
     return index & (BATCH - 1)
 
 
 def prefetch_entries(context: int, rows: int, count: int) -> None:
-    """Note the hashes of some rows, and fetch their places in the index."""
+    """Store the hashes of `count` rows, and prefetch their entries of the visited index."""
     seen, shift, hashes = load(context, SEEN), load(context, SEEN_SHIFT), load(context, HASHES)
     for number in range(count):
         mixed = hash_of(rows + number * (WORDS * 8))
@@ -400,12 +430,12 @@ def prefetch_entries(context: int, rows: int, count: int) -> None:
 
 
 def tag_of(mixed: int, last: int) -> int:
-    """Answer the bits of a hash that an entry of the index has room for."""
+    """Return a hash's tag: the bits of it that fit into an entry of the visited index."""
     return mixed & (START_MASK ^ last)
 
 
 def candidate(seen: int, place: int, last: int, tag: int) -> int:
-    """Answer the first place of the index, from one on, that is empty or has a tag."""
+    """Return the first index position, from `place` on, that is empty or has the given tag."""
     entry = load_half(seen, place)
     while (entry ^ tag) * (entry != 0) > last:
         place = (place + 1) & last
@@ -414,7 +444,7 @@ def candidate(seen: int, place: int, last: int, tag: int) -> int:
 
 
 def probe(seen: int, place: int, last: int, log: int, mixed: int, row: int) -> int:
-    """Answer the empty place of the index where a row would go, or -1 where the row is seen."""
+    """Return the empty index position where a row belongs, or -1 if the row was visited."""
     tag = tag_of(mixed, last)
     while True:
         entry = load_half(seen, place)
@@ -436,9 +466,9 @@ def put(target: int, row: int) -> None:
 
 
 def ask(context: int) -> int:
-    """Ask every question about every row; note misses, and rows answered with an outcome.
+    """Look up the invariants and goals for every row, and record the misses and the hits.
 
-    By asker, these are counted too.
+    A hit is a row for which the entry has an outcome. Hits are also counted per asker.
     """
     index, last, entries = load(context, FIRST), load(context, LAST), load(context, ENTRIES)
     while index < last:
@@ -454,13 +484,13 @@ def ask(context: int) -> int:
 
 
 def tally(context: int, information: int) -> None:
-    """Count one row more for the asker of an entry."""
+    """Increment the hit count of the asker that a table entry belongs to."""
     tallies, who = load(context, TALLIES), shifted(information, WHO) - 1
     store(tallies, who, load(tallies, who) + 1)
 
 
 def tally_misses(context: int) -> int:
-    """Count the rows that were missed; every key is known by now."""
+    """Add the recorded misses to the askers' hit counts, now that the table has their keys."""
     rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     for index in range(load(context, MISS_COUNT)):
@@ -474,14 +504,14 @@ def tally_misses(context: int) -> int:
 
 
 def deal(context: int) -> int:
-    """Hand rows to the buffers of their partitions."""
+    """Copy the rows from FIRST to LAST to the output buffers of their partitions."""
     rows, first, last = load(context, ROWS), load(context, FIRST), load(context, LAST)
     hand_on(context, rows + first * (WORDS * 8), rows + last * (WORDS * 8))
     return 0
 
 
 def index_log(context: int) -> int:
-    """Enter the rows of the log from FIRST up to LAST in the index, those of PORTION alone."""
+    """Insert the log's rows from FIRST to LAST into its index, skipping those outside PORTION."""
     seen, shift = load(context, SEEN), load(context, SEEN_SHIFT)
     seen_last, hashes = load(context, SEEN_LAST), load(context, HASHES)
     portion, portion_shift = load(context, PORTION), load(context, PORTION_SHIFT)
@@ -501,7 +531,7 @@ def index_log(context: int) -> int:
 
 
 def rebuild(context: int) -> int:
-    """Move the slots of an old table (ROWS, up to LAST) to an empty one."""
+    """Rehash the slots of an old table (at ROWS, up to LAST) into a new, empty table."""
     old, table = load(context, ROWS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     masks = load(context, MASKS)
@@ -517,7 +547,7 @@ def rebuild(context: int) -> int:
 
 
 def match(context: int) -> int:
-    """Note the rows of which the first mask reads the key."""
+    """Record as a hit each row whose bits under the first mask equal KEY."""
     rows, mask, key = load(context, ROWS), load(context, MASKS), load(context, KEY)
     for index in range(load(context, FIRST), load(context, LAST)):
         row = rows + index * (WORDS * 8)
@@ -527,7 +557,7 @@ def match(context: int) -> int:
 
 
 def trace_back(context: int) -> int:
-    """Note the rows that lead in one step to a target: a row of LOG."""
+    """Record as a hit each row that has a successor among the target rows in LOG."""
     rows, masks = load(context, ROWS), load(context, MASKS)
     table, shift = load(context, TABLE), load(context, TABLE_SHIFT)
     table_last, active = load(context, TABLE_LAST), load(context, ACTIVE)
@@ -544,7 +574,7 @@ def trace_back(context: int) -> int:
 
 
 def leads_to_target(context: int, row: int, information: int) -> bool:
-    """Answer whether an outcome of an entry makes a target of a row."""
+    """Return whether any outcome of a table entry turns a row into one of the target rows."""
     outcome = load(context, OUTCOMES) + (information & START_MASK) * ((WORDS + 1) * 8)
     keeps, made = load(context, KEEPS), load(context, TO)
     seen, shift, last = load(context, SEEN), load(context, SEEN_SHIFT), load(context, SEEN_LAST)
@@ -577,10 +607,10 @@ def lay_out(context: int) -> int:
 
 
 def split(context: int) -> int:
-    """Enter what the members of groups read of new keys (IN) into the table, and list the new.
+    """For each new key (IN) of an asker group, insert its members' keys and list the new ones.
 
-    It is run for the guards first, then for the steps whose guards said yes.
-    It stops at a key whose members may not all fit.
+    Runs first for the guards, then for the steps whose guards hold. Stops at a key whose members
+    may not all fit.
     """
     table, masks = load(context, TABLE), load(context, MASKS)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
@@ -607,9 +637,9 @@ def split(context: int) -> int:
 
 
 def compose(context: int) -> int:
-    """Put the outcomes of new keys (IN) of groups together from those of their members.
+    """Build the outcomes of each new key (IN) of an asker group from those of its members.
 
-    It stops at a key whose outcomes do not fit into the room that is made for them.
+    Stops at a key whose outcomes do not fit into the reserved space.
     """
     table, masks = load(context, TABLE), load(context, MASKS)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
@@ -648,7 +678,7 @@ def compose(context: int) -> int:
 
 
 def canonicalise(context: int) -> int:
-    """Put in the place of each successor the row that stands for it, at the partition of that."""
+    """Replace each successor by its canonical row, and move it to that row's partition."""
     for taker in range(2):
         store(context, CANONICAL_COUNT + taker, 0)
     for partition in range(2):
@@ -669,7 +699,7 @@ def canonicalise(context: int) -> int:
 
 
 def least_image(context: int, row: int) -> int:
-    """Answer the address of the least of all that a row is renamed to, itself included."""
+    """Return the address of the smallest row in a row's symmetry class, the row included."""
     least, image = row, load(context, IMAGE)
     exchange = load(context, EXCHANGES)
     for _ in range(load(context, EXCHANGE_COUNT)):
@@ -681,7 +711,7 @@ def least_image(context: int, row: int) -> int:
 
 
 def is_less(exchange: int, row: int, least: int) -> bool:
-    """Answer whether an exchange makes less of a row than the least so far."""
+    """Return whether a row, renamed by a permutation, is smaller than the row `least`."""
     field = exchange + (WORDS + 1) * 8
     for _ in range(load(exchange, 0)):
         known = shifted(load(row, load(field, 0)), load(field, 1)) & load(field, 2)
@@ -694,7 +724,7 @@ def is_less(exchange: int, row: int, least: int) -> bool:
 
 
 def rename(exchange: int, row: int, image: int) -> None:
-    """Make what an exchange makes of a row."""
+    """Apply a symmetry permutation to a row, and write the result to `image`."""
     for j in range(WORDS):
         store(image, j, load(row, j) & load(exchange, j + 1))
     field = exchange + (WORDS + 1) * 8
@@ -722,4 +752,4 @@ CALLED = (
     compose,
     canonicalise,
 )
-"""What is called from outside, and compiled."""
+"""The kernels that Python calls: the entry points of the compiled code."""

@@ -1,4 +1,4 @@
-"""Which bits of which word of a row hold the id of each part."""
+"""The bit layout of a packed state (a row): which bits hold the value id of each part."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -6,22 +6,22 @@ from dataclasses import dataclass
 from malachi_model.checker.search.compiled.kernels import ARRIVAL
 
 PRESENT = 1 << 63
-"""Set in the first word of every row, so that no row is all zeros."""
+"""A bit that is set in the first word of every row, so that no row is all zeros."""
 BITS = 64
 
 
 Field = tuple[int, int, int]
-"""A word, how far it is shifted, and what is kept of it then."""
+"""A bit field of a row: the index of its word, its shift, and its mask."""
 
 
 def ids_in(words: Sequence[int], fields: Sequence[Field]) -> tuple[int, ...]:
-    """Answer the ids in some fields of a row."""
+    """Extract the ids from the given bit fields of a row."""
     return tuple([(words[word] >> shift) & kept for word, shift, kept in fields])
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """Where the id of each part stands."""
+    """The word, shift and bit width of each part's id in a packed row."""
 
     words: int
     word: tuple[int, ...]
@@ -29,45 +29,45 @@ class Layout:
     width: tuple[int, ...]
 
     def mask(self, parts: Sequence[int]) -> list[int]:
-        """Answer the words in which the bits of these parts are set."""
+        """Return a row-sized mask in which the bits of the given parts are set."""
         words = [0] * self.words
         for part in parts:
             words[self.word[part]] |= ((1 << self.width[part]) - 1) << self.shift[part]
         return words
 
     def packed(self, parts: Sequence[int], ids: Sequence[int]) -> list[int]:
-        """Answer the words that hold these ids, and zeros elsewhere."""
+        """Pack the ids of the given parts into row words, with all other bits zero."""
         words, word, shift = [0] * self.words, self.word, self.shift
         for part, known in zip(parts, ids):  # noqa: B905 - of one length; hot
             words[word[part]] |= known << shift[part]
         return words
 
     def row(self, ids: Sequence[int]) -> list[int]:
-        """Answer the row of a whole state."""
+        """Pack the ids of all parts of a state into a row."""
         words = self.packed(range(len(self.word)), ids)
         words[0] |= PRESENT
         return words
 
     def fields(self, parts: Sequence[int]) -> list[Field]:
-        """Answer where the ids of these parts are found, for `ids_in`."""
+        """Return the bit fields of the given parts, for `ids_in`."""
         return [(self.word[part], self.shift[part], (1 << self.width[part]) - 1) for part in parts]
 
     def ids(self, parts: Sequence[int], words: Sequence[int]) -> tuple[int, ...]:
-        """Answer the ids of these parts in a row."""
+        """Extract the ids of the given parts from a packed row."""
         return ids_in(words, self.fields(parts))
 
     def holds(self, counts: Sequence[int]) -> bool:
-        """Answer whether so many ids of each part fit."""
+        """Return whether each part's bit field is wide enough for its number of ids."""
         return all(count <= 1 << width for count, width in zip(counts, self.width, strict=True))
 
 
 def layout_for(
     counts: Sequence[int], before: Sequence[int] | None = None, least_words: int = 1
 ) -> Layout:
-    """Answer a layout for parts with so many ids each.
+    """Return a row layout with room for `counts[i]` ids of each part `i`.
 
-    `before` tells how many ids each part had some time ago. Bits to spare go to the parts that
-    grew, the fastest first.
+    `before` has the counts at an earlier time. Spare bits go to the parts that grew, the fastest
+    first.
     """
     needs = [max(1, (count - 1).bit_length()) for count in counts]
     words = least_words
@@ -89,12 +89,12 @@ def layout_for(
 
 
 def _room(words: int) -> list[int]:
-    """Answer how many bits of each word may hold ids."""
+    """Return how many bits of each word may hold ids."""
     return [ARRIVAL, *[BITS] * (words - 1)]
 
 
 def _placed(widths: Sequence[int], words: int) -> list[int] | None:
-    """Answer a word for each part, the widest part first into the emptiest word."""
+    """Assign each part to a word, widest part first into the emptiest word; None if too full."""
     free = _room(words)
     placed = [0] * len(widths)
     for part in sorted(range(len(widths)), key=lambda part: -widths[part]):

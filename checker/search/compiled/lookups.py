@@ -1,7 +1,7 @@
-"""Tables of what rules, laws and goals answered, shared by the kernels and Python.
+"""Hash tables that cache the results of rules, invariants and goals for the kernels.
 
-Steps that read nearly the same parts form a group with one look-up. The entry of a group is put
-together from the entries of its steps, so that Python is asked about single steps alone.
+Python fills them. Steps that read nearly the same parts form a group with one look-up. A group's
+entry is built from the entries of its steps, so that Python only ever evaluates single steps.
 """
 
 from array import array
@@ -21,15 +21,15 @@ from malachi_model.checker.search.report import ModelError
 from malachi_model.checker.search.tables import Change, Row, Tables, ids_of, key_of
 
 Words = Sequence[int]
-"""A row or a key."""
+"""The words of a packed row or of a table key."""
 Records = list[int]
-"""Outcomes one behind the other: for each the words to set, then the step."""
+"""A flat list of outcomes: for each, the words to set and then the step."""
 NOTHING: Records = []
-"""No outcome; it is only read."""
+"""The empty list of outcomes. It is shared, and must not be modified."""
 
 
 class Rules:
-    """The rules of the steps."""
+    """Runs the steps' rules and guards in Python for the keys that the compiled tables lack."""
 
     def __init__(self, begun: Search, layout: Layout) -> None:
         self.tables: Tables = begun.tables
@@ -40,22 +40,22 @@ class Rules:
             for look in begun.successors.looks
             for key, entry in look.table.items()
         }
-        """By step and the ids it read: answers that no table in memory holds."""
+        """Outcomes that are computed but not in any compiled table, by step and ids read."""
         self.is_noting = False
-        """Whether calls and answers are noted, as checkpoints need."""
+        """Whether rule calls and their results are recorded, as checkpoints need."""
         self.calls = array("q")
-        """The rules that were run since, each as the step and the ids it read."""
+        """The rule calls recorded so far, each as the step and the ids that it read."""
         self._answered = array("q")
         self._sum = 0
 
     @property
     def reads(self) -> list[Row]:
-        """What each asker reads: the steps, then their guards."""
+        """The parts that each step reads, followed by the parts that each guard reads."""
         guards = (step.guard.reads if step.guard else () for step in self.tables.model.steps)
         return [*self.tables.step_reads, *map(self.tables.positions_of, guards)]
 
     def answer(self, who: int, words: Words) -> Records:
-        """Answer the outcomes of a step; for a guard one outcome if it says yes."""
+        """Return the packed outcomes of a step; for a guard, a single outcome if it holds."""
         is_guard, who = divmod(who, len(self._fields))
         ids = ids_in(words, self._fields[who])
         if is_guard:
@@ -76,7 +76,7 @@ class Rules:
 
     @property
     def layout(self) -> Layout:
-        """Where ids stand in words."""
+        """The current bit layout of the rows."""
         return self._layout
 
     @layout.setter
@@ -93,15 +93,16 @@ class Rules:
         return changes
 
     def answer_sum(self) -> int:
-        """Answer a check of all that the rules answered."""
+        """Return a checksum of all recorded results of the rules."""
         self._sum = crc32(self._answered, self._sum)
         self._answered = array("q")
         return self._sum
 
     def run_again(self, calls: "array[int]") -> bool:
-        """Run rules in the order in which another process ran them; keep what they answer.
+        """Repeat the rule calls of a checkpoint in their original order, and keep the results.
 
-        Answer whether they could be: other rules do not make the values that these were run on.
+        Return False if a call refers to a value that does not exist, which means that the rules
+        differ.
         """
         values, self.is_noting = self.tables.values, True
         place = 0
@@ -117,7 +118,7 @@ class Rules:
         return True
 
     def fits(self) -> bool:
-        """Answer whether all ids fit the layout; where not, what came in last waits for a wider."""
+        """Return whether all ids fit the layout; if not, keep the new results for a wider one."""
         fits = self.layout.holds([len(values) for values in self.tables.values])
         if not fits:
             self._known |= {(step, ids): changes for step, ids, changes in self._fresh}
@@ -126,7 +127,10 @@ class Rules:
 
 
 class Questions:
-    """The laws, goals and limits; an outcome stands for a law that is broken or a goal reached."""
+    """Evaluates invariants, goals and limits for the compiled tables.
+
+    An entry has an outcome if an invariant is broken or a goal is reached.
+    """
 
     def __init__(self, judges: Judges, layout: Layout) -> None:
         self.judges = judges
@@ -134,18 +138,18 @@ class Questions:
         for place, law in enumerate(judges.laws):
             by_parts.setdefault(law.parts, []).append(place)
         self.laws = list(by_parts.values())
-        """The first askers: laws that read the same parts are looked up together."""
+        """The invariants, grouped by the parts they read. Each group is one look-up."""
         self.reads = [*by_parts, *(goal.parts for goal in judges.goals)]
         self.broken: set[int] = set()
         self.lay_out(layout)
 
     def lay_out(self, layout: Layout) -> None:
-        """Read rows of this layout from now on."""
+        """Switch to a new row layout."""
         self._fields = [layout.fields(parts) for parts in self.reads]
         self._outcome = [0] * (layout.words + 1)
 
     def answer(self, who: int, words: Words) -> Records:
-        """Ask some laws or a goal, unless they have answered before."""
+        """Evaluate a group of invariants or a goal on a key, unless it was evaluated before."""
         ids = ids_in(words, self._fields[who])
         key, goal, found = key_of(ids), who - len(self.laws), NOTHING
         if goal < 0:
@@ -167,34 +171,34 @@ class Questions:
         return self._outcome
 
     def fits(self) -> bool:
-        """Answer that questions make no ids."""
+        """Return True: evaluating invariants and goals creates no new ids."""
         return True
 
 
 HASH_BITS = 64
 FIRST_BITS = 12
 MOST_KEYS = 1 << 14
-"""How many new keys are answered at a time."""
+"""The maximum number of new keys that are evaluated in one batch."""
 FULL = 0.5
-"""The share of a table that may be taken."""
+"""The maximum load factor of a table."""
 
 
 class Answers(Protocol):
-    """Who knows the outcomes that a table does not have yet."""
+    """The interface that computes the outcomes for keys that a table lacks."""
 
     def answer(self, who: int, words: Words) -> Records:
-        """Answer the outcomes of an asker for the words it reads."""
+        """Return the outcomes of the step or predicate number `who` for the key `words`."""
 
     def fits(self) -> bool:
-        """Answer whether what was answered since the last call fits the layout."""
+        """Return whether the ids created since the last call fit the row layout."""
 
 
 class LayoutFullError(Exception):
-    """Some part has more ids than its field can hold: a wider layout is due."""
+    """A part has more ids than its bit field can hold, so a wider layout is needed."""
 
 
 class Lookups:
-    """The table, the outcomes it points to, and the masks of those who ask."""
+    """A hash table of cached results for the kernels, with its outcomes and its key masks."""
 
     def __init__(
         self,
@@ -208,7 +212,7 @@ class Lookups:
         self.reads = [tuple(parts) for parts in reads]
         self.active = list(range(len(reads)))
         self.most = [0] * len(reads)
-        """The most outcomes that each asker ever had."""
+        """For each step or predicate, the largest number of outcomes that it has had."""
         self.answers = answers
         self._count = 0
         self._outcome_count = 0
@@ -226,7 +230,7 @@ class Lookups:
             self._masks.put(who * words, self.layout.mask(parts))
 
     def attach(self, context: Block) -> None:
-        """Put the addresses of everything into a context."""
+        """Write the addresses and sizes of this table into a kernel context."""
         view, size = context.view, 1 << self._bits
         self._active.put(0, self.active)
         view[k.ASKERS], view[k.ACTIVE] = len(self.active), self._active.address
@@ -236,10 +240,10 @@ class Lookups:
         view[k.TABLE_LIMIT] = int(FULL * size) - self._count
 
     def learn(self, context: Block) -> None:
-        """Answer all misses that a context lists.
+        """Compute and insert the entries for all table misses listed in a kernel context.
 
-        Raises LayoutFullError where the ids of some part outgrow the layout; the same misses are to
-        be offered again after a move to another.
+        Raises LayoutFullError if the ids of a part outgrow the layout. Pass the same misses again
+        after moving to a wider layout.
         """
         view, start = context.view, 0
         while start < view[k.MISS_COUNT]:
@@ -251,17 +255,17 @@ class Lookups:
             self.grow_where_full(context)
 
     def tally_misses(self, context: Block) -> None:
-        """Count the rows of all misses that were answered with an outcome, by asker."""
+        """Add each missed row that turned out to have an outcome to its predicate's count."""
         self.attach(context)
         self.machine.tally_misses(context.address)
 
     def grow_where_full(self, context: Block) -> None:
-        """Make the table larger where no more keys may go into it."""
+        """Enlarge the table if it has reached its maximum load factor."""
         if self._count >= int(FULL * (1 << self._bits)):
             self.grow(context)
 
     def answer_keys(self, count: int) -> None:
-        """Ask for the answers to the keys listed, and enter them into the table."""
+        """Compute the outcomes of the `count` listed new keys, and store them in the table."""
         words, stride = self.layout.words, self.layout.words + 2
         flat, answer = self._keys.view[: count * stride].tolist(), self.answers.answer
         made, entries, start, most = list[int](), [], self._outcome_count, self.most
@@ -294,7 +298,7 @@ class Lookups:
         self._outcome_count += len(made) // (self.layout.words + 1)
 
     def grow(self, context: Block) -> None:
-        """Make the table larger."""
+        """Double the size of the table."""
         old, size = self._slots, 1 << self._bits
         self._bits += 1
         self._slots = Block(slot_words(self.layout.words) << self._bits)
@@ -309,7 +313,7 @@ class Lookups:
         view[k.ROWS], view[k.LAST] = rows, last
 
     def move(self, machine: Machine, layout: Layout, context: Block) -> None:
-        """Carry everything over to another layout; keys that nobody answered are dropped."""
+        """Convert the table to another row layout, dropping keys that have no result yet."""
         old, size = self.layout, 1 << self._bits
         slots, stride = slot_words(layout.words), slot_words(old.words)
         moved = Move(fields_between(old, layout, beside=1))
@@ -329,16 +333,16 @@ class Lookups:
 
 
 SAMPLE = 400
-"""How many rows are looked at."""
+"""The number of rows that are sampled to choose the groups of steps."""
 MOST_SAMPLED_KEYS = 160
-"""Groups grow while they show at most so many keys in the sample."""
+"""Groups of steps are merged while they have at most this many distinct keys in the sample."""
 
 Group = tuple[tuple[int, ...], tuple[int, ...]]
-"""The parts read, and the steps, both in order."""
+"""A group of steps: the parts that they read, and the steps, both sorted."""
 
 
 def groups_for(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Group]:
-    """Answer groups that hold each step once, for steps that read these parts."""
+    """Partition the steps into groups that share a look-up, given their reads and sample rows."""
     width = max(map(max, rows), default=0).bit_length()
     sample = [sum(each << width * at for at, each in enumerate(row)) for row in rows[-SAMPLE:]]
     counts: dict[frozenset[int], int] = {}
@@ -376,7 +380,7 @@ def groups_for(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Grou
 def _with_subsets(
     groups: list[tuple[frozenset[int], tuple[int, ...]]],
 ) -> list[tuple[frozenset[int], tuple[int, ...]]]:
-    """Let a step that reads no more than another ride along with it."""
+    """Merge each group of steps into another group that reads a superset of its parts."""
     hosts: list[tuple[frozenset[int], tuple[int, ...]]] = []
     for parts, steps in sorted(groups, key=lambda group: (-len(group[0]), group[1])):
         for index, (host, carried) in enumerate(hosts):
@@ -389,7 +393,7 @@ def _with_subsets(
 
 
 class Grouped(Lookups):
-    """Looks up groups of steps, and learns of them from the table of all steps."""
+    """A table with one entry for a group of steps, filled from the table of single steps."""
 
     def __init__(self, steps: Lookups, groups: Sequence[Group]) -> None:
         self._steps = steps
@@ -407,7 +411,7 @@ class Grouped(Lookups):
         super().__init__(steps.machine, steps.layout, [parts for parts, _ in groups], steps.answers)
 
     def answer_keys(self, count: int) -> None:
-        """Let the steps answer what is new to them, and put the outcomes of groups together."""
+        """Compute the missing entries of single steps, then combine them into group entries."""
         view, guards = self._context.view, len(self._steps.reads) // 2
         view[k.IN], view[k.IN_COUNT], view[k.GUARDS] = self._keys.address, count, guards
         view[k.MEMBERS], view[k.MOST] = self._members.address, self._most.address
@@ -418,7 +422,7 @@ class Grouped(Lookups):
         self.most = self._most.view.tolist()
 
     def regrouped(self, groups: Sequence[Group]) -> "Grouped":
-        """Answer an empty table of other groups of the same steps."""
+        """Return an empty table for another grouping of the same steps."""
         return Grouped(self._steps, groups)
 
     def _split(self, count: int, moved: int) -> None:
@@ -448,6 +452,6 @@ class Grouped(Lookups):
             raise ModelError("the steps of the model have more outcomes than a table can hold")
 
     def move(self, machine: Machine, layout: Layout, context: Block) -> None:
-        """Carry everything over to another layout, the table of all steps first."""
+        """Convert the table of single steps, and then this table, to another row layout."""
         self._steps.move(machine, layout, context)
         super().move(machine, layout, context)

@@ -1,7 +1,7 @@
-"""Machine code of the kernels: out of a file where it was compiled before, else compiled now.
+"""Loads the kernels' machine code from the cache, or compiles it if it is not there.
 
-A stored file is named by a hash of all that the code depends on: the text of the kernels and of
-what compiles them, llvmlite, Python and the processor. Code of another hash is never read.
+A cache file is named by a hash of all that the code depends on: the source of the kernels and of
+their compiler, llvmlite, Python and the processor. Code with another hash is never read.
 """
 
 import ctypes
@@ -23,9 +23,9 @@ Kernel = Callable[[int], None]
 
 
 SOURCES = ("kernels.py", "memory.py", "compiling.py", "machinecode.py")
-"""The files that machine code is made of."""
+"""The source files that the machine code depends on."""
 COMPILER_BYTES = 32 << 20
-"""The compiler maps less than that; where it gets too little, it ends the process."""
+"""An upper bound on the address space that LLVM needs. With too little, it aborts the process."""
 KERNELS = Path(__file__).with_name("kernels.py")
 
 llvm.initialize_native_target()
@@ -44,7 +44,7 @@ class Machine:
         self._engine.finalize_object()
 
     def __getattr__(self, name: str) -> Kernel:
-        """Answer the kernel of this name, and keep it."""
+        """Return the compiled kernel of this name, and cache it as an attribute."""
         address = not name.startswith("_") and self._engine.get_function_address(f"kernel.{name}")
         if not address:
             raise AttributeError(name)
@@ -58,19 +58,19 @@ _said = set[str]()
 
 
 def machine_for(words: int, warn: Callable[[str], None] | None = None) -> Machine:
-    """Answer the kernels for rows of so many words; they are loaded once."""
+    """Return the compiled kernels for rows of `words` words, loading them only once."""
     if words not in _made:
         _made[words] = Machine(stored_or_compiled(words, warn))
     return _made[words]
 
 
 def slot_words(words: int) -> int:
-    """Answer the words in a slot: a key and its information, rounded up to a power of two."""
+    """Return a table slot's size in words: the key plus one word, rounded up to a power of two."""
     return 1 << words.bit_length()
 
 
 def kernels_for(words: int) -> ModuleType:
-    """Answer the kernels as a module of their own, for rows of so many words."""
+    """Return a fresh copy of the Python module `kernels`, set up for rows of `words` words."""
     module = ModuleType(f"{__package__}.kernels_{words}")
     exec(compile(KERNELS.read_bytes(), KERNELS, "exec"), module.__dict__)  # noqa: S102 - own text
     module.__dict__.update(WORDS=words, SLOT=slot_words(words))
@@ -78,7 +78,7 @@ def kernels_for(words: int) -> ModuleType:
 
 
 def stored_or_compiled(words: int, warn: Callable[[str], None] | None = None) -> bytes:
-    """Answer the code from its file; where there is none, compile it and try to store it."""
+    """Return the machine code from the cache; if it is missing, compile it and try to cache it."""
     name = f"kernels-{code_hash(words)}.txt"
     stored = read_code(name)
     if stored is not None:
@@ -92,7 +92,7 @@ def stored_or_compiled(words: int, warn: Callable[[str], None] | None = None) ->
 
 
 def compiled(words: int) -> bytes:
-    """Compile the kernels. NoMachineCodeError where there is no memory for that."""
+    """Compile the kernels. Raises NoMachineCodeError if there is too little memory."""
     left = address_space_left()
     if left < COMPILER_BYTES:
         raise TooLittleToCompileError(
@@ -105,14 +105,14 @@ def compiled(words: int) -> bytes:
 
 
 def say_once(what: str, warn: Callable[[str], None] | None) -> None:
-    """Say something that holds for all kernels with the first of them."""
+    """Pass a warning to `warn`, unless this process has already given that warning."""
     if warn is not None and what not in _said:
         _said.add(what)
         warn(what)
 
 
 def code_hash(words: int) -> str:
-    """Answer the hash of all that machine code depends on."""
+    """Return a hash of everything that the machine code depends on."""
     digest = hashlib.sha256()
     here = Path(__file__).parent
     for name in SOURCES:
@@ -124,13 +124,13 @@ def code_hash(words: int) -> str:
 
 
 def read_code(name: str) -> bytes | None:
-    """Answer the code in a file; None where there is none or it is damaged."""
+    """Return the machine code in a cache file, or None if the file is missing or damaged."""
     check, _, text = (read_file(name) or "").partition("\n")
     return bytes.fromhex(text) if check == _check(text) else None
 
 
 def write_code(name: str, code: bytes) -> None:
-    """Store code; OSError where that fails."""
+    """Write machine code to a cache file. Raises OSError if that fails."""
     write_file(name, f"{_check(code.hex())}\n{code.hex()}")
 
 

@@ -1,7 +1,7 @@
 """Blocks of raw memory, addressed by 64-bit words.
 
-The first functions are all that a kernel may do beside arithmetic. Each becomes one machine
-instruction; in Python they do the same, so that a kernel can be run without a compiler.
+The first functions are the only primitives that a kernel may use besides arithmetic. Each compiles
+to one machine instruction. They also work in Python, so that a kernel can run without a compiler.
 """
 
 import ctypes
@@ -26,67 +26,67 @@ NO_RESERVE = 0x4000 if sys.platform == "linux" else 0
 """MAP_NORESERVE, which `mmap` does not name."""
 ANONYMOUS = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | NO_RESERVE
 GROWTH = 1.5
-"""A block that is too small becomes so many times as large, or as large as it has to be."""
+"""The minimum factor by which a block grows when it is too small."""
 PORTION = 4 << 20
-"""So many bytes are copied before those copied are let go of."""
+"""The number of bytes that are copied at a time, before their source memory is released."""
 HUGE = 2 << 20
-"""The size of a large page; bigger blocks ask for such pages."""
+"""The size of a huge page. Larger blocks request huge pages."""
 STATM = Path("/proc/self/statm")
 RUSAGE_WORDS, FOOTPRINT = 12, 9
-"""The size of `rusage_info_v0` of macOS, and the place of `ri_phys_footprint` in it."""
+"""The size of macOS's `rusage_info_v0` in words, and the index of `ri_phys_footprint` in it."""
 
 
 def load(address: int, index: int) -> int:
-    """Answer a word."""
+    """Return the signed 64-bit word at `index` of the array at `address`."""
     return ctypes.c_int64.from_address(address + WORD * index).value
 
 
 def store(address: int, index: int, value: int) -> None:
-    """Set a word."""
+    """Write the 64-bit word at `index` of the array at `address`."""
     ctypes.c_int64.from_address(address + WORD * index).value = value
 
 
 def load_half(address: int, index: int) -> int:
-    """Answer 32 bits, without a sign."""
+    """Return the unsigned 32-bit integer at `index` of the array at `address`."""
     return ctypes.c_uint32.from_address(address + HALF * index).value
 
 
 def store_half(address: int, index: int, value: int) -> None:
-    """Set 32 bits."""
+    """Write the 32-bit integer at `index` of the array at `address`."""
     ctypes.c_uint32.from_address(address + HALF * index).value = value
 
 
 def fetch(address: int, index: int) -> None:
-    """Ask the processor to have a word near soon."""
+    """Prefetch a word into the processor's cache."""
 
 
 def shifted(value: int, bits: int) -> int:
-    """Answer a word shifted to the right, zeros following."""
+    """Return the logical (zero-filling) right shift of a 64-bit word."""
     return (value & 0xFFFF_FFFF_FFFF_FFFF) >> bits
 
 
 def lowest(bits: int) -> int:
-    """Answer the place of the lowest bit that is set; there has to be one."""
+    """Return the position of the lowest set bit. `bits` must not be 0."""
     return (bits & -bits).bit_length() - 1
 
 
 def product(left: int, right: int) -> int:
-    """Answer the lower word of a product."""
+    """Return the low 64 bits of a product."""
     return ctypes.c_int64(left * right).value
 
 
 class Block:
-    """So many words, zero at first, or more once `ensure` was asked for them.
+    """A zero-initialised array of 64-bit words, which `ensure` can enlarge.
 
-    MemoryError where the system grants none.
-    With a file they are kept there, and memory holds only what was touched of late.
+    Raises MemoryError if the system grants no memory. If it is backed by a file, only recently used
+    pages stay in memory.
     """
 
     def __init__(self, words: int, path: Path | None = None) -> None:
         self.words = words
         self._file: int | None = None
         self._reserved = 0
-        """How many bytes of the file have their room on the disk."""
+        """The number of bytes of the backing file that are allocated on the disk."""
         if path is not None:
             self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
             weakref.finalize(self, os.close, self._file)
@@ -110,10 +110,10 @@ class Block:
         self.address = ctypes.addressof(ctypes.c_char.from_buffer(mapped))
 
     def ensure(self, words: int) -> None:
-        """Make room for the first so many words, on the disk too; the address may be another then.
+        """Make room for at least `words` words, on the disk too. The address may change.
 
-        OSError where the disk has none: a mapped file without room would end the process without a
-        word. MemoryError where the system grants no memory.
+        Raises OSError if the disk is full, because writing to a mapped file without room would kill
+        the process silently. Raises MemoryError if the system grants no memory.
         """
         if self._file is not None and (size := max(words, 1) * WORD) > self._reserved:
             reserve(self._file, self._reserved, size)
@@ -143,20 +143,21 @@ class Block:
         self.words = words
 
     def rest(self) -> None:
-        """Let go of the memory in which the words of a file are at hand."""
+        """Release the resident pages of a block that is backed by a file."""
         if self._file is not None:
             self._map.madvise(mmap.MADV_DONTNEED)
 
     def clear(self, words: int) -> None:
-        """Set the first so many words to zero."""
+        """Set the first `words` words to zero."""
         for start in range(0, words * WORD, PORTION):
             ctypes.memset(self.address + start, 0, min(PORTION, words * WORD - start))
             self.rest()
 
     def moved(self, words: int, path: Path) -> "Block":
-        """Answer a block in a file, as large as this one, with its first words.
+        """Move the first `words` words to a new file-backed block of equal size, and return it.
 
-        OSError where the disk has no room, and this one is still whole; else it is used up.
+        This block is unusable afterwards. Raises OSError if the disk is full; this block is then
+        still intact.
         """
         copy = Block(self.words, path)
         copy.ensure(words)
@@ -168,14 +169,14 @@ class Block:
         return copy
 
     def put(self, start: int, values: Sequence[int]) -> None:
-        """Set words from a place on."""
+        """Write consecutive words, beginning at index `start`."""
         self.view[start : start + len(values)] = memoryview(array("Q", values))
 
 
 def reserve(file: int, start: int, end: int) -> None:
-    """Take room on the disk for a part of a file; OSError where there is none.
+    """Allocate disk space for a byte range of a file. Raises OSError if the disk is full.
 
-    Where the system has no call for that, the part is written, with the content that it has.
+    If the system has no call for that, the range is rewritten with its current content.
     """
     if hasattr(os, "posix_fallocate"):
         try:
@@ -191,13 +192,13 @@ def reserve(file: int, start: int, end: int) -> None:
 
 
 def size_for(words: int) -> int:
-    """Answer the bytes that are mapped for so many words: large blocks are whole large pages."""
+    """Return the number of bytes to map for `words` words; large blocks fill whole huge pages."""
     size = max(words, 1) * WORD
     return size if size < HUGE else -(-size // HUGE) * HUGE
 
 
 def granted(size: int, ask: Callable[[], Mapped]) -> Mapped:
-    """Answer what the system maps; MemoryError where it maps no more."""
+    """Call `ask` to map memory, and return its result. Raises MemoryError if mapping fails."""
     try:
         return ask()
     except (OSError, OverflowError) as error:
@@ -205,13 +206,13 @@ def granted(size: int, ask: Callable[[], Mapped]) -> Mapped:
 
 
 def why_not() -> str:
-    """Say which limit of address space there is, if there is one."""
+    """Return the end of an error message that names the `ulimit -v` limit, if there is one."""
     most = resource.getrlimit(resource.RLIMIT_AS)[0]
     return "" if most == resource.RLIM_INFINITY else f" more: ulimit -v allows {most >> 20:,} MB"
 
 
 def address_space_left() -> int:
-    """Answer how many bytes more `ulimit -v` lets this process map, as far as the system tells."""
+    """Return how many more bytes `ulimit -v` lets this process map, as far as that is known."""
     most = resource.getrlimit(resource.RLIMIT_AS)[0]
     if most == resource.RLIM_INFINITY:
         return FULL_WORD
@@ -223,9 +224,10 @@ def address_space_left() -> int:
 
 
 def resident() -> int:
-    """Return how many bytes of memory this process holds.
+    """Return the resident memory of this process, in bytes.
 
-    Linux and macOS say so. Otherwise it is the peak so far, in bytes as macOS counts it.
+    Linux and macOS report it. The fallback is the peak so far, read as bytes, which is the unit on
+    macOS.
     """
     with suppress(OSError), STATM.open(encoding="ascii") as file:
         return int(file.read().split()[1]) * mmap.PAGESIZE

@@ -1,6 +1,7 @@
-"""The known rows, in two partitions, and on the disk where memory is short.
+"""Stores the visited states (rows) in two partitions, on the disk if memory is short.
 
-The lowest bit of a row's hash names its partition, so that two threads never write to one table.
+The lowest bit of a row's hash selects its partition, so that two threads never write to the same
+table.
 """
 
 import os
@@ -24,14 +25,17 @@ from malachi_model.checker.search.compiled.memory import (
 )
 
 FIELD = 5
-"""Words in a field: word, shift and mask before, word and shift after."""
+"""The number of words that describe a field to copy: old word, shift, mask, new word, shift."""
 
 
 Field = tuple[int, int, int, int, int]
 
 
 def fields_between(old: Layout, new: Layout, beside: int = 0) -> list[Field]:
-    """Answer the fields of rows with so many words beside them that stay as they are."""
+    """Return the bit fields to copy to convert rows from one layout to another.
+
+    `beside` further words after each row are copied unchanged.
+    """
     parts = [
         (word, shift, (1 << width) - 1, new.word[part], new.shift[part])
         for part, (word, shift, width) in enumerate(
@@ -43,13 +47,13 @@ def fields_between(old: Layout, new: Layout, beside: int = 0) -> list[Field]:
 
 
 def fields_from_ids(new: Layout) -> list[Field]:
-    """Answer the fields of rows that give each id a word, and the last word to a one."""
+    """Return the bit fields to copy to pack rows that have one id per word and a final word 1."""
     parts = [(part, 0, FULL_WORD, word, new.shift[part]) for part, word in enumerate(new.word)]
     return [*parts, (len(parts), 0, 1, 0, BITS - 1)]
 
 
 class Move:
-    """A way to copy rows from one layout to another."""
+    """Converts packed rows from one bit layout to another."""
 
     def __init__(self, fields: Sequence[Field]) -> None:
         self._count = len(fields)
@@ -59,7 +63,7 @@ class Move:
     def copy(
         self, machine: Machine, context: Block, source: tuple[int, int, int], to: tuple[int, int]
     ) -> None:
-        """Copy rows; a source is an address, a stride and a count, a target address and stride."""
+        """Convert rows from `source` (address, stride, count) into `to` (address, stride)."""
         view = context.view
         view[k.ROWS], view[k.STRIDE], view[k.LAST] = source
         view[k.TO], view[k.TO_STRIDE] = to
@@ -71,19 +75,19 @@ WORD_BITS = 64
 FIRST_BITS = 13
 FIRST_ROWS = 1 << FIRST_BITS
 FULL = 0.7
-"""The share of a table that may be taken."""
+"""The maximum load factor of a partition's hash index."""
 MOST_BITS = 32
-"""An entry of an index has so many bits for the place of a row."""
+"""The maximum number of bits that an index entry has for a row's position."""
 PARTITIONS = 2
 MOST_PORTION_BITS = 10
 UNEVEN = 1.1
-"""An partition has at most so many times its share of the rows."""
+"""The assumed maximum size of a partition, as a multiple of an even share of the rows."""
 PORTION = 1 << 16
-"""So many rows are entered in a new index before memory is let go of."""
+"""The number of rows inserted into a new index between two releases of memory."""
 
 
 class Buffers:
-    """What one worker fills: successors for each partition, misses, hits."""
+    """The output buffers of one worker thread: successors by partition, table misses and hits."""
 
     def __init__(self, words: int, rows: int, askers: int) -> None:
         self.rows = rows
@@ -103,27 +107,27 @@ class Buffers:
         view[k.MISSES], view[k.HITS] = self._misses.address, self._hits.address
 
     def clear(self) -> None:
-        """Forget everything but the addresses."""
+        """Empty the buffers and reset the counts, keeping the allocated memory."""
         view = self.context.view
         view[k.OUT_COUNT] = view[k.OUT_COUNT + 1] = view[k.MISS_COUNT] = view[k.HIT_COUNT] = 0
         self._tallies.put(0, [0] * self._askers)
 
     def out(self, partition: int) -> tuple[int, int]:
-        """Answer address and number of the rows for an partition."""
+        """Return the address and the count of the buffered successors for a partition."""
         view = self.context.view
         return view[k.OUT + partition], view[k.OUT_COUNT + partition]
 
     def hits(self) -> list[int]:
-        """Answer the places of the rows that were hit."""
+        """Return the indices of the rows that the kernel recorded as hits."""
         return self._hits.view[: 2 * self.context.view[k.HIT_COUNT] : 2].tolist()
 
     def tallied(self, who: int) -> int:
-        """Answer how many rows had an outcome of an asker."""
+        """Return the number of rows for which the predicate number `who` had an outcome."""
         return self._tallies.view[who]
 
 
 class Partition:
-    """The rows of one partition."""
+    """One partition of the visited set: a log of rows, and a hash index of that log."""
 
     def __init__(self, words: int, bits: int = FIRST_BITS) -> None:
         self.words = words
@@ -141,7 +145,7 @@ class Partition:
         return self._log.address
 
     def take_in(self, machine: Machine, rows: tuple[int, int]) -> None:
-        """Enter those of some rows that were never seen, portion by portion of the table."""
+        """Add the unseen rows among `rows` to the partition, one portion of the index at a time."""
         view = self._context.view
         view[k.IN], view[k.IN_COUNT] = rows
         self.make_room(rows[1])
@@ -151,7 +155,7 @@ class Partition:
                 self.rest()
 
     def make_room(self, rows: int) -> None:
-        """See to it that the log stays where it is while it takes in so many more rows."""
+        """Enlarge the log now, so that its address is stable while `rows` more rows are added."""
         self._log.ensure((self.count + rows) * self.words)
 
     def _take_in(self, machine: Machine, last: int, portion: int) -> None:
@@ -165,7 +169,7 @@ class Partition:
                 self._grow(machine)
 
     def take_in_by(self, size: int) -> None:
-        """Take rows in by portions of the table of at most so many bytes, from now on."""
+        """Limit later insertions to touching at most `size` bytes of the index at a time."""
         self._portion_bits = min(MOST_PORTION_BITS, (2 * self.growth // size).bit_length())
 
     def attach(self, view: memoryview, portion: int = 0) -> None:
@@ -177,7 +181,7 @@ class Partition:
         view[k.PORTION], view[k.PORTION_SHIFT] = portion, WORD_BITS - 1 - self._portion_bits
 
     def _grow(self, machine: Machine) -> None:
-        """Make the index anew from the log, twice as large."""
+        """Double the size of the index, and rebuild it from the log."""
         if self._bits == MOST_BITS:
             raise MemoryError(f"a search holds about {PARTITIONS * self.count:,} states at most")
         view = self._context.view
@@ -194,40 +198,40 @@ class Partition:
 
     @property
     def growth(self) -> int:
-        """How many bytes the index has, and so how many its next growth takes."""
+        """The size of the index in bytes, which is also what its next doubling adds."""
         return HALF << self._bits
 
     def growth_with(self, rows: int) -> int:
-        """Answer how many bytes the table may grow by while so many more rows come in."""
+        """Return by how many bytes the index may grow while `rows` more rows are added."""
         return self.growth if self.count + rows > int(FULL * (1 << self._bits)) else 0
 
     def bytes_for(self, rows: int) -> int:
-        """Answer how many bytes log and table take, its share of so many rows in them."""
+        """Return the bytes that the log and index need for this partition's share of `rows`."""
         return int(rows / PARTITIONS * (self.words * WORD + 2 * HALF / FULL))
 
     def reserve(self, rows: int) -> None:
-        """Take room on the disk for its share of so many rows; OSError where there is none."""
+        """Reserve disk space for this partition's share of `rows` rows. Raises OSError if full."""
         share = int(rows * UNEVEN / PARTITIONS)
         self._log.ensure(max(1, share * self.words))
         size = 1 << max(FIRST_BITS, int(share / FULL).bit_length())
         self._seen.ensure(size * HALF // WORD)
 
     def spill(self, folder: Path, name: str) -> None:
-        """Keep all rows in files from now on."""
+        """Move the log and the index into files in `folder`."""
         self._log = self._log.moved(self.count * self.words, folder / f"{name}-log")
         self._seen = self._seen.moved(self.growth // WORD, folder / f"{name}-seen")
 
     def rest(self) -> None:
-        """Let go of memory whose content is in files."""
+        """Release the resident pages of the log and the index, if they are backed by files."""
         self._log.rest()
         self._seen.rest()
 
     def rows(self, start: int, end: int) -> memoryview:
-        """Answer the bytes of some rows."""
+        """Return the bytes of the rows from index `start` up to `end`."""
         return self._log.view[start * self.words : end * self.words].cast("B")
 
     def row(self, index: int) -> list[int]:
-        """Answer the words of a row."""
+        """Return the words of a row."""
         return self._log.view[index * self.words : (index + 1) * self.words].tolist()
 
 
@@ -238,7 +242,7 @@ def deal(
     move: Move,
     source: tuple[int, int, int],
 ) -> None:
-    """Copy rows to the layout of their new partitions, and give them to these."""
+    """Convert rows to a new layout, and add each to the partition that it belongs to."""
     address, stride, count = source
     words = partitions[0].words
     copied = Block(min(count, buffers.rows) * words)
@@ -257,13 +261,13 @@ def deal(
 
 PLENTY = 2 << 30
 MOST_EXPECTED = 10_000_000
-"""No index begins larger than for so many states: a search may end early."""
+"""The most states that an index is sized for in advance, since a search may end early."""
 NEARLY = 0.75
-"""The share of the memory allowed at which rows in files are let go of."""
+"""The fraction of the memory budget at which the pages of file-backed rows are released."""
 AT_HAND = 16
-"""One part in so many is kept for what a round needs beside rows."""
+"""The memory budget divided by this is reserved for what a round needs besides rows."""
 LEAST_ROOM = 1 << 20
-"""Bytes that a portion may have however little memory is left."""
+"""The minimum size in bytes of a portion of the index, however little memory is left."""
 
 
 SPARED = 1 / 16
@@ -271,40 +275,40 @@ SPARED = 1 / 16
 LASTING = Path("/var/tmp")  # noqa: S108 - files there have random names, and are gone at once
 """The folder for temporary files that are too large for memory."""
 IN_MEMORY = ("tmpfs", "ramfs")
-"""File systems whose files are in memory."""
+"""The types of file system that keep their files in memory."""
 
 
 class Stop(NamedTuple):
-    """Why a search cannot go on."""
+    """The reason why a search cannot continue, with a message for the user."""
 
     reason: str
-    """`memory` or `disk`."""
+    """The resource that ran out: `memory` or `disk`."""
     sentence: str
 
 
 def no_room(folder: Path | None, error: OSError) -> str:
-    """Say that a folder takes no more rows."""
+    """Return the message that the spill folder has no room for more rows."""
     return f"no room for rows in {folder}: {error.strerror or error}; --spill names another folder"
 
 
 class Budget:
-    """How much memory a search may hold, and the folder for more rows than that, if any."""
+    """The memory limit of a search, and an optional folder for the rows that exceed it."""
 
     def __init__(self, most: int, folder: Path | None) -> None:
         self.most = most
         self.folder = folder
         self.is_spilled = False
-        """Whether rows are in files."""
+        """Whether the rows have been moved to files."""
         self._first_bits = FIRST_BITS
 
     def expect(self, states: int) -> None:
-        """Let indexes begin large enough for so many states, where memory is plentiful."""
+        """Size new indexes for the expected number of states, if memory is plentiful."""
         if self.folder is None and min(self.most, address_space_left()) > PLENTY:
             bits = int(min(states, MOST_EXPECTED) / PARTITIONS / FULL).bit_length()
             self._first_bits = max(FIRST_BITS, bits)
 
     def new_partitions(self, words: int, rows: int) -> list[Partition]:
-        """Answer partitions for so many rows that are to come, in files where memory is short."""
+        """Return empty partitions for `rows` expected rows, backed by files if memory is short."""
         partitions = [Partition(words, self._first_bits) for _ in range(PARTITIONS)]
         if self.folder is None:
             return partitions
@@ -323,16 +327,16 @@ class Budget:
         return partitions
 
     def spill(self, partitions: Sequence[Partition]) -> None:
-        """Keep rows in files from now on; OSError where there is no room for them."""
+        """Move the partitions' rows to files. Raises OSError if the disk has no room."""
         assert self.folder is not None, "without a folder no rows go to files"
         self.is_spilled = True
         for number, partition in enumerate(partitions):
             partition.spill(self.folder, f"rows-{os.getpid()}-{number}")
 
     def passed(self, partitions: Sequence[Partition], rows: int) -> Stop | None:
-        """Move rows to files where memory runs short; say so where that is not enough.
+        """Move rows to files if memory is short, and return a `Stop` if that is not enough.
 
-        So many rows at most are taken in before this is asked again.
+        `rows` is the most rows that will be added before the next call.
         """
         if self.folder is None:
             needed = resident() + sum(partition.growth_with(rows) for partition in partitions)
@@ -362,7 +366,7 @@ class Budget:
         )
 
     def let_go(self, partitions: Sequence[Partition]) -> None:
-        """Let go of the memory of rows in files, where it is much by now."""
+        """Release the resident pages of file-backed rows if memory use is near the limit."""
         if self.is_spilled and resident() > self.most * NEARLY:
             for partition in partitions:
                 partition.rest()
@@ -371,9 +375,9 @@ class Budget:
 def budget_for(
     most: int | None, folder: Path | None, warn: Callable[[str], None] | None = None
 ) -> Budget:
-    """Answer the budget of a search that is allowed so much memory, or all that there is.
+    """Return a search's memory budget: `most` bytes, or all available memory if that is None.
 
-    Rows go to files only where somebody says how much memory is allowed.
+    Rows are moved to files only if `most` is given.
     """
     if most is None:
         return Budget(memory_allowed(), None)
@@ -381,13 +385,13 @@ def budget_for(
 
 
 def memory_allowed(root: Path = Path("/")) -> int:
-    """Answer how many bytes this process may hold: what the machine has, or its control group."""
+    """Return how many bytes this process may use, given the machine and its control groups."""
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return int(min([machine, *memory_limits(root)]) * (1 - SPARED))
 
 
 def folder_for_rows(asked: Path | None, warn: Callable[[str], None] | None = None) -> Path:
-    """Answer the folder for rows that do not fit into memory: one on a disk, if there is any."""
+    """Return the folder for rows that do not fit into memory, preferring one on a real disk."""
     if asked is not None:
         folder = asked
     else:
@@ -403,7 +407,7 @@ def folder_for_rows(asked: Path | None, warn: Callable[[str], None] | None = Non
 
 
 def is_in_memory(folder: Path, mounts: Path = Path("/proc/self/mountinfo")) -> bool:
-    """Answer whether the files of a folder are held in memory, as far as the system tells."""
+    """Return whether a folder is on an in-memory file system, as far as that is known."""
     with suppress(OSError):
         device = folder.stat().st_dev
         number = f"{os.major(device)}:{os.minor(device)}"
@@ -421,4 +425,4 @@ def _takes_files(folder: Path) -> bool:
 
 
 NO_BUDGET = Budget(1 << 62, None)
-"""All there is."""
+"""A budget with no memory limit."""

@@ -1,8 +1,8 @@
-"""Breadth-first search in machine code, over packed rows and the same learned tables.
+"""Breadth-first search in machine code, over packed rows and cached results of the rules.
 
-It goes on from a search that plain Python began. Work is done in rounds: both partitions expand
-some rows of the layer, Python answers what no table knew, and each partition takes in its new rows.
-The order does not depend on the number of threads, so counts and traces do not either.
+It continues a search that plain Python began. Work is done in rounds: both partitions expand some
+rows of the layer, Python computes the entries that the tables lack, and each partition adds its new
+rows. The order does not depend on the number of threads, so counts and traces do not either.
 """
 
 from array import array
@@ -44,22 +44,22 @@ from malachi_model.checker.search.tables import Row
 from malachi_model.checker.search.traces import Marks, first_trace
 
 CHUNK = 1 << 14
-"""How many rows an partition expands in one round."""
+"""The number of rows that a partition expands in one round."""
 ROOM = 1 << 17
-"""How many successors a worker may make for an partition in one round."""
+"""The maximum number of successors that a worker produces for a partition in one round."""
 SMALL = 256
-"""Rounds of fewer rows are not worth a thread."""
+"""A round with fewer rows than this runs without a second thread."""
 LARGE = 200_000
-"""From so many states on it pays to choose groups of steps with care."""
+"""The number of states from which it pays to choose the groups of steps by sampling."""
 YOUNGER = 4
-"""Parts that grew since there were so many times fewer states are thought to grow on."""
+"""A part is expected to keep growing if it gained ids since the search was 1/YOUNGER as large."""
 
 Bounds = tuple[int, ...]
-"""By partition: a place in its log."""
+"""For each partition, an index into its log of rows."""
 
 
 class Compiled:
-    """A search under way in machine code."""
+    """A running breadth-first search whose inner loops are machine code."""
 
     engine = "compiled"
 
@@ -73,17 +73,17 @@ class Compiled:
         self.tables, self.judges, self.limits = begun.tables, begun.judges, begun.limits
         self.stopped_by: str | None = None
         self.bounds: list[Bounds] = []
-        """Where each layer starts."""
+        """For each layer, the index of its first row in each partition."""
         self.foreign = len(begun.layers) - 1
-        """So many layers were expanded out of other tables, by plain Python or another process."""
+        """The number of layers that plain Python or another process expanded with other tables."""
         self._lookups, self._misses = begun.successors.lookups, begun.tables.rule_calls
-        """How often the tables of the steps were asked, and did not know."""
+        """The numbers of look-ups and of misses in the steps' tables."""
         self._warn = warn
         self._transitions = begun.transitions
         self._pool = ThreadPoolExecutor(1) if workers > 1 else None
         some = begun.rows[: max(1, len(begun.rows) // YOUNGER)]
         self._ages = [(len(some), [max(ids) + 1 for ids in zip(*some, strict=True)])]
-        """How many ids each part had when so many states were known."""
+        """A history of pairs: the number of known states, and each part's id count then."""
         self.layout = self._new_layout(k.WORDS, len(begun.rows))
         self.machine = machine_for(self.layout.words, warn)
         groups = groups_for(self.tables.step_reads, ())
@@ -94,18 +94,18 @@ class Compiled:
         self.steps = Grouped(each_step, groups)
         self.questions = Lookups(self.machine, self.layout, self.asked.reads, self.asked)
         self._room = ROOM
-        """How many rows and pairs the buffers of a worker hold."""
+        """The capacity of a worker's buffers, in rows or pairs."""
         self._keeper: Keeper | None = None
         self._budget = budget
         self.is_torn = False
-        """Whether a change of the layout failed midway: nothing can be looked up any more."""
+        """Whether a change of the layout failed midway, which leaves the tables unusable."""
         self._skipped = Block(2 * len(self.tables.step_reads))
         if not begun.is_reduced:
             self._skipped.put(0, skipped_after(self.tables.step_reads, self.tables.step_writes))
         self._settle(0)
         self._take_over(begun)
         self._firsts, self._to = self.bounds[-1], self.ends()
-        """The rows of the layer that are still to be expanded."""
+        """The start and end indices of the layer's rows that are still to be expanded."""
 
     @property
     def states(self) -> int:
@@ -114,19 +114,19 @@ class Compiled:
 
     @property
     def transitions(self) -> int:
-        """How many outcomes were counted."""
+        """The number of transitions counted so far."""
         return self._transitions + sum(each.context.view[k.TRANSITIONS] for each in self.buffers)
 
     @property
     def depth(self) -> int:
-        """The last layer that holds a state."""
+        """The number of the last non-empty layer."""
         is_open = self.stopped_by is not None or self.ends() == self.bounds[-1]
         return len(self.bounds) - 1 - is_open
 
     def run(self, *, goes_on: bool = False) -> None:
-        """Search layer by layer until a law breaks, a limit is passed or nothing is left.
+        """Search layer by layer until an invariant fails, a limit is hit or no state is left.
 
-        A search that goes on from a checkpoint is in the midst of a layer.
+        `goes_on` means that the search resumes from a checkpoint, in the middle of a layer.
         """
         if goes_on and not self._expand_layer():
             return
@@ -136,7 +136,7 @@ class Compiled:
                 return
 
     def _settle(self, rows: int) -> None:
-        """Make room for rows of the layout, so many of them to begin with."""
+        """Allocate the storage for rows of the current layout, sized for `rows` rows at first."""
         words = self.layout.words
         askers = len(self.steps.reads) + len(self.questions.reads)
         self.partitions = self._budget.new_partitions(words, rows)
@@ -158,11 +158,11 @@ class Compiled:
             deal(self.machine, self.partitions, self.buffers[0], move, source)
 
     def ends(self) -> Bounds:
-        """Answer the places behind all rows."""
+        """Return the number of rows in each partition, which is the index after its last row."""
         return tuple(partition.count for partition in self.partitions)
 
     def _both(self, work: Callable[[int], None], rows: int) -> None:
-        """Do some work for both partitions, on two threads where it is worth it."""
+        """Call `work` for both partitions, on two threads if there are enough rows."""
         if self._pool is None or rows < SMALL:
             for partition in range(PARTITIONS):
                 work(partition)
@@ -174,7 +174,7 @@ class Compiled:
             other.result()
 
     def _judge_last(self) -> bool:
-        """Judge the last layer; answer whether the search ends there."""
+        """Check the invariants on the last layer, and return whether the search ends there."""
         try:
             return self._judge(self.bounds[-1], self.ends())
         except MemoryError as error:
@@ -182,7 +182,7 @@ class Compiled:
             return True
 
     def _run_out(self, error: MemoryError | OSError) -> None:
-        """End unfinished, and say what there was no more of."""
+        """Stop the search as unfinished, and report that memory or disk space ran out."""
         if isinstance(error, MemoryError):
             self.stopped_by = "memory"
             self._say(f"no memory for more rows: {str(error) or 'the system grants none'}")
@@ -191,7 +191,7 @@ class Compiled:
             self._say(no_room(self._budget.folder, error))
 
     def _judge(self, firsts: Bounds, ends: Bounds) -> bool:
-        """Judge some rows; answer whether any of them breaks a law."""
+        """Check the rows from `firsts` to `ends`, and return whether any breaks an invariant."""
         self.judges.begin_layer()
         laws = len(self.asked.laws)
         while firsts != ends:
@@ -214,7 +214,7 @@ class Compiled:
         ends: Bounds,
         prepare: Callable[[int, memoryview], None] | None = None,
     ) -> Bounds:
-        """Run a kernel over a chunk of each partition's rows; answer where the next ones start."""
+        """Run a kernel on a chunk of each partition's rows; return where the next chunks start."""
         stops_in_time = kernel == self._expand
         most = CHUNK if stops_in_time else min(CHUNK, self._room // (len(lookups.active) + 1))
         self._budget.let_go(self.partitions)
@@ -237,7 +237,7 @@ class Compiled:
         return tuple(each.context.view[k.NEXT] for each in self.buffers)
 
     def _regroup(self) -> None:
-        """Look up larger groups of steps, chosen by a sample of the last layer."""
+        """Merge the steps into larger look-up groups, chosen by a sample of the last layer."""
         first, end, parts = self.bounds[-1][0], self._to[0], range(len(self.tables.names))
         if end - first < SAMPLE:
             return
@@ -283,7 +283,7 @@ class Compiled:
             self._firsts, self._to = self._widen(self._firsts, self._to)
 
     def _stop(self) -> bool:
-        """Keep what was found, and close the layer as it is."""
+        """Write a checkpoint if enabled, close the current layer as it is, and return False."""
         if self._keeper is not None and not self.is_torn:
             try:
                 self._keep()
@@ -310,13 +310,13 @@ class Compiled:
         self.machine.answer_misses(context)
 
     def images(self, row: Sequence[int]) -> Sequence[Sequence[int]]:
-        """Answer a row and all that it stands for."""
+        """Return the rows that a row represents: without symmetry, only the row itself."""
         return (row,)
 
     def _learn_and_take_in(self) -> bool:
-        """Let the rules answer the misses while the partitions take in what was made without them.
+        """Run the rules for the table misses while the partitions add the other successors.
 
-        Answer whether all ids fit the layout; where not, the round is to be gone through again.
+        Return whether all ids fit the layout. If not, the round must be repeated.
         """
         fits, waiting = True, list(range(PARTITIONS))
         self._make_room()
@@ -339,14 +339,14 @@ class Compiled:
         return fits
 
     def _make_room(self) -> None:
-        """Move logs that are too small now: the misses are read out of them as rows come in."""
+        """Enlarge the logs in advance, since misses are read from them while rows are added."""
         for number, partition in enumerate(self.partitions):
             partition.make_room(sum(each.out(number)[1] for each in self.buffers))
         for partition, each in zip(self.partitions, self.buffers, strict=True):
             each.context.view[k.ROWS] = partition.log
 
     def _finish_round(self) -> None:
-        """Make what the misses make now that they are known, and let the partitions take it in."""
+        """Generate the successors for the resolved table misses, and add them to the partitions."""
         waiting, counts = (
             [0] * PARTITIONS,
             [each.context.view[k.MISS_COUNT] for each in self.buffers],
@@ -371,7 +371,7 @@ class Compiled:
             self.partitions[number].take_in(self.machine, each.out(number))
 
     def _widen(self, firsts: Bounds, ends: Bounds) -> tuple[Bounds, Bounds]:
-        """Go over to a layout in which all ids fit; answer where the same rows stand in it."""
+        """Switch to a layout in which all ids fit, and return the new `firsts` and `ends`."""
         old, partitions, bounds = self.layout, self.partitions, self.bounds
         try:
             self._move(self._new_layout(old.words, self.states))
@@ -383,7 +383,10 @@ class Compiled:
     def _relaid(
         self, old: Layout, partitions: Sequence[Partition], places: Sequence[Bounds]
     ) -> tuple[Bounds, Bounds]:
-        """Copy rows between these places to the new layout; answer where the last two are then."""
+        """Copy the rows between the bounds in `places` to the new layout.
+
+        Return the new positions of the last two bounds.
+        """
         move, self.bounds = Move(fields_between(old, self.layout)), []
         for start, end in pairwise([*places, tuple(partition.count for partition in partitions)]):
             self.bounds.append(self.ends())
@@ -394,7 +397,7 @@ class Compiled:
         return firsts, ends
 
     def _move(self, layout: Layout) -> None:
-        """Carry tables over to another layout, and make room for its rows."""
+        """Convert the tables to another layout, and allocate storage for its rows."""
         self._transitions = self.transitions
         if layout.words != self.layout.words:
             self.machine = machine_for(layout.words, self._warn)
@@ -410,7 +413,7 @@ class Compiled:
         return layout_for([len(values) for values in self.tables.values], self._ages[0][1], words)
 
     def close(self) -> None:
-        """Let the second thread go."""
+        """Shut down the second thread."""
         if self._pool is not None:
             self._pool.shutdown()
 
@@ -436,7 +439,7 @@ class Compiled:
         )
 
     def go_on_from(self, place: Place, calls: "array[int]", rows: Sequence[bytes]) -> bool:
-        """Come to where another process was; answer whether the rules answer as they did."""
+        """Restore a checkpoint, and return whether the rules give the same results as before."""
         if not self._rules.run_again(calls) or self._rules.answer_sum() != place.answer_sum:
             return False
         self._move(place.layout)
@@ -468,12 +471,12 @@ class Compiled:
 
 
 Hits = tuple[list[int], ...]
-"""By partition: the places of rows in its log."""
+"""For each partition, the indices of selected rows in its log."""
 NO_HITS: Hits = ([],) * PARTITIONS
 
 
 def trace_of(search: Compiled) -> Trace | None:
-    """Answer the first of the shortest traces; none where no law is broken."""
+    """Return the first of the shortest counterexamples, or None if no invariant is broken."""
     breaches = tuple(search.tables.breaches)
     if search.is_torn or (not search.judges.violations and not breaches):
         return None
@@ -492,7 +495,7 @@ def trace_of(search: Compiled) -> Trace | None:
 
 
 def _look_up(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
-    """Enter into the table what the steps answer for rows that another engine expanded."""
+    """Fill the steps' table for the rows of a layer that another engine expanded."""
     firsts, ends = layer
     while firsts != ends:
         firsts = search.sweep(search.steps, search.machine.ask, firsts, ends)
@@ -501,13 +504,13 @@ def _look_up(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
 
 
 def _breaking(search: Compiled, layer: tuple[Bounds, Bounds]) -> Hits:
-    """Answer the rows that break a law."""
+    """Return the rows of a layer that break an invariant."""
     search.questions.active = list(range(len(search.asked.laws)))
     return _hits(search, search.questions, search.machine.ask, layer)
 
 
 def _leading(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> Hits:
-    """Answer the rows that lead to a target in one step."""
+    """Return the rows of a layer that lead to one of `targets` in one step."""
     words = search.layout.words
     images = [
         image
@@ -529,7 +532,7 @@ def _leading(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> H
 
 
 def _reading(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read_ids: Row) -> Hits:
-    """Answer the rows of which a step reads what makes it break its law."""
+    """Return the rows of a layer in which `step` reads the ids that break a step invariant."""
     words, reads = search.layout.words, search.tables.step_reads[step]
     both = Block(2 * words)
     both.put(0, search.layout.mask(reads))
@@ -542,7 +545,7 @@ def _reading(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read_ids
 
 
 def _nothing_more(_number: int, _view: memoryview) -> None:
-    """Leave the context as it is."""
+    """Do nothing: the default for a hook that prepares a kernel context."""
 
 
 def _hits(

@@ -1,6 +1,6 @@
-"""Search up to symmetry in machine code: each new row is replaced by its canonical one.
+"""Symmetry reduction in machine code: each new row is replaced by its canonical row.
 
-The tables and judges of the search in plain Python do all the rest.
+Everything else is done by the tables and checks of the plain Python search.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,11 +13,11 @@ from malachi_model.checker.search.compiled.search import Compiled
 from malachi_model.checker.search.symmetry import ClosedTables, Exchange, Symmetric
 
 FIELD = 7
-"""Words in a field."""
+"""The number of words that describe one renamed field of a permutation."""
 
 
 class CompiledSymmetric(Compiled):
-    """A search of one state among those that differ only in names, in machine code."""
+    """A compiled search that visits only one state of each symmetry class."""
 
     engine = "compiled, up to symmetry"
 
@@ -52,14 +52,17 @@ class CompiledSymmetric(Compiled):
         self.machine.canonicalise(context)
 
     def images(self, row: Sequence[int]) -> list[list[int]]:
-        """Answer a row and all that it stands for."""
+        """Return all rows in the symmetry class of a row."""
         layout = self.layout
         ids = layout.ids(range(len(layout.word)), row)
         return [layout.row(image) for image in self._closed.images(ids)]
 
 
 class SecondBuffers:
-    """What a worker needs beside its other buffers; either pair holds all that it makes."""
+    """A worker's second pair of successor buffers, for the canonical rows.
+
+    Either pair can hold all of the worker's successors.
+    """
 
     def __init__(self, buffers: Buffers, words: int) -> None:
         view, most = buffers.context.view, PARTITIONS * buffers.rows
@@ -72,7 +75,7 @@ class SecondBuffers:
 
 
 class Renaming:
-    """What ids become by each exchange, as words of a layout."""
+    """Tables for the kernels that map each id to its packed image under each permutation."""
 
     def __init__(self, tables: ClosedTables, layout: Layout) -> None:
         self._exchanges, self._layout = tables.exchanges, layout
@@ -82,20 +85,20 @@ class Renaming:
         self._ids = [Block(sum(self._sizes)) for _ in self._exchanges]
         self._firsts = [sum(self._sizes[:part]) for part in self._parts]
         self._entered = [0] * len(self._parts)
-        """By part: how many of its ids are entered."""
+        """For each part, how many of its ids are in the tables."""
         self._stays = [True] * len(self._parts)
-        """By part: whether no exchange has made anything of its ids but themselves."""
+        """For each part, whether every permutation has mapped all its ids to themselves."""
         self._words = 1 + layout.words + FIELD * len(self._parts)
         self._all = Block(len(self._exchanges) * self._words)
 
     def attach(self, context: Block) -> None:
-        """Put the address of everything into a context."""
+        """Write the address and sizes of the permutation tables into a kernel context."""
         view = context.view
         view[k.EXCHANGES], view[k.EXCHANGE_COUNT] = self._all.address, len(self._exchanges)
         view[k.EXCHANGE_WORDS] = self._words
 
     def catch_up(self) -> None:
-        """Enter the ids that are new."""
+        """Add the ids created since the last call to the permutation tables."""
         counts, shift = [len(values) for values in self._values], self._layout.shift
         if counts == self._entered:
             return

@@ -1,4 +1,4 @@
-"""The steps of brokers: take a batch, close a log, answer a read, stop and come back."""
+"""The steps of brokers: store a batch, fence a log, answer a read, stop and come back."""
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
@@ -46,11 +46,11 @@ from malachi_model.spec.truth import Delivered
 from malachi_model.spec.vocabulary import Broker, Count, Offset, Page, SegmentId
 
 PAGE = Count(1)
-"""A page is one record, so each page is read at one moment."""
+"""The page size: one record, so that each page is read at a single moment."""
 
 
 def storing(world: World, rules: Rules) -> Iterator[Step]:
-    """Every step of every broker, where each is a part."""
+    """Yield every step of every broker, in a world where each broker is a part of the state."""
     for slot in world.slots if world.has_brokers else ():
         for seq in range(world.segments):
             yield from _Append(world, rules, slot, segment_of(seq)).steps()
@@ -72,21 +72,21 @@ def _is_sent_to(broker: Broker, slot: Hashable) -> bool:
 
 
 def _stopping(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
-    """A broker stops, with nothing half done, and comes back.
+    """Yield the steps in which a broker stops, with nothing half done, and comes back.
 
-    What is on its way to it may find it down, or arrive once it is back.
+    A message on its way to the broker may find it down, or arrive once it is back.
     """
 
     def stop(_: bool) -> Outcomes:
         return [Outcome(f"{broker} stops", (False,))]
 
     def come_back(_: bool, *copies: Copy) -> Outcomes:
-        """[ROL-34] Come back with the disk."""
+        """[ROL-34] Bring the broker back with its disk intact."""
         kept = (None if copy is None else rules.come_back(copy) for copy in copies)
         return [Outcome(f"{broker} comes back", (True, *kept))]
 
     def lose_disk(_: bool, *copies: Copy) -> Outcomes:
-        """Come back with nothing, as if no segment had ever been there."""
+        """Bring the broker back with an empty disk, as if it had never held a segment."""
         label, blank = f"{broker} comes back without its disk", (None,) * len(copies)
         calls = Recorder(rules)
         for seq in range(len(copies)):
@@ -105,10 +105,10 @@ def _stopping(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
 
 @dataclass(frozen=True, slots=True)
 class _Append:
-    """A batch reaches the primary of one segment, and is copied.
+    """The steps in which a batch reaches the primary of one segment, and is replicated.
 
-    The copying is one step with the append, to any of the followers. A fence between the two
-    would find the same logs as one before it that the follower missed.
+    The append and the copying to any subset of the followers are one step. A fence between the two
+    would find the same logs as an earlier fence that the follower missed.
     """
 
     world: World
@@ -122,7 +122,7 @@ class _Append:
         return f"s{self.segment_id.seq}"
 
     def steps(self) -> Iterator[Step]:
-        """The step, and the one in which followers are missed."""
+        """Yield the normal append step, and the fault step in which followers are missed."""
         slot, brokers = self.slot, self.world.brokers
         writes = (slot, *(copy_named(broker, self.segment_id.seq) for broker in brokers))
         reads, name, sent = (*writes, *brokers), f"{slot} reaches {self.place}", {slot: self.takes}
@@ -133,15 +133,15 @@ class _Append:
             )
 
     def takes(self, slot: Hashable) -> bool:
-        """Whether a batch is on its way to the segment."""
+        """Return whether a batch is on its way to the segment."""
         return isinstance(slot, Sent) and slot.dispatch.segment_id == self.segment_id
 
     def reach(self, slot: Sent, *parts: Hashable) -> Outcomes:
-        """Reach the primary, and through it all followers that are up."""
+        """Deliver the batch to the primary, and through it to all followers that are up."""
         return self._copied(slot, parts, is_short=False)
 
     def fall_short(self, slot: Sent, *parts: Hashable) -> Outcomes:
-        """Reach the primary, and not all followers that are up."""
+        """Deliver the batch to the primary, but not to all followers that are up."""
         return self._copied(slot, parts, is_short=True)
 
     def _copied(self, slot: Sent, parts: tuple[Hashable, ...], *, is_short: bool) -> Outcomes:
@@ -192,13 +192,13 @@ class _Append:
 
 @dataclass(frozen=True, slots=True)
 class _Bounce:
-    """A batch is on its way to a broker that is down."""
+    """The rule for a batch that is sent to a broker that is down."""
 
     rules: Rules
     slot: str
 
     def __call__(self, front: Frontend, slot: Sent, _: bool) -> Outcomes:
-        """Fail the batch; what an earlier delivery of it left stays where it is."""
+        """Fail the batch. Records that an earlier delivery of it stored stay where they are."""
         calls = Recorder(self.rules, self.slot.partition(".")[0])
         given_up = give_up(calls, front, slot.dispatch)
         label = f"{self.slot} finds {slot.dispatch.primary} down and fails"
@@ -207,7 +207,7 @@ class _Bounce:
 
 @dataclass(frozen=True, slots=True)
 class _Close:
-    """A frontend's fence of a segment reaches the broker that its roll names."""
+    """The steps in which a frontend's fence of a segment reaches the broker that its roll names."""
 
     rules: Rules
     name: str
@@ -215,7 +215,7 @@ class _Close:
     seq: int
 
     def steps(self) -> Iterator[Step]:
-        """The broker is up, or down."""
+        """Yield the fence's two steps: one for a broker that is up, and one if it is down."""
         slot, copy = f"{self.name}/s{self.seq}", copy_named(self.broker, self.seq)
         reads, up = (slot, copy, self.broker), {slot: self.takes, self.broker: is_up}
         yield step(f"{slot} closes {copy}", "close", reads, reads[:2], self.close, up, makes=FENCE)
@@ -224,25 +224,25 @@ class _Close:
         yield step(name, "fail fence", reads, reads[:2], self.bounce, down, makes=["forget_fence"])
 
     def takes(self, fence: Fence | None) -> bool:
-        """Whether the fence is on its way to the broker."""
+        """Return whether the fence is on its way to the broker."""
         return fence is not None and fence.closed is None and fence.roll.primary == self.broker
 
     def close(self, fence: Fence, copy: Copy, _: bool) -> Outcomes:
-        """Close that copy."""
+        """Fence the broker's copy of the segment, and put the answer on its way back."""
         calls, held = Recorder(self.rules, self.name), copy or Log(fence.roll.start_offset)
         log, end, byte_size = fenced(calls, fence.roll.segment_id, held, broker=self.broker)
         label = f"{self.name}'s fence closes s{self.seq} at {self.broker} at {end}"
         return [done(label, (Fence(fence.roll, Closed(end, byte_size)), log), calls)]
 
     def bounce(self, front: Frontend, fence: Fence, _: bool) -> Outcomes:
-        """Fail, because the broker is down."""
+        """Fail the fence, because the broker is down."""
         label = f"{self.name}'s fence of s{self.seq} finds {self.broker} down"
         calls = Recorder(self.rules, self.name)
         return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
 
 def serving(world: World, rules: Rules) -> Iterator[Step]:
-    """A consumer reads through a frontend, from the copies that the frontend's view names."""
+    """Yield the steps in which a consumer reads, through a frontend, the copies in its view."""
     for seq in range(world.segments if world.reads else 0):
         copies = (copy_named(broker, seq) for broker in world.brokers)
         reads = (world.frontends[0], "consumer", *copies, *world.brokers)
@@ -263,19 +263,19 @@ def _has_more(consumer: Reader) -> bool:
 
 
 class _ElsewhereError(Exception):
-    """A page that needs another segment is not this step's."""
+    """The page needs another segment, so it belongs to another step."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Consume:
-    """The consumer asks for one page, which a copy of this segment fills."""
+    """The rule in which the consumer reads one page from a copy of this segment."""
 
     world: World
     rules: Rules
     segment_id: SegmentId
 
     def __call__(self, front: Frontend, consumer: Reader, *parts: Hashable) -> Outcomes:
-        """[RDG-17] Take the next record, if there is one."""
+        """[RDG-17] Deliver the next record to the consumer, if there is one."""
         logs, ups = by_broker(self.world.brokers, parts)
         held, asked = Map({each: log for each, log in logs.items() if log}), list[Broker]()
 

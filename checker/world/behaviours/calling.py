@@ -1,4 +1,4 @@
-"""The steps of frontends and a control plane where nothing is stored: calls, refreshes."""
+"""The steps of worlds without stores: the frontends' control plane calls, and refreshes."""
 
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
@@ -77,7 +77,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 AGE = Millis(1)
-"""Nothing that this world opens is ever so old."""
+"""A maximum segment age that no segment opened in this world ever reaches."""
 OTHERS = ("authority_command",)
 CALL_OF: Mapping[type, str] = {
     Create: "create_topic",
@@ -93,7 +93,7 @@ CALL_OF: Mapping[type, str] = {
 
 
 def calling(world: World, rules: Rules) -> Iterator[Step]:
-    """Every call of a frontend, what others command, and what lands late."""
+    """Yield the steps for the frontends' calls, for operators' commands, and for late commands."""
     for slot, order in world.calls.items():
         yield from _Call(world, rules, slot.partition(".")[0], slot, order).steps()
     for number, command in enumerate(world.operator, start=1):
@@ -113,18 +113,18 @@ def calling(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def is_undone(done: bool) -> bool:
-    """Whether something is still to be done."""
+    """Return whether a call or a command has not been made yet."""
     return not done
 
 
 def took(reply: CommandReply | Refusal) -> bool:
-    """Whether an answer says that the command was done."""
+    """Return whether a reply says that the command succeeded."""
     return not isinstance(reply, Refusal | Unexpected)
 
 
 @dataclass(frozen=True, slots=True)
 class _Call:
-    """One order of one frontend."""
+    """The steps of one prescribed call (an `Order`) of one frontend."""
 
     world: World
     rules: Rules
@@ -133,7 +133,10 @@ class _Call:
     order: Order
 
     def steps(self) -> Iterator[Step]:
-        """The call is heard, lost, applied unheard, or given up and late; or it tells nobody."""
+        """Yield the call's steps: its command is answered, lost, applied unanswered, or late.
+
+        A call that sends no command has a single step.
+        """
         name, slot, may = self.name, self.slot, self.world.may
         told, due = (name, slot, "control"), {slot: is_nothing}
         call = CALL_OF[type(self.order)]
@@ -164,7 +167,7 @@ class _Call:
             )
 
     def call(self, front: Frontend, _: None, view: View, *reads: Reads) -> Outcomes:
-        """Send it and hear the answer."""
+        """Make the call; its commands reach the control plane and are answered."""
         (called, told, now), calls = self._run(front, ControlPlane(self.rules, view))
         since = tuple(command for command, reply in told.heard if took(reply))
         end = f": {told.reply.name}" if isinstance(told.reply, Refusal) else ""
@@ -173,7 +176,7 @@ class _Call:
         return [done(label, (called, told, now, *begun), calls)]
 
     def unheard(self, front: Frontend, _: None, view: View) -> Outcomes:
-        """Lose the command, or apply it and lose its answer."""
+        """Make the call, and lose its command, or apply the command and lose its answer."""
         outcomes = []
         for kind, delivery in (
             (Fault.UNTOLD, Delivery.LOST),
@@ -186,7 +189,7 @@ class _Call:
         return outcomes
 
     def late(self, front: Frontend, _: None, view: View, _late: None) -> Outcomes:
-        """Give up a command that is still on its way."""
+        """Make the call, and give up on its command, which stays on its way."""
         values, calls = self._run(front, ControlPlane(self.rules, view, Delivery.LOST))
         if not values[1].heard:
             return ()
@@ -212,7 +215,7 @@ class _Call:
 def run(  # noqa: PLR0911 - one case for each call
     world: World, rules: Rules, order: Order, front: Frontend, tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
-    """Make a call."""
+    """Make the frontend call that an `Order` prescribes; return the new frontend and the reply."""
     match order:
         case Create(topic, bits):
             return rules.create_topic(front, topic, bits, tell)
@@ -240,13 +243,13 @@ def run(  # noqa: PLR0911 - one case for each call
 
 @dataclass(frozen=True, slots=True)
 class _Operate:
-    """Somebody who is no frontend of this world commands something."""
+    """The rule in which an operator, not a frontend of this world, sends a command."""
 
     rules: Rules
     command: Command
 
     def __call__(self, _: bool, view: View) -> Outcomes:
-        """Take the command."""
+        """Apply the operator's command at the control plane; no outcome if it is refused."""
         calls = Recorder(self.rules)
         now, reply = calls.command_as_other(view, self.command)
         return (
@@ -256,12 +259,12 @@ class _Operate:
 
 @dataclass(frozen=True, slots=True)
 class _Land:
-    """A command that was given up arrives."""
+    """The rule in which a command arrives after its caller gave up on it."""
 
     rules: Rules
 
     def __call__(self, late: Command, view: View) -> Outcomes:
-        """Take it at last."""
+        """Apply the late command at the control plane."""
         calls = Recorder(self.rules)
         now, _ = calls.command_as_other(view, late)
         calls.annotate(is_late=True)
@@ -269,7 +272,7 @@ class _Land:
 
 
 def overlapping_refreshes(world: World, rules: Rules) -> Iterator[Step]:
-    """Every read of the control plane, its installation, and restarts."""
+    """Yield the steps that read the control plane, install a read, or restart a frontend."""
     for name in world.readers if world.is_commanded else ():
         reads, refresh = f"{name}.reads", _Refresh(rules, name)
         free, seen = {reads: world.may_begin}, (reads, "control")
@@ -294,17 +297,17 @@ def overlapping_refreshes(world: World, rules: Rules) -> Iterator[Step]:
 
 @dataclass(frozen=True, slots=True)
 class _Refresh:
-    """One frontend's refresh, of which several may be under way."""
+    """The rules for one frontend's refreshes, of which several may be under way."""
 
     rules: Rules
     name: str
 
     def read(self, reads: Reads, view: View) -> Outcomes:
-        """Take a view that may be old when it is installed."""
+        """Begin a read of the control plane; it may be stale by the time it is installed."""
         return [Outcome(f"{self.name} reads the control plane", (reads.begin(PendingRead(view)),))]
 
     def part(self, reads: Reads, view: View) -> Outcomes:
-        """Read all vnodes but one."""
+        """Begin a read of the control plane in which one vnode does not answer."""
         label = f"{self.name} reads the control plane, and"
         blank = {vnode: view.vnodes.set(vnode, Metadata()) for _, vnode in view.ring}
         return [
@@ -316,7 +319,7 @@ class _Refresh:
         ]
 
     def install(self, front: Frontend, reads: Reads, view: View | None = None) -> Outcomes:
-        """[RFR-2, RFR-3] Install one of the reads under way."""
+        """[RFR-2, RFR-3] Install any one of the pending reads as the frontend's view."""
         outcomes = []
         for place, begun in enumerate(reads.begun):
             delivery = Delivery.LOST if view is None else Delivery.ANSWERED
@@ -332,18 +335,18 @@ class _Refresh:
         return outcomes
 
     def restart(self, front: Frontend, reads: Reads, view: View) -> Outcomes:
-        """[RFR-28] Forget everything but the options, and read anew."""
+        """[RFR-28] Restart the frontend: keep only its options, and read the control plane anew."""
         calls = Recorder(self.rules, self.name)
         after = (calls.restart(front, view), Reads(reads.left))
         return [done(f"{self.name} restarts", after, calls)]
 
 
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), (1 << 32) - 1))
-"""The topic `u` lives on v1 and the topic `t` on v2."""
+"""The hash ring, which puts the topic `u` on v1 and the topic `t` on v2."""
 
 
 def first_calls(world: World) -> dict[str, Hashable]:
-    """Every part as it is before anything happened: two vnodes that list the topic `t`."""
+    """Return the initial parts of a world without stores: two vnodes, and the topic `t`."""
     view = vnodes.sharded(RING)
     for command in (CreateTopic(TOPIC, 1), *world.earlier):
         view, _ = vnodes.command(view, command, NOW)
@@ -363,14 +366,14 @@ P, Q, R = PolicyName("p"), PolicyName("q"), PolicyName("r")
 
 
 def at(offset: int) -> Commit:
-    """A commit of the group at an offset of the topic."""
+    """Return an order to commit the group's position at an offset of the topic."""
     return Commit(Cursor(0, Offset(offset)))
 
 
 FAULTS_OF_CALLS = frozenset(
     {Fault.UNTOLD, Fault.UNANSWERED, Fault.LATENESS, Fault.UNREAD, Fault.RESTART}
 )
-"""What may go wrong where nothing is stored."""
+"""The kinds of faults that can happen in a world without stores."""
 commanded = partial(World, batches=(), refreshes=(1, 0), kinds=FAULTS_OF_CALLS)
 """Makes the settings of a world in which frontends make single calls."""
 
@@ -464,4 +467,4 @@ COMMANDED: Mapping[str, World] = {
         kinds=frozenset({Fault.LATENESS}),
     ),
 }
-"""The worlds in which frontends make single calls; each has a twin in the mode `raft`."""
+"""The worlds in which frontends make single calls; each also exists in the mode `raft`."""

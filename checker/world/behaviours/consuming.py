@@ -52,7 +52,7 @@ RESUME = ("committed_offsets",)
 
 
 def consuming(world: World, rules: Rules) -> Iterator[Step]:
-    """Every step of the consumer and of its frontend."""
+    """Yield every step of the consumer and of the frontend that it reads from."""
     if not world.is_read:
         return
     reader, troubles = _Reading(world, rules), world.troubles
@@ -84,17 +84,17 @@ def consuming(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def is_idle(consumer: Consumer) -> bool:
-    """Whether no page is on its way to the consumer."""
+    """Return whether no page is on its way to the consumer."""
     return consumer.asked is None
 
 
 def is_waiting(consumer: Consumer) -> bool:
-    """Whether a page is on its way to the consumer."""
+    """Return whether a page is on its way to the consumer."""
     return consumer.asked is not None
 
 
 def serving(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAILING) -> ReadFun:
-    """Return a function that reads from the stores. The read at one place may fail."""
+    """Return a function that reads from the stores, and whose call number `fails_at` fails."""
     places = count()
 
     def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
@@ -108,7 +108,7 @@ def serving(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAILING
 
 @dataclass(frozen=True, slots=True)
 class _Reading:
-    """One consumer, and the frontend that answers it."""
+    """The rules for one consumer, and for the frontend that serves it."""
 
     world: World
     rules: Rules
@@ -123,7 +123,7 @@ class _Reading:
         past: Past,
         troubles: Troubles,
     ) -> Outcomes:
-        """Ask for a page of that many records; any of the reads that it takes may fail."""
+        """Request a page of up to `budget` records; any of its store reads may fail."""
         shown = self._visible(logs, past)
         asked, (served, *changed), calls = self._page(front, consumer, budget, shown)
         label = f"c1 asks for {budget}"
@@ -135,7 +135,7 @@ class _Reading:
         return found
 
     def take(self, consumer: Consumer) -> Outcomes:
-        """Go on from the cursor of the page that came; an error leaves it where it is."""
+        """Receive the pending page and advance the cursor; an error leaves the cursor as it is."""
         match consumer.asked:
             case PageUnderWay(_, Page(_, cursor)):
                 taken = replace(consumer, cursor=cursor, asked=None)
@@ -144,7 +144,7 @@ class _Reading:
                 return [Outcome("c1 hears of an error", (replace(consumer, asked=None),))]
 
     def move(self, front: Frontend, consumer: Consumer) -> Outcomes:
-        """Turn to a range that took over, once its frontend lists it."""
+        """Move the consumer to a child of its retired range, once the frontend lists the child."""
         blocks = dict(blocks_of(front.view))
         block = blocks.get(consumer.range_id)
         if block is None or block.state is State.ACTIVE:
@@ -158,7 +158,7 @@ class _Reading:
         ]
 
     def refresh(self, front: Frontend, view: View, logs: Logs) -> Outcomes:
-        """Install what the control plane lists, and recover."""
+        """Install the control plane's state as the frontend's view, and recover its ranges."""
         calls = self._recorder()
         installed = calls.install(front, view)
         if self.world.is_recovered_at_once:
@@ -166,13 +166,16 @@ class _Reading:
         return [] if installed == front else [done("f1 refreshes", (installed,), calls)]
 
     def recover(self, front: Frontend, _view: View, logs: Logs) -> Outcomes:
-        """Learn the ends of the ranges that it lists."""
+        """Let the frontend learn the end offset of each range in its view."""
         calls = self._recorder()
         recovered = self._recovered(calls, front, logs)
         return [] if recovered == front else [done("f1 recovers", (recovered,), calls)]
 
     def restart(self, front: Frontend, view: View, logs: Logs, troubles: Troubles) -> Outcomes:
-        """Forget everything, read the control plane, and recover; primaries may be mute."""
+        """Restart the frontend, which reads the control plane and recovers its ranges.
+
+        Primaries may fail to answer.
+        """
         if not troubles.restarts:
             return ()
         calls, fewer = self._recorder(), less(troubles, "restarts")
@@ -188,7 +191,7 @@ class _Reading:
     def commit(
         self, front: Frontend, consumer: Consumer, view: View, troubles: Troubles
     ) -> Outcomes:
-        """Commit where the consumer stands."""
+        """Commit the consumer's current cursor."""
         if not troubles.commits or consumer.cursor == START:
             return ()
         plane, calls = ControlPlane(self.rules, view), self._recorder()
@@ -201,7 +204,7 @@ class _Reading:
     def resume(
         self, front: Frontend, consumer: Consumer, _view: View, troubles: Troubles
     ) -> Outcomes:
-        """Start again from what was committed."""
+        """Restart the consumer from its last committed cursor."""
         if not troubles.crashes:
             return ()
         calls = self._recorder()
@@ -220,7 +223,7 @@ class _Reading:
         logs: Logs,
         fails_at: int | None = None,
     ) -> tuple[PageUnderWay, tuple[Consumer | Frontend, ...], Recorder]:
-        """Return a page, its consumer with the frontend if serving changes that, and the call."""
+        """Serve one page; return it, the consumer and any changed frontend, and the events."""
         stores = serving(logs, fails_at, Eof() if self.world.is_absence_eof else FAILING)
         calls = self._recorder()
         answer = calls.read_consume(front, consumer.range_id, consumer.cursor, budget, stores)
@@ -235,7 +238,7 @@ class _Reading:
         return asked, (served, after), calls
 
     def _visible(self, logs: Logs, past: Past) -> Logs:
-        """What the stores show of their logs."""
+        """Return the logs, each reduced to the records that its store serves to readers."""
         shown = logs
         for segment_id, log in logs.items():
             ends = [(each.offset or 0) + 1 for each in past.get(segment_id, ())]
@@ -248,7 +251,7 @@ class _Reading:
 
 
 def where(cursor: ConsumeCursor) -> str:
-    """A cursor in words."""
+    """Format a cursor for a trace."""
     return "its start" if cursor == START else f"source {cursor[0]}, offset {cursor[1]}"
 
 

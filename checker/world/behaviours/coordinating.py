@@ -1,7 +1,7 @@
 """The steps of the coordinator: failover, orphaned fences, overruns, self-healing, retention.
 
-It does one pass at a time. A pass begins with a read of the control plane, which the frontend that
-it runs on installs; what others do meanwhile makes the pass a stale one.
+The coordinator does one pass at a time. A pass begins with a read of the control plane, which the
+coordinator's frontend installs. Changes that others make meanwhile leave the pass stale.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
@@ -61,20 +61,20 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Dispatch, Millis, SegmentId, State
 
 Decide = Callable[[Any, Frontend], tuple[Command, ...]]
-"""What a pass comes to; no command where it has not come to anything yet."""
+"""Returns the commands that a coordinator pass has decided on; empty if it has not decided yet."""
 Finish = Callable[[Any, CommandReply], Pass]
-"""What is left of a pass once its commands were answered."""
+"""Returns the remaining state of a coordinator pass once its commands were answered."""
 KEEPS_NOTHING = RetentionPolicy(max_age_ms=Millis(0))
-"""Whatever is sealed is too old."""
+"""A retention policy under which every sealed segment is too old."""
 IDLE: Conditions = {"coordinator": is_nothing}
 HEAL, DROP = ("apply_heal_reply",), ("store_drop",)
 PLANS: Mapping[type, str] = {FailingOver: "failover_plan", Probed: "orphaned_fence_plan"}
-"""By the kind of a pass, the operation in which it sends its commands."""
+"""For each kind of coordinator pass, the operation in which it sends its commands."""
 BEGIN = (*REFRESH, "failover_candidates")
 
 
 def coordinating(world: World, rules: Rules) -> Iterator[Step]:
-    """Every step of the coordinator, and of those who give active segments other replicas."""
+    """Yield every step of the coordinator, and the steps that move replicas of active segments."""
     is_moved = world.may(Fault.MOVE) or world.may(Fault.TURN)
     tasks: tuple[tuple[type[_Task], bool], ...] = (
         (_Failover, world.does(Duty.FAILOVER)),
@@ -90,21 +90,21 @@ def coordinating(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def is_active(front: Frontend, segment_id: SegmentId) -> bool:
-    """Whether a frontend's view calls a segment active."""
+    """Return whether a segment is active in a frontend's view."""
     segment = metadata_of(front.view, TOPIC).segments.get(segment_id)
     return segment is not None and segment.state is State.ACTIVE
 
 
 @dataclass(frozen=True, slots=True)
 class _Task:
-    """What the coordinator does for one segment."""
+    """The base class for one duty of the coordinator on one segment."""
 
     world: World
     rules: Rules
     segment_id: SegmentId
 
     def steps(self) -> Iterator[Step]:
-        """The steps, in the order of a pass."""
+        """Yield the steps of this duty, in the order in which a pass takes them."""
         raise NotImplementedError
 
     @property
@@ -114,12 +114,12 @@ class _Task:
 
     @property
     def copies(self) -> dict[Broker, str]:
-        """The parts that hold the copies of the segment."""
+        """For each broker, the name of the state part that holds its copy of the segment."""
         return {each: copy_named(each, self.segment_id.seq) for each in self.world.brokers}
 
     @property
     def own(self) -> tuple[str, str]:
-        """The pass, and the frontend that it runs on."""
+        """The names of the state parts for the coordinator's pass and for its frontend."""
         return ("coordinator", self.world.coordinator)
 
     def recorder(self) -> Recorder:
@@ -127,22 +127,22 @@ class _Task:
         return Recorder(self.rules, self.world.coordinator)
 
     def busy(self, kind: type[Pass]) -> Conditions:
-        """That a pass of this kind is under way for this segment."""
+        """Return the step condition that a pass of this kind is under way for this segment."""
         return {"coordinator": partial(self._is_busy, kind)}
 
     def _is_busy(self, kind: type[Pass], held: Pass) -> bool:
         return held is not None and isinstance(held, kind) and held.segment_id == self.segment_id
 
     def live(self, ups: Sequence[bool]) -> list[Broker]:
-        """The brokers that are up."""
+        """Return the brokers that are up."""
         return [each for each, is_up in zip(self.world.brokers, ups, strict=True) if is_up]
 
     def sending(
         self, rule_name: str, kind: type[Pass], decide: Decide, finish: Finish | None = None
     ) -> Iterator[Step]:
-        """The last steps of a pass: its commands take, or one of them or its answer is lost.
+        """Yield a pass's last steps: its commands succeed, or a command or its answer is lost.
 
-        What did not take is found again by the next pass.
+        The next pass finds again whatever did not succeed.
         """
         name, parts, busy = f"{self.place}: {rule_name}", (*self.own, "control"), self.busy(kind)
         send = _Sending(self.rules, self.world.coordinator, decide, finish)
@@ -163,7 +163,7 @@ class _Task:
 
 @dataclass(frozen=True, slots=True)
 class _Sending:
-    """The commands that a pass comes to, sent through the frontend that it runs on."""
+    """The rules that send the commands of a coordinator pass through the coordinator's frontend."""
 
     rules: Rules
     name: str
@@ -171,13 +171,13 @@ class _Sending:
     finish: Finish | None
 
     def heard(self, held: Pass, front: Frontend, view: View) -> Outcomes:
-        """[HEA-29] Send them, and hear every answer."""
+        """[HEA-29] Send the pass's commands, and receive every answer."""
         commands = self.decide(held, front)
         plane = ControlPlane(self.rules, view)
         return [self._outcome(held, front, commands, plane)] if commands else ()
 
     def unheard(self, held: Pass, front: Frontend, view: View) -> Outcomes:
-        """Send them, and lose one of them or its answer."""
+        """Send the pass's commands, and lose one of them or its answer."""
         commands, found = self.decide(held, front), list[Outcome]()
         for missed, command in enumerate(commands):
             for how, fate in (
@@ -210,10 +210,13 @@ class _Sending:
 
 
 class _Failover(_Task):
-    """The primary of a segment is dead, or one of its copies failed: fence the others, and seal."""
+    """The duty that fails over a segment whose primary is dead, or that has a failed copy.
+
+    It fences the other copies, and seals the segment.
+    """
 
     def steps(self) -> Iterator[Step]:
-        """The steps, in the order of a pass."""
+        """Yield the steps of this duty, in the order in which a pass takes them."""
         place, own, brokers = self.place, self.own, self.world.brokers
         reads, busy = (*own, "control", *brokers), self.busy(FailingOver)
         yield step(
@@ -245,7 +248,7 @@ class _Failover(_Task):
     def begin(
         self, front: Frontend, view: View, live: list[Broker], failed: tuple[Broker, ...] = ()
     ) -> Outcomes:
-        """[HEA-8, HEA-25] Read the control plane, and begin if a majority can be asked."""
+        """[HEA-8, HEA-25] Read the control plane; begin a failover if a majority can be asked."""
         calls = self.recorder()
         installed = calls.install(front, view)
         metadata = metadata_of(installed.view, TOPIC)
@@ -261,11 +264,11 @@ class _Failover(_Task):
         return [done(label, (begun, installed), calls)]
 
     def find_dead(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """Find the primary dead."""
+        """Begin a failover because the primary is down."""
         return self.begin(front, view, self.live(ups))
 
     def find_shut(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
-        """Find a follower closed, and go on without the primary."""
+        """Begin a failover without the primary, because a follower's copy is fenced."""
         ups, copies = by_broker(self.world.brokers, parts)
         segment = metadata_of(view, TOPIC).segments.get(self.segment_id)
         there = Map({broker: log for broker, log in copies.items() if log is not None})
@@ -275,7 +278,7 @@ class _Failover(_Task):
         return self.begin(front, view, live)
 
     def suspect(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """Take one broker that is up for dead."""
+        """Begin a failover in which one live broker is wrongly presumed dead."""
         live = self.live(ups)
         return [
             carried(found, f"{doubted} is taken for dead, and {found.label}", found.values)
@@ -284,7 +287,7 @@ class _Failover(_Task):
         ]
 
     def report(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """Hear that one copy has failed."""
+        """Begin a failover because one broker's copy is reported as failed."""
         return [
             carried(found, f"the copy at {broker} is reported, and {found.label}", found.values)
             for broker in self.world.brokers
@@ -292,7 +295,7 @@ class _Failover(_Task):
         ]
 
     def ask(self, broker: Broker, held: FailingOver, copy: Copy, _is_up: bool) -> Outcomes:
-        """Close the copy, and hear where it ends."""
+        """Fence one broker's copy for the failover, and record where the copy ends."""
         if not held.waits_for(broker):
             return ()
         calls, log = self.recorder(), copy or Log(held.start)
@@ -301,7 +304,7 @@ class _Failover(_Task):
         return [done(label, (held.with_answer(FenceAnswer(broker, end, byte_size)), log), calls)]
 
     def ask_unheard(self, broker: Broker, held: FailingOver, copy: Copy, is_up: bool) -> Outcomes:
-        """Close the copy, and lose its answer."""
+        """Fence one broker's copy for the failover, and lose the answer."""
         label = f"{broker} is fenced, and its answer is lost"
         return [
             carried(each, label, each.values[1:]) for each in self.ask(broker, held, copy, is_up)
@@ -315,21 +318,21 @@ class _Failover(_Task):
         return [Outcome(f"the failover of {self.place} is given up", (None,))]
 
     def break_off(self, _: FailingOver) -> Outcomes:
-        """Forget the pass: the coordinator moves to another node, or waits no longer."""
+        """Abandon the failover: the coordinator moves to another node, or stops waiting."""
         return [Outcome(f"the failover of {self.place} breaks off", (None,))]
 
     def decide(self, held: FailingOver, front: Frontend) -> tuple[Command, ...]:
-        """[HEA-9, HEA-10, HEA-11, HEA-12] What the answers so far come to."""
+        """[HEA-9, HEA-10, HEA-11, HEA-12] Return the failover's commands for the answers so far."""
         metadata, answers = metadata_of(front.view, TOPIC), {self.segment_id: held.answers}
         failed = tuple((self.segment_id, broker) for broker in held.failed)
         return self.rules.failover_plan(metadata, held.asked, answers, NOW, failed)
 
 
 class _Replacement(_Task):
-    """[RNG-21] Somebody gives an active segment another follower, or another primary."""
+    """[RNG-21] The fault in which somebody gives an active segment another follower or primary."""
 
     def steps(self) -> Iterator[Step]:
-        """The one step."""
+        """Yield the single step that changes the segment's replicas."""
         reads = (*self.own, "control")
         yield fault(
             f"{self.place} is moved",
@@ -342,7 +345,7 @@ class _Replacement(_Task):
         )
 
     def replace(self, _: None, front: Frontend, view: View) -> Outcomes:
-        """Tell the control plane through the coordinator's frontend."""
+        """Send the segment's new replica set through the coordinator's frontend."""
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
         if not is_active(installed, self.segment_id):
@@ -366,10 +369,10 @@ class _Replacement(_Task):
 
 
 class _OrphanedFence(_Task):
-    """Ask the live primary of an active segment whether it is fenced, and seal where it is."""
+    """The duty that seals an active segment if its live primary turns out to be fenced."""
 
     def steps(self) -> Iterator[Step]:
-        """The steps, in the order of a pass."""
+        """Yield the steps of this duty, in the order in which a pass takes them."""
         own, copies = self.own, tuple(self.copies.values())
         reads, writes = (*own, "control", *self.world.brokers, *copies), (*own, *copies)
         yield step(
@@ -386,7 +389,7 @@ class _OrphanedFence(_Task):
         yield step(f"{self.place} is no orphan", "leave", own, own[:1], self.leave, busy)
 
     def probe(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
-        """[HEA-14, HEA-16] Ask, and change nothing."""
+        """[HEA-14, HEA-16] Ask the primary whether it is fenced, without changing its copy."""
         ups, copies = by_broker(self.world.brokers, parts)
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
@@ -406,22 +409,22 @@ class _OrphanedFence(_Task):
         return outcomes
 
     def adopt(self, held: Probed, front: Frontend) -> tuple[Command, ...]:
-        """[HEA-15] Seal at the answer of a fenced primary."""
+        """[HEA-15] Return the commands that seal the segment at its fenced primary's end."""
         answers = [(held.segment_id, held.end, held.byte_size)]
         return self.rules.orphaned_fence_plan(metadata_of(front.view, TOPIC), answers, NOW)
 
     def leave(self, _: Probed, front: Frontend) -> Outcomes:
-        """Find that the segment was sealed meanwhile."""
+        """End the pass if the segment was sealed meanwhile."""
         if is_active(front, self.segment_id):
             return ()
         return [Outcome(f"the coordinator finds {self.place} sealed", (None,))]
 
 
 class _Overrun(_Task):
-    """A copy reaches above a sealed edge."""
+    """The duty that truncates a copy which extends past its segment's sealed end."""
 
     def steps(self) -> Iterator[Step]:
-        """One step for each copy."""
+        """Yield one truncation step for each copy of the segment."""
         for broker, copy in self.copies.items():
             reads = ("coordinator", copy, self.world.coordinator, broker, "control")
             cut, up = partial(self.cut, broker), {**IDLE, str(broker): is_up}
@@ -430,7 +433,7 @@ class _Overrun(_Task):
     def cut(
         self, broker: Broker, _: None, copy: Copy, front: Frontend, _is_up: bool, view: View
     ) -> Outcomes:
-        """[HEA-18] Cut it there, and fence it."""
+        """[HEA-18] Truncate a broker's copy to the segment's sealed end, and fence it."""
         ends = [(self.segment_id, broker, copy.end)] if copy else []
         overruns = self.rules.sealed_overrun(self.rules.edges(front, view), ends)
         label = f"the coordinator cuts {self.place} at {broker} at"
@@ -444,12 +447,12 @@ class _Overrun(_Task):
 
 
 class _Removal(_Task):
-    """Brokers are told to remove their copies; one that is down keeps its own."""
+    """The base class for duties that remove copies. A broker that is down keeps its copy."""
 
     kind: type[Expiring | Scrubbing]
 
     def removing(self, broker: Broker) -> Conditions:
-        """That the copy of this broker is to go next."""
+        """Return the step condition that this broker's copy is the next to be removed."""
         return {"coordinator": partial(self._is_next, broker)}
 
     def _is_next(self, broker: Broker, held: Pass) -> bool:
@@ -459,12 +462,12 @@ class _Removal(_Task):
         return may_go and broker in held.brokers
 
     def keeping(self, broker: Broker, name: str) -> Step:
-        """The step in which a broker is down."""
+        """Return the step in which a broker is down, and so keeps its copy."""
         parts, down = ("coordinator", broker), {**self.removing(broker), broker: is_down}
         return step(name, "leave copy", parts, parts[:1], partial(self.keep, broker), down)
 
     def keep(self, broker: Broker, held: Expiring | Scrubbing, _is_up: bool) -> Outcomes:
-        """Leave the copy of a broker that is down where it is."""
+        """Skip a broker that is down, leaving its copy in place."""
         label = f"{broker} is down and keeps its copy of {self.place}"
         return [Outcome(label, (held.without(broker),))]
 
@@ -475,19 +478,22 @@ class _Removal(_Task):
         return done(label, (left, self.rules.remove(copy)), calls)
 
     def is_awaited(self, slots: Sequence[Hashable]) -> bool:
-        """Whether a batch is on its way to the segment, and is to find its copies there."""
+        """Return whether removal must wait for a batch that is on its way to the segment."""
         return not self.world.is_late and any(
             isinstance(slot, Sent) and slot.dispatch.segment_id == self.segment_id for slot in slots
         )
 
 
 class _SelfHealing(_Removal):
-    """A sealed segment lacks a replica: copy it, name the new replica, clear the old copy away."""
+    """The duty that replaces a dead replica of a sealed segment.
+
+    It copies the segment, lists the new replica, and deletes the old copy.
+    """
 
     kind = Scrubbing
 
     def steps(self) -> Iterator[Step]:
-        """The steps, in the order of a pass."""
+        """Yield the steps of this duty, in the order in which a pass takes them."""
         place, own, brokers = self.place, self.own, self.world.brokers
         seen = (*own, "control", *brokers)
         yield step(f"{place} is short", "find short", seen, own, self.find, IDLE, makes=REFRESH)
@@ -506,7 +512,7 @@ class _SelfHealing(_Removal):
             yield self.keeping(broker, f"{copy} is not there")
 
     def find(self, _: None, front: Frontend, view: View, *ups: bool) -> Outcomes:
-        """[HEA-27, HEA-28] Read the control plane, and find that a replica of it is dead."""
+        """[HEA-27, HEA-28] Read the control plane, and begin healing if a replica is dead."""
         calls, outcomes = self.recorder(), list[Outcome]()
         installed = calls.install(front, view)
         metadata = metadata_of(installed.view, TOPIC)
@@ -520,7 +526,7 @@ class _SelfHealing(_Removal):
         return outcomes
 
     def copy(self, held: Healing, *parts: Hashable) -> Outcomes:
-        """[HEA-17] Copy the segment up to its edge from a live replica that holds it."""
+        """[HEA-17] Copy the segment, up to its sealed end, from a live replica to the spare."""
         holders, (copies, _) = self._holders(held, parts), by_broker(self.world.brokers, parts)
         if held.holders or not holders:
             return ()
@@ -532,18 +538,18 @@ class _SelfHealing(_Removal):
         return [done(label, (after, *(copies | {held.spare: copied}).values()), calls)]
 
     def leave(self, held: Healing, *parts: Hashable) -> Outcomes:
-        """Find nobody to copy from, or nobody to copy to."""
+        """End the pass if there is no live broker to copy from, or to copy to."""
         if held.holders or self._holders(held, parts):
             return ()
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
 
     def after_naming(self, held: Healing, reply: CommandReply) -> Pass:
-        """[HEA-7] Return what is left of the pass: the old copy, if it may be deleted."""
+        """[HEA-7] Return the rest of the pass: deleting the old copy if allowed, or else None."""
         may_go = self.rules.may_clear_old_copy(reply)
         return Scrubbing(held.segment_id, held.dead) if may_go else None
 
     def name_replicas(self, held: Healing, _front: Frontend) -> tuple[Command, ...]:
-        """[HEA-17] Give the segment its new replica in the place of the dead one."""
+        """[HEA-17] Return the command that lists the new replica instead of the dead one."""
         if not self.rules.may_name(held):
             return ()
         return (SetSegmentReplicas(self.segment_id, self.rules.healed_set(held)),)
@@ -551,14 +557,14 @@ class _SelfHealing(_Removal):
     def clear(
         self, broker: Broker, _: Pass, copy: Copy, _is_up: bool, _view: View, *slots: Hashable
     ) -> Outcomes:
-        """[HEA-7] Clear the copy of a broker that is a replica no longer away."""
+        """[HEA-7] Delete the copy of a broker that is no longer a replica."""
         if self.is_awaited(slots):
             return ()
         label = f"{broker} clears {'its copy' if copy else 'nothing'} of {self.place} away"
         return [self.removed(label, None, broker, copy)]
 
     def _holders(self, held: Healing, parts: tuple[Hashable, ...]) -> tuple[Broker, ...]:
-        """The live replicas that hold all of it, in set order; none while the new one is down."""
+        """Return the live replicas with a full copy, in order; empty while the spare is down."""
         copies, ups = by_broker(self.world.brokers, parts)
         return tuple(
             each
@@ -569,12 +575,12 @@ class _SelfHealing(_Removal):
 
 
 class _Retention(_Removal):
-    """A segment has expired: remove its listing, then its copies."""
+    """The duty that removes an expired segment: first its listing, then its copies."""
 
     kind = Expiring
 
     def steps(self) -> Iterator[Step]:
-        """The steps, in the order of a pass."""
+        """Yield the steps of this duty, in the order in which a pass takes them."""
         place, own, slots = self.place, self.own, self.world.slots
         listed, busy = (*own, "control", "expired"), self.busy(Expiring)
         yield step(
@@ -599,7 +605,7 @@ class _Retention(_Removal):
             yield self.keeping(broker, f"{copy} stays")
 
     def find(self, _: None, front: Frontend, view: View, *slots: Hashable) -> Outcomes:
-        """[HEA-19, HEA-20] Read the control plane, and find the segment among what expired."""
+        """[HEA-19, HEA-20] Read the control plane, and begin removal if the segment has expired."""
         if self.is_awaited(slots):
             return ()
         calls = self.recorder()
@@ -614,7 +620,7 @@ class _Retention(_Removal):
     def delist(
         self, held: Expiring, front: Frontend, view: View, expired: frozenset[str], *slots: Hashable
     ) -> Outcomes:
-        """[HEA-23, HEA-29] Remove it from the control plane."""
+        """[HEA-23, HEA-29] Remove the expired segment from the control plane."""
         if not held.is_listed:
             return ()
         plane, calls = ControlPlane(self.rules, view), self.recorder()
@@ -636,7 +642,7 @@ class _Retention(_Removal):
         return [self.removed(label, held.without(broker), broker, copy)]
 
     def _is_in_it(self, slot: Hashable) -> bool:
-        """Whether a batch was stored in the segment, and its answer heard or under way."""
+        """Return whether a batch is stored in the segment: acknowledged, or about to be."""
         match slot:
             case Acknowledged(segment_id) | Answered(Dispatch(segment_id=segment_id), Appended()):
                 return segment_id == self.segment_id

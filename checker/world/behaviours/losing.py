@@ -1,4 +1,4 @@
-"""The steps in which something is forgotten: frontends restart, and retention removes segments."""
+"""The steps that discard state: frontends restart, and retention removes segments."""
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
@@ -34,11 +34,11 @@ from malachi_model.spec.truth import Acknowledged, Expired
 from malachi_model.spec.vocabulary import SegmentId
 
 is_orphan = being(Orphan)
-"""Whether nobody waits for the answer to a batch."""
+"""The condition that a batch is under way although its frontend has restarted."""
 
 
 def restarting(world: World, rules: Rules) -> Iterator[Step]:
-    """Every restart of a frontend, and what it had sent and lands behind it."""
+    """Yield the steps that restart a frontend, and that deliver its earlier batches afterwards."""
     for name in sorted(world.restarts):
         slots = tuple(slot for slot in world.slots if slot.startswith(f"{name}."))
         fences = tuple(f"{name}/{place}" for place in world.places)
@@ -62,7 +62,7 @@ def restarting(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def expiring(world: World, rules: Rules) -> Iterator[Step]:
-    """Every removal by retention: the oldest segment goes, once it is sealed, then its copies."""
+    """Yield the retention steps: each removes the oldest sealed segment, and then its copies."""
     if world.retainer is None:
         return
     for seq, place in enumerate(world.places):
@@ -81,14 +81,14 @@ def expiring(world: World, rules: Rules) -> Iterator[Step]:
 
 @dataclass(frozen=True, slots=True)
 class _Restart:
-    """[RFR-28] One frontend's restarts."""
+    """[RFR-28] The rule that restarts one frontend."""
 
     rules: Rules
     name: str
     batches: int
 
     def __call__(self, front: Frontend, reading: Reading, left: int, *rest: Hashable) -> Outcomes:
-        """Forget everything but the options, and read the control plane anew."""
+        """Restart the frontend: keep only its options, and read the control plane anew."""
         *own, view = rest
         assert isinstance(view, View)
         calls = Recorder(self.rules, self.name)
@@ -100,14 +100,14 @@ class _Restart:
 
 @dataclass(frozen=True, slots=True)
 class _Landing:
-    """A batch whose frontend has restarted reaches its segment."""
+    """The rule in which a batch reaches its segment after its frontend has restarted."""
 
     rules: Rules
     slot: str
     place: Place
 
     def __call__(self, slot: Orphan, held: Hashable) -> Outcomes:
-        """Store it or refuse it; nobody hears."""
+        """Let the primary store or refuse the batch; nobody receives the answer."""
         segment_id = slot.dispatch.segment_id
         if not self.place.holds(segment_id):
             return ()
@@ -122,7 +122,7 @@ class _Landing:
 
 @dataclass(frozen=True, slots=True)
 class _Expiring:
-    """One segment that retention removes."""
+    """The rule in which retention removes one segment."""
 
     rules: Rules
     name: str
@@ -153,7 +153,10 @@ class _Expiring:
         return [done(f"s{self.segment_id.seq} expires, and {self.name} removes it", values, calls)]
 
     def _is_awaited(self, slot: Hashable) -> bool:
-        """Whether an answer from the segment is on its way: it is waited for."""
+        """Return whether this segment's acknowledgement of a batch is still under way.
+
+        Retention waits for that answer.
+        """
         return (
             isinstance(slot, Answered)
             and isinstance(slot.reply, Appended)

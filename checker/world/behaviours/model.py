@@ -1,8 +1,8 @@
-"""A world becomes a model: the parts and the steps of each behaviour, and all that judges them.
+"""Builds a world's model from the parts and steps of each behaviour, and from the invariants.
 
-Parts, in this order: each frontend, the control plane, the copies of segments, each batch, each
-frontend's fence of each segment, its split or merge, its reads; then what is left of faults,
-restarts and expiries.
+The parts are, in this order: each frontend, the control plane, the copies of segments, each batch,
+each frontend's fence of each segment, its split or merge, its reads; then the remaining budgets of
+faults, restarts and expiries.
 """
 
 from collections.abc import Collection, Hashable
@@ -58,7 +58,7 @@ BEHAVIOURS = (
     *(producing, rolling, storing, coordinating, serving, reshaping, refreshing),
     *(restarting, expiring, writing, consuming, calling, overlapping_refreshes),
 )
-"""What may happen, in the order in which the search tries it."""
+"""The functions that yield each behaviour's steps, in the order in which the search tries them."""
 
 
 def model_of(
@@ -68,10 +68,10 @@ def model_of(
     findings: Collection[str] = (),
     tempting: Collection[str] = (),
 ) -> Model:
-    """Return the model of a scope, run by these rules.
+    """Return the model of a scope, run by the given rules.
 
-    Its invariants let the findings pass. Those in `tempting` judge it though they are known to be
-    false, or are left out of it.
+    Its invariants tolerate `findings`. The invariants in `tempting` are checked too, although they
+    are known to be false, or are normally left out of this scope.
     """
     if world.script is not None:
         for line, reason in mistakes_in(world.script):
@@ -106,7 +106,10 @@ def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
 
 
 def _watched(step: Step, parts: tuple[str, ...]) -> Step:
-    """A step that also reads what laws judge it by, if it changes what a consumer would read."""
+    """Add `parts` to a step's reads if the step changes what a consumer would read.
+
+    The invariants need these parts to check the step.
+    """
     if "control" not in step.writes and step.rule_name != "append":
         return step
     more = tuple(part for part in parts if part not in step.reads)
@@ -114,7 +117,7 @@ def _watched(step: Step, parts: tuple[str, ...]) -> Step:
 
 
 def initial_parts(world: World, rules: Rules = REFERENCE) -> dict[str, Hashable]:
-    """Every part as it is before anything happened."""
+    """Return the initial value of every part of a world's state."""
     if world.is_read:
         return first_parts(world, rules)
     if world.is_commanded:
@@ -152,7 +155,7 @@ PLAIN = World()
 
 
 def first_view(world: World = PLAIN) -> View:
-    """A control plane that lists the topic's ranges, and no segment."""
+    """Return the initial control plane, which lists the topic's ranges and no segment."""
     view = vnodes.command(vnodes.single(), CreateTopic(TOPIC, world.bits), NOW)[0]
     for seq in world.splits:
         view = vnodes.command(view, SplitRange(range_of(seq)), NOW)[0]
@@ -160,7 +163,7 @@ def first_view(world: World = PLAIN) -> View:
 
 
 def first_frontend(world: World, view: View, is_reader: bool) -> Frontend:
-    """A frontend that has done nothing yet. Who refreshes keeps a journal."""
+    """Return a frontend in its initial state. With `is_reader` it refreshes and keeps a journal."""
     brokers = BROKERS[:1] if world.is_reshaped else BROKERS
     front = open_frontend(
         brokers=brokers,

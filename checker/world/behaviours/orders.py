@@ -1,4 +1,4 @@
-"""What a frontend is told to do, once each: the calls of a world in which nothing is stored."""
+"""Orders: the calls that frontends make, once each, in a world without stores."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -28,12 +28,12 @@ from malachi_model.spec.vocabulary import (
 )
 
 OTHER = TopicName("u")
-"""A topic that another vnode owns than the one of `t`."""
+"""A second topic, owned by a different vnode than the topic `t`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Create:
-    """Create a topic."""
+    """An order to create a topic."""
 
     topic: TopicName = OTHER
     bits: int = 1
@@ -41,7 +41,7 @@ class Create:
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """Commit a group's position in the root range of a topic."""
+    """An order to commit a group's position in the root range of a topic."""
 
     position: CommittedPosition
     topic: TopicName = TOPIC
@@ -49,7 +49,7 @@ class Commit:
 
 @dataclass(frozen=True, slots=True)
 class Bind:
-    """Bind a topic to a policy name."""
+    """An order to bind a topic to a policy name."""
 
     policy: PolicyName | None
     topic: TopicName = TOPIC
@@ -57,40 +57,40 @@ class Bind:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """Remove a segment."""
+    """An order to remove a segment."""
 
     segment_id: SegmentId
 
 
 @dataclass(frozen=True, slots=True)
 class Heal:
-    """Send the commands of a coordinator."""
+    """An order to send the commands of a coordinator."""
 
     commands: tuple[Command, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Open:
-    """Plan a batch of one record, and open a segment for it where none is cached or listed."""
+    """An order to plan a one-record batch, which opens a segment if none is cached or listed."""
 
     topic: TopicName = TOPIC
 
 
 @dataclass(frozen=True, slots=True)
 class Sweep:
-    """Owe a roll of what the view shows to be too old."""
+    """An order to request a roll of each segment that is too old in the frontend's view."""
 
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """Hear from the membership which brokers there are."""
+    """An order that tells the frontend the current list of brokers."""
 
     brokers: tuple[Broker, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Racks:
-    """Hear from the membership where brokers stand."""
+    """An order that tells the frontend the brokers' attributes, such as their racks."""
 
     attributes: Map[Broker, Attributes]
 
@@ -99,17 +99,17 @@ Order = Create | Commit | Bind | Delete | Heal | Open | Sweep | Members | Racks
 
 
 def root_of(topic: TopicName) -> RangeId:
-    """The first range of a topic."""
+    """Return the first range of a topic."""
     return RangeId(topic, Sequence(0))
 
 
 def racks(places: Mapping[str, str]) -> Map[Broker, Attributes]:
-    """Where brokers stand, as what is known of each."""
+    """Return the broker attributes for a mapping from broker names to racks."""
     return Map({Broker(name): Map({"rack": rack}) for name, rack in places.items()})
 
 
 def in_words(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # one case for each
-    """What a participant does, as the end of a sentence that begins with its name."""
+    """Describe an order or a command as a verb phrase, to follow a participant's name."""
     match order:
         case Create(topic, bits) | CreateTopic(topic, bits):
             return f"creates {topic} with {1 << bits} positions"
@@ -145,7 +145,7 @@ def in_words(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # o
 
 
 def segment_in_words(segment_id: SegmentId) -> str:
-    """The short name of a segment."""
+    """Return the short name of a segment."""
     short = f"s{segment_id.seq}"
     return short if segment_id.range_id == RANGE else f"{short} of {segment_id.range_id.topic}"
 

@@ -1,7 +1,7 @@
-"""What stands between the participants: batches and fences on their way, copies, reads.
+"""The values of a world's state parts: batches and fences under way, copies, and reads.
 
-A part is small on purpose: what no rule reads any more is not kept, so that two states that can
-do the same things are the same state.
+A part is small on purpose: it drops whatever no rule reads any more, so that two states with the
+same future are the same state.
 """
 
 from dataclasses import dataclass
@@ -51,7 +51,7 @@ BROKERS = (Broker("b1"), Broker("b2"), Broker("b3"))
 
 
 def segment_of(seq: int) -> SegmentId:
-    """The segment of the range with this sequence."""
+    """Return the id of the segment with this sequence number in the world's range."""
     return SegmentId(RANGE, Sequence(seq))
 
 
@@ -71,7 +71,7 @@ class Sent:
 
     dispatch: Dispatch
     is_again: bool
-    """Whether it was planned before, and is not held a second time."""
+    """Whether this is the batch's second plan, after which it is not held again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,22 +85,22 @@ class Answered:
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """A batch refused by this frontend's own fence, to be planned once more behind it."""
+    """A batch that its frontend's own fence refused, waiting to be planned again after the seal."""
 
     segment_id: SegmentId
 
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """The client was told that the batch failed; it may stand in the log all the same."""
+    """A batch that the client was told has failed. It may be in the log all the same."""
 
 
 Batch = None | Sent | Answered | Held | Acknowledged | Failed
-"""The whole life of a batch; none before it is planned. What was acknowledged stays visible."""
+"""The state of a batch; None before it is planned. An acknowledged batch stays in the state."""
 
 
 class Closed(NamedTuple):
-    """What closing a segment answered."""
+    """The answer to a fence: the segment's end offset and its size in bytes."""
 
     end: Offset
     byte_size: ByteSize
@@ -115,14 +115,14 @@ class Fence:
 
     @property
     def closing(self) -> Closing:
-        """The answer, as invariants take it."""
+        """The fence's answer, in the form that invariants take."""
         assert self.closed is not None, "the fence is answered"
         return Closing(self.roll.segment_id, self.roll.start_offset, *self.closed)
 
 
 @dataclass(frozen=True, slots=True)
 class Copies:
-    """The replicas of a segment: the primary, and the others, which answer as one."""
+    """The replicas of a segment: the primary's log, and one log that represents all followers."""
 
     primary: Log
     majority: Log
@@ -136,60 +136,60 @@ def stored_in(copies: Copies) -> Stored:
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """One frontend's reads of the control plane."""
+    """The state of one frontend's control plane reads, of which at most one is under way."""
 
     left: int
-    """How many more it may begin."""
+    """The number of reads that the frontend may still begin."""
     view: View | None = None
-    """What it has read and not installed yet."""
+    """The view that the frontend has read and not installed yet."""
     is_recovering: bool = False
-    """Whether it has installed a read, and not recovered its range since."""
+    """Whether the frontend has installed a read, and has not recovered its range since."""
 
 
 def record_of(frontend: str, batch: int, record: int) -> Record:
-    """A record whose value tells it from all others."""
+    """Return a record without a key, whose value is unique to this frontend, batch and index."""
     return Record(key=None, value=f"{frontend}.{batch}.{record}".encode())
 
 
 Logs = Map[SegmentId, Log]
 """The primary's log of each segment that a batch or a fence has reached."""
 PRIMARY: tuple[Broker, ...] = BROKERS[:1]
-"""One replica each: what a failover does to a retired range stands in other worlds."""
+"""A replica set of one broker. Other worlds cover what a failover does to a retired range."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reshaping:
-    """How far one frontend has come with a split or a merge."""
+    """The progress of one frontend's split or merge."""
 
     left: int
-    """How many more times it may begin."""
+    """The number of tries that are left."""
     ready: tuple[RangeId, ...] = ()
     """The parents that have no head, or whose head's seal is recorded."""
     fence: Fence | None = None
     """The fence of the next parent: the request, or the answer on its way back."""
     is_under_way: bool = False
     is_done: bool = False
-    """Whether the control plane said that the children took over."""
+    """Whether the control plane has confirmed the split or merge."""
 
 
 def range_of(seq: int) -> RangeId:
-    """The range of the topic with this sequence."""
+    """Return the id of the topic's range with this sequence number."""
     return RangeId(TOPIC, Sequence(seq))
 
 
 def place(segment_id: SegmentId) -> str:
-    """The short name of a segment: `r0.s1`, or `r0.s1 of u` in another topic than `t`."""
+    """Return a segment's short name: `r0.s1`, or `r0.s1 of u` in a topic other than `t`."""
     (topic, seq), number = segment_id
     return f"r{seq}.s{number}" + ("" if topic == TOPIC else f" of {topic}")
 
 
 def record_with_key(frontend: str, batch: int, key: str) -> Record:
-    """A record whose value tells it from all others. Its key is its position."""
+    """Return a record with a unique value, whose key spells its position in the keyspace."""
     return Record(key=key.encode(), value=f"{frontend}.{batch}".encode())
 
 
 def position_of(key: bytes | None, _size: int) -> Position:
-    """Where a key of this world falls: at the number that it spells."""
+    """Return a key's position in the keyspace: in these worlds, the key read as an integer."""
     assert key is not None, "every record of this world has a key"
     return Position(int(key))
 
@@ -212,31 +212,31 @@ class FailingOver:
     segment_id: SegmentId
     start: Offset
     asked: tuple[Broker, ...]
-    """In set order."""
+    """The brokers that the failover fences, in the order of the replica set."""
     failed: tuple[Broker, ...] = ()
-    """Whose copies were reported."""
+    """The brokers whose copies were reported as failed."""
     answers: tuple[FenceAnswer, ...] = ()
-    """In ascending broker name, so that the order of arrival leaves no trace."""
+    """The answers so far, sorted by broker so that their order of arrival does not matter."""
 
     def with_answer(self, answer: FenceAnswer) -> "FailingOver":
-        """The same, one answer later."""
+        """Return this failover with one more answer added."""
         heard = sorted((*self.answers, answer), key=lambda each: each.broker)
         return replace(self, answers=tuple(heard))
 
     @property
     def asking(self) -> Asking:
-        """What was asked and heard, as invariants take it."""
+        """The brokers asked and their answers, in the form that invariants take."""
         ends = tuple((each.broker, each.end_offset) for each in self.answers)
         return Asking(self.segment_id, self.asked, self.failed, ends)
 
     def waits_for(self, broker: Broker) -> bool:
-        """Whether a copy was asked and has not answered."""
+        """Return whether the failover has to fence a broker, and has no answer from it yet."""
         return broker in self.asked and all(each.broker != broker for each in self.answers)
 
 
 @dataclass(frozen=True, slots=True)
 class Probed:
-    """A primary answered that it is fenced, under a segment that is called active."""
+    """A coordinator pass that has found the primary of an active segment fenced."""
 
     segment_id: SegmentId
     end: Offset
@@ -245,33 +245,33 @@ class Probed:
 
 @dataclass(frozen=True, slots=True)
 class Expiring:
-    """A segment that expired: whether it is listed still, and whose copies are there."""
+    """A retention pass: whether the expired segment is still listed, and which copies remain."""
 
     segment_id: SegmentId
     brokers: tuple[Broker, ...]
-    """In ascending name, so that the order of removal leaves no trace."""
+    """The brokers that still have a copy, sorted so that the order of removal does not matter."""
     is_listed: bool = True
 
     def without(self, broker: Broker) -> "Expiring | None":
-        """The same, one copy later; none where nothing is left to do."""
+        """Return this pass after one broker's copy is handled, or None if nothing is left to do."""
         left = tuple(each for each in self.brokers if each != broker)
         return replace(self, brokers=left) if left or self.is_listed else None
 
 
 @dataclass(frozen=True, slots=True)
 class Scrubbing:
-    """A copy that is a replica no longer is to be cleared away."""
+    """A coordinator pass that still has to delete the copy of a former replica."""
 
     segment_id: SegmentId
     broker: Broker
 
     @property
     def brokers(self) -> tuple[Broker, ...]:
-        """Whose copy is there."""
+        """The broker whose copy is still to be deleted, as a tuple of one."""
         return (self.broker,)
 
     def without(self, _: Broker) -> None:
-        """Nothing is left to do."""
+        """Return None: the pass is over once its only copy is handled."""
 
 
 Pass = None | FailingOver | Probed | Expiring | Healing | Scrubbing
@@ -280,7 +280,7 @@ Copy = Log | None
 
 @dataclass(frozen=True, slots=True)
 class Reader:
-    """A consumer: how many pages it may still read, where it stands, what it was given."""
+    """A consumer: how many pages it may still read, its cursor, and the records that it got."""
 
     left: int
     cursor: ConsumeCursor = START
@@ -290,23 +290,26 @@ class Reader:
 def by_broker(
     brokers: tuple[Broker, ...], values: tuple[Any, ...]
 ) -> tuple[dict[Broker, Any], dict[Broker, Any]]:
-    """What two parts of each broker hold, as its copy of a segment and whether it is up."""
+    """Split two consecutive runs of per-broker values into two dicts keyed by broker.
+
+    For example, each broker's copy of a segment, and whether each broker is up.
+    """
     first, second = values[: len(brokers)], values[len(brokers) :]
     return dict(zip(brokers, first, strict=True)), dict(zip(brokers, second, strict=True))
 
 
 def copy_named(broker: Broker, segment: int) -> str:
-    """The part that holds a broker's copy of a segment: `b1.s0`."""
+    """Return the name of the state part that holds a broker's copy of a segment: `b1.s0`."""
     return f"{broker}.s{segment}"
 
 
 GROUP = Group("g")
 Past = Map[SegmentId, tuple[Record, ...]]
-"""A ghost: each segment's acknowledged records, kept when they expire."""
+"""Ghost state: each segment's acknowledged records, kept even after they expire."""
 
 
 def past_of(past: Past, range_id: RangeId) -> tuple[Record, ...]:
-    """All that was ever acknowledged in a range, in the order of its segments."""
+    """Return all records that were ever acknowledged in a range, in the order of its segments."""
     return tuple(
         record
         for segment_id, records in sorted(past.items())
@@ -317,69 +320,72 @@ def past_of(past: Past, range_id: RangeId) -> tuple[Record, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Left:
-    """What may still happen to the topic, in any order of the kinds."""
+    """The budget of changes that may still happen to the topic.
+
+    Different kinds come in any order.
+    """
 
     keys: tuple[int, ...] = ()
-    """The keys of the records that are still produced, in this order."""
+    """The keys of the records that are still to be produced, in this order."""
     spares: int = 0
-    """Batches that open a head and never arrive."""
+    """The number of batches that open a head segment and never arrive."""
     rolls: int = 0
     shapes: tuple[tuple[int, ...], ...] = ()
-    """The ranges that are split, or pairs that are merged, in this order."""
+    """The ranges still to be split, or pairs of ranges to be merged, in this order."""
     own: tuple[tuple[int, ...], ...] = ()
-    """The same, run by the frontend that reads."""
+    """The splits and merges, as in `shapes`, that the reading frontend runs itself."""
     expiries: int = 0
     shortages: int = 0
-    """Batches that reach their primary and no majority."""
+    """The number of batches that reach their primary but no majority."""
     failovers: int = 0
     deaths: int = 0
-    """Restarts of the frontend that writes."""
+    """The number of restarts of the writing frontend."""
     remakes: int = 0
     """How often the topic is deleted and created again."""
 
 
 @dataclass(frozen=True, slots=True)
 class PageUnderWay:
-    """A page on its way to the consumer, with what it was asked with and how it came about."""
+    """A page on its way to the consumer, with the requested size and the store reads behind it."""
 
     budget: Count
     answer: Page | Refusal
     reads: tuple[tuple[Broker, SegmentId], ...]
     """The stores that were asked, in order."""
     is_failed: bool = False
-    """Whether one of them answered an error."""
+    """Whether one of the stores answered with an error."""
 
 
 @dataclass(frozen=True, slots=True)
 class Consumer:
-    """A consumer of one range, and where it stands in its stream."""
+    """A consumer of one range, with its cursor and its pending page."""
 
     range_id: RangeId
     cursor: ConsumeCursor = START
     asked: PageUnderWay | None = None
     promised: ConsumeCursor | None = None
-    """A ghost: what its last commit that was answered said."""
+    """Ghost state: the cursor of the consumer's last confirmed commit."""
 
 
 @dataclass(frozen=True, slots=True)
 class Troubles:
-    """How much more may go wrong for the frontend that reads."""
+    """The remaining budget of faults and other events for the reading frontend and its consumer."""
 
     failures: int = 0
-    """Reads that a store answers with an error."""
+    """The number of reads that a store answers with an error."""
     restarts: int = 0
     mutes: int = 0
-    """Recoveries in which the primaries of open segments are mute."""
+    """The number of recoveries in which the primaries of open segments do not answer."""
     commits: int = 0
     crashes: int = 0
-    """How often the consumer starts again from what was committed."""
+    """The number of times that the consumer restarts from its committed cursor."""
 
 
 Counts = TypeVar("Counts", Left, Troubles)
 
 
 def less(left: Counts, count: str) -> Counts:
-    """One less of what a field counts, or all but the first of what it lists."""
+    """Return a budget with the field `count` decremented, or its first item dropped if a tuple."""
     value = getattr(left, count)
     fewer: dict[str, Any] = {count: value[1:] if isinstance(value, tuple) else value - 1}
     return replace(left, **fewer)
@@ -387,7 +393,7 @@ def less(left: Counts, count: str) -> Counts:
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """What became of an order: each command with its answer, and what the caller was answered."""
+    """The result of a prescribed call: each command with its reply, and the reply to the caller."""
 
     heard: tuple[tuple[Command, CommandReply], ...]
     reply: CommandReply
@@ -395,18 +401,18 @@ class Told:
 
 @dataclass(frozen=True, slots=True)
 class Reads:
-    """One frontend's reads of the control plane."""
+    """The state of one frontend's control plane reads, of which several may be under way."""
 
     left: int
-    """How many more it may begin."""
+    """The number of reads that the frontend may still begin."""
     begun: tuple[PendingRead, ...] = ()
-    """Those under way, in the order in which they began."""
+    """The reads under way, in the order in which they began."""
 
     def begin(self, begun: PendingRead) -> "Reads":
-        """The same, with one more under way."""
+        """Return these reads with one more under way, and one fewer left."""
         return Reads(self.left - 1, (*self.begun, begun))
 
     def after(self, commands: tuple[Command, ...]) -> "Reads":
-        """The same, after own commands took."""
+        """Return these reads with the frontend's successful commands added to each pending read."""
         later = tuple(replace(each, since=each.since + commands) for each in self.begun)
         return Reads(self.left, later)

@@ -1,4 +1,4 @@
-"""The steps of producing: plan, open a segment, reach a store, hear the answer, lose, wait."""
+"""The steps of producing: plan, open a segment, reach a store, receive or lose the answer, wait."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -38,13 +38,13 @@ PLAN = ("produce_plan",)
 
 
 def producing(world: World, rules: Rules) -> Iterator[Step]:
-    """Every step of every batch."""
+    """Yield every step of every batch that the world produces."""
     for slot, records in world.records.items():
         yield from Producing(world, rules, slot, records).steps()
 
 
 def overflows(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
-    """What each batch reads when it is planned, and whether it would open a segment too many."""
+    """Yield for each batch the parts its plan reads, and a test for hitting the segment bound."""
     for slot, records in world.records.items():
         batch = Producing(world, rules, slot, records)
         yield batch.told, batch.overflows
@@ -52,7 +52,7 @@ def overflows(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Ove
 
 @dataclass(frozen=True, slots=True)
 class Producing:
-    """The life of one batch."""
+    """The steps of one batch, from its plan to its acknowledgement or failure."""
 
     world: World
     rules: Rules
@@ -61,18 +61,18 @@ class Producing:
 
     @property
     def name(self) -> str:
-        """The frontend that produces it."""
+        """The name of the frontend that produces the batch."""
         return self.slot.partition(".")[0]
 
     @property
     def told(self) -> tuple[str, ...]:
-        """What a plan reads that may open a segment."""
+        """The names of the parts read by a plan that may open a segment."""
         number = int(self.slot.partition(".")[2])
         before = (f"{self.name}.{number - 1}",) if number > 1 else ()
         return (self.name, self.slot, "control", *before)
 
     def steps(self) -> Iterator[Step]:
-        """The steps, in the order of its life."""
+        """Yield the batch's steps, in the order in which it takes them."""
         name, slot, is_free = self.name, self.slot, {self.slot: is_unplanned}
         both, told = (name, slot), (name, slot, "control")
         if self.world.is_reshaped:
@@ -121,7 +121,7 @@ class Producing:
             )
 
     def plan(self, front: Frontend, slot: Batch, *earlier: Batch) -> Outcomes:
-        """Plan on a head that is cached or listed."""
+        """Plan the batch on a head segment that is cached or listed, with no control plane call."""
         if not self._is_next(front, slot, earlier):
             return ()
         plane = out_of_reach(self.rules, front.view)
@@ -131,7 +131,10 @@ class Producing:
         return [done(self._phrase(sent.dispatch, "sends"), (planned, sent), calls)]
 
     def open(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
-        """Plan on a head that the control plane has to be asked for, or on any at once."""
+        """Plan the batch with the control plane in reach, so that a segment can be registered.
+
+        In worlds that split or merge ranges, this step also plans on an existing head segment.
+        """
         if not self._is_next(front, slot, earlier):
             return ()
         plane = ControlPlane(self.rules, view)
@@ -149,7 +152,7 @@ class Producing:
         return [done(self._phrase(sent.dispatch, verb), (planned, sent, plane.view), calls)]
 
     def overflows(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> bool:
-        """Whether the batch would open a segment but for their number."""
+        """Return whether only the bound on segments keeps the batch from opening a segment."""
         most = self.world.segments
         if max(front.sequences.values(), default=0) < most or not self._is_next(
             front, slot, earlier
@@ -159,7 +162,7 @@ class Producing:
         return isinstance(sent, Sent) and sent.dispatch.segment_id.seq >= most
 
     def unheard(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
-        """Register a segment, and never hear that it was."""
+        """Plan the batch and register a segment, but lose the registration's answer."""
         if not self._is_next(front, slot, earlier):
             return ()
         plane = ControlPlane(self.rules, view, Delivery.UNANSWERED)
@@ -171,7 +174,7 @@ class Producing:
         return [done(label, (planned, plane.view), calls)]
 
     def hear(self, front: Frontend, slot: Answered) -> Outcomes:
-        """[PRD-34] Take the primary's answer."""
+        """[PRD-34] Deliver the primary's answer for the batch to the frontend."""
         dispatch, calls = slot.dispatch, Recorder(self.rules, self.name)
         fate: Batch = Failed()
         match slot.reply:
@@ -197,7 +200,7 @@ class Producing:
         return [done(label, (heard, fate), calls)]
 
     def let_go(self, front: Frontend, slot: Held) -> Outcomes:
-        """[ROL-42] Fail a held batch whose fence brought no seal in time."""
+        """[ROL-42] Fail a held batch whose fence did not lead to a seal in time."""
         waits = self._is_waiting(front, slot.segment_id)
         if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
             return ()

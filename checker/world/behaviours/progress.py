@@ -1,7 +1,7 @@
-"""What a world comes to in the end, once faults stop: whether what is owed is done at last.
+"""The progress goals of worlds: whether pending work is done in the end, once faults stop.
 
-Such a world is small, and its settings say what it is judged on. What is not put off for ever is
-fair to expect of whoever does it: to lose or to fail is never owed to anybody.
+Such a world is small, and its settings say which goals are checked. Fairness is assumed for the
+steps that do the work, and never for a loss or a failure.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
@@ -51,11 +51,11 @@ FAIR: Mapping[str, frozenset[str]] = {
         }
     ),
 }
-"""By what a world is judged on the rules whose steps are not put off for ever."""
+"""For each kind of progress that a world is checked for, the names of the fair rules."""
 
 
 def with_progress(model: Model, world: World, findings: Collection[str] = ()) -> Model:
-    """The same model, judged also on what its world comes to in the end, but for findings."""
+    """Return the model with its world's progress goals added, tolerating the given findings."""
     if world.settles is None:
         return model
     if world.settles not in FAIR:
@@ -70,7 +70,7 @@ def with_progress(model: Model, world: World, findings: Collection[str] = ()) ->
 
 
 def of_rolls(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-38] Every roll that was owed is sealed or cleared."""
+    """[ROL-38] Yield the goals that every pending roll is eventually sealed or cleared."""
     for name in world.frontends:
         said = f"Whatever was lost, some way leads to where {name} owes no roll."
         goal = f"an_owed_roll_of_{name}_can_still_be_settled"
@@ -80,7 +80,7 @@ def of_rolls(world: World) -> Iterator[ProgressGoal]:
 
 
 def of_held_batches(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-42] Every batch is on its way, or its client was told. A batch is held once."""
+    """[ROL-42] Yield the goal that no batch is held for ever. A batch is held at most once."""
     yield _inevitable(
         "no_batch_is_held_for_ever",
         "ROL-42",
@@ -91,7 +91,7 @@ def of_held_batches(world: World) -> Iterator[ProgressGoal]:
 
 
 def of_refreshes(world: World) -> Iterator[ProgressGoal]:
-    """[RFR-30, RFR-32] A stale head is left, and a range whose end is unknown becomes readable."""
+    """[RFR-30, RFR-32] Yield the goals that a stale head is dropped, and a range is recovered."""
     for name in world.readers:
         yield _inevitable(
             f"{name}_leaves_a_stale_head_at_last",
@@ -122,7 +122,7 @@ def of_refreshes(world: World) -> Iterator[ProgressGoal]:
 
 
 def of_reshapes(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-39, RNG-15] Closed heads are recorded, and refused splits are repeated."""
+    """[ROL-39, RNG-15] Yield the goals that fenced heads are sealed, and refused splits retried."""
     works = tuple(f"{name}.work" for name, _ in world.reshapers)
     reads = tuple(f"{name}.read" for name, _ in world.reshapers)
     yield _inevitable(
@@ -153,7 +153,7 @@ def of_reshapes(world: World) -> Iterator[ProgressGoal]:
 
 
 def of_writes(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-39] Whatever was fenced, and whoever stopped, a range is not closed for good."""
+    """[ROL-39] Yield the goals that no fence or stopped broker closes a range for ever."""
     segments = range(world.segments)
     copies = (copy_named(broker, seq) for seq in segments for broker in world.brokers)
     writable = ProgressGoal(
@@ -179,7 +179,7 @@ def of_writes(world: World) -> Iterator[ProgressGoal]:
 
 
 def replicas_of_head(world: World, view: View, *parts: Hashable) -> list[tuple[bool, bool]] | None:
-    """Whether each replica of the head is up, and open, the primary first; none without a head."""
+    """Return (is up, is unfenced) for each replica of the head, primary first; None if no head."""
     head, brokers = active_segment(metadata_of(view, TOPIC), RANGE), world.brokers
     if head is None:
         return None
@@ -193,18 +193,21 @@ def replicas_of_head(world: World, view: View, *parts: Hashable) -> list[tuple[b
 
 
 def is_writable(world: World, view: View, *parts: Hashable) -> bool:
-    """[ROL-39] The range has no head, or one whose primary and majority are up and open. (P2)"""
+    """[ROL-39] Return whether the range can take writes (P2).
+
+    It can if it has no head, or if the head's primary and a majority are up and unfenced.
+    """
     replicas = replicas_of_head(world, view, *parts)
     return replicas is None or (all(replicas[0]) and 2 * sum(map(all, replicas)) > len(replicas))
 
 
 def is_open_at_the_primary_alone(world: World, view: View, *parts: Hashable) -> bool:
-    """The signature of F36: all brokers are up, the primary is open, the followers are closed."""
+    """Return whether the state shows F36: all brokers are up, and only the followers are fenced."""
     return replicas_of_head(world, view, *parts) == [(True, True), (True, False), (True, False)]
 
 
 def of_pages(_: World) -> Iterator[ProgressGoal]:
-    """[RDG-32] Whatever expired or failed, a consumer comes to the end of its range."""
+    """[RDG-32] Yield the goals that a consumer reaches its range's end despite expiry or faults."""
     possible = ProgressGoal(
         "a_consumer_can_still_reach_the_end",
         "RDG-32",
@@ -220,7 +223,7 @@ def of_pages(_: World) -> Iterator[ProgressGoal]:
 
 
 def is_at_the_end(front: Frontend, view: View, logs: Logs, _past: Past, consumer: Consumer) -> bool:
-    """[RDG-32] The consumer stands on its range itself, and nothing is stored ahead of it."""
+    """[RDG-32] Return whether the consumer's cursor is in its own range, with no record ahead."""
     cursor, sources = consumer.cursor, sources_of(front, consumer.range_id)
     if not isinstance(cursor, Cursor) or cursor.source < len(sources) - 1:
         return False
@@ -255,45 +258,48 @@ def _inevitable(
 
 
 def owes_nothing(front: Frontend) -> bool:
-    """[ROL-38] Every roll that was owed is sealed or cleared."""
+    """[ROL-38] Return whether a frontend has no pending roll: each was sealed or cleared."""
     return not front.rolling
 
 
 def is_nothing_held(*slots: Batch) -> bool:
-    """[ROL-42] Every batch is on its way, or its client was told. A batch is held once."""
+    """[ROL-42] Return whether no batch is held waiting for a fence.
+
+    A batch is held at most once.
+    """
     return not any(isinstance(slot, Held) for slot in slots)
 
 
 def is_on_an_open_head(front: Frontend, view: View, _reading: Reading) -> bool:
-    """[RFR-30] The frontend caches no head that the control plane has sealed."""
+    """[RFR-30] Return whether the frontend caches no head that the control plane has sealed."""
     head = front.heads.get(RANGE)
     segment = None if head is None else metadata_of(view, TOPIC).segments.get(head.id)
     return segment is None or segment.state is State.ACTIVE
 
 
 def may_read_anew(front: Frontend, _view: View, reading: Reading) -> bool:
-    """[RFR-30] A refresh is still to come that begins now or later."""
+    """[RFR-30] Return whether the frontend caches a head, and can still begin a refresh."""
     return RANGE in front.heads and reading.left > 0
 
 
 def is_recovered(front: Frontend, *_parts: Hashable) -> bool:
-    """[RFR-32] The range can be read."""
+    """[RFR-32] Return whether the frontend has recovered the range, so that it can be read."""
     return RANGE not in front.unrecovered
 
 
 def may_recover(_front: Frontend, reading: Reading, faults: int) -> bool:
-    """[RFR-32] A recovery is still to come, and no primary is mute any more."""
+    """[RFR-32] Return whether a refresh is still to come, and no fault is left to disturb it."""
     return faults == 0 and reading.left > 0
 
 
 def is_answered(front: Frontend, slot: Batch, _faults: int) -> bool:
-    """[RFR-32] The range can be read, or the answer was not for its head any more."""
+    """[RFR-32] Return whether the range is recovered, or the batch is not for the cached head."""
     head = front.heads.get(RANGE)
     return RANGE not in front.unrecovered or head is None or head.id != _segment_of(slot)
 
 
 def is_sure_to_be_heard(front: Frontend, slot: Batch, faults: int) -> bool:
-    """[RFR-32] The answer to a batch is there, and nothing is lost any more."""
+    """[RFR-32] Return whether the head's answer to a batch is under way, and no fault is left."""
     head = front.heads.get(RANGE)
     is_there = isinstance(slot, Answered) and isinstance(slot.reply, Appended)
     return faults == 0 and is_there and head is not None and head.id == _segment_of(slot)
@@ -310,7 +316,7 @@ def _segment_of(slot: Batch) -> SegmentId | None:
 
 
 def no_head_is_closed(view: View, logs: Logs) -> bool:
-    """[ROL-39] The range takes writes, or is retired."""
+    """[ROL-39] Return whether no active segment is fenced: each range is writable or retired."""
     return not any(
         segment.state is State.ACTIVE and (log := logs.get(each)) is not None and log.fenced
         for each, segment in listing_of(view)
@@ -318,19 +324,22 @@ def no_head_is_closed(view: View, logs: Logs) -> bool:
 
 
 def is_reshaped(view: View, *_parts: Hashable) -> bool:
-    """[RNG-10] The children took over."""
+    """[RNG-10] Return whether the split or merge has happened, so that child ranges exist."""
     return len(blocks_of(view)) > 1
 
 
 def may_try_again(_view: View, *parts: Hashable) -> bool:
-    """[RNG-15] The frontend may look at the control plane once more, and begin once more."""
+    """[RNG-15] Return whether a try of the split or merge and a refresh are both left."""
     tries = sum(part.left for part in parts if isinstance(part, Reshaping))
     reads = sum(part.left for part in parts if isinstance(part, Reading))
     return tries > 0 and reads > 0
 
 
 def is_undisturbed(view: View, *parts: Hashable) -> bool:
-    """[RNG-15] A try is left and none under way, and only who reshapes has anything to do."""
+    """[RNG-15] Return whether a try of the split or merge is left, and nothing can disturb it.
+
+    No try is under way, and only the reshaping frontend has anything to do.
+    """
     faults = parts[-1]
     works = [part for part in parts if isinstance(part, Reshaping)]
     is_free = all(work.left > 0 and not work.is_under_way for work in works)

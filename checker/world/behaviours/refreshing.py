@@ -22,7 +22,10 @@ REFRESH, RECOVER = ("refresh",), ("seed_range_state",)
 
 
 def refreshing(world: World, rules: Rules) -> Iterator[Step]:
-    """Every step of every refresh. With one read under way, none is installed out of turn."""
+    """Yield every step of every refresh.
+
+    A frontend has one read at a time, so they stay in order.
+    """
     for name in () if world.is_commanded else world.readers:
         slot, refresh = f"{name}.read", _Refreshing(world, rules, name)
         both, read = (name, slot), {slot: has_read}
@@ -62,35 +65,35 @@ def refreshing(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def is_free(reading: Reading) -> bool:
-    """Whether a frontend may begin to read."""
+    """Return whether a frontend may begin a read of the control plane."""
     return reading.left > 0 and reading.view is None and not reading.is_recovering
 
 
 def has_read(reading: Reading) -> bool:
-    """Whether what was read is not installed yet."""
+    """Return whether a frontend has a read of the control plane that is not installed yet."""
     return reading.view is not None
 
 
 def is_recovering(reading: Reading) -> bool:
-    """Whether the end of the range is to be learnt."""
+    """Return whether a frontend still has to learn the end of its range after a refresh."""
     return reading.is_recovering
 
 
 @dataclass(frozen=True, slots=True)
 class _Refreshing:
-    """[RFR-4] One frontend's refresh."""
+    """[RFR-4] The rules for one frontend's refresh."""
 
     world: World
     rules: Rules
     name: str
 
     def read(self, reading: Reading, view: View) -> Outcomes:
-        """Take a view that may be old when it is installed."""
+        """Begin a read of the control plane; it may be stale by the time it is installed."""
         label = f"{self.name} reads the control plane"
         return [Outcome(label, (Reading(reading.left - 1, view),))]
 
     def install(self, front: Frontend, reading: Reading) -> Outcomes:
-        """Install what was read."""
+        """Install the pending read as the frontend's view."""
         assert reading.view is not None, "it was read"
         calls = Recorder(self.rules, self.name)
         installed = calls.install(front, reading.view)
@@ -98,7 +101,7 @@ class _Refreshing:
         return [done(f"{self.name} installs what it read", (installed, begun), calls)]
 
     def install_all(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
-        """Install what was read, and recover each range at once; every primary answers."""
+        """Install the pending read, and recover each range at once; every primary answers."""
         assert reading.view is not None, "it was read"
         calls = Recorder(self.rules, self.name)
         installed = calls.install(front, reading.view)
@@ -108,7 +111,7 @@ class _Refreshing:
         ]
 
     def recover(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
-        """[RFR-29] Learn the end of the range from its last segment, or from that one's primary."""
+        """[RFR-29] Learn the range's end from its last segment's seal, or from its primary."""
         held = primaries(self.world, stores)
         (end,) = (end_of(each, held) for each in last_segments(front))
         label = f"{self.name} recovers that the range ends at {end}"
@@ -116,7 +119,7 @@ class _Refreshing:
         return [done(label, (recover(calls, front, held), Reading(reading.left)), calls)]
 
     def hear_nothing(self, front: Frontend, reading: Reading) -> Outcomes:
-        """[RFR-29] Find the primary of the last segment mute."""
+        """[RFR-29] End a recovery in which the primary of the last segment does not answer."""
         ((segment_id, segment),) = last_segments(front)
         if edge_of(segment) is not None:
             return ()
@@ -127,7 +130,7 @@ class _Refreshing:
 
 
 def recover(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Frontend:
-    """[RFR-29] Learn the end of each range that a frontend lists."""
+    """[RFR-29] Return the frontend after it has learned the end of each range in its view."""
     return rules.recover(
         front, tuple((each[0], end_of(each, held)) for each in last_segments(front))
     )
@@ -135,12 +138,12 @@ def recover(rules: Rules, front: Frontend, held: Mapping[SegmentId, Log]) -> Fro
 
 @Remembering
 def last_segments(front: Frontend) -> Listing:
-    """The last segment of each range of which a frontend lists any."""
+    """Return the last segment of each range that has segments in a frontend's view."""
     return calling.last_segments(metadata_of(front.view, TOPIC))
 
 
 def end_of(last: tuple[SegmentId, Segment], held: Mapping[SegmentId, Log]) -> Offset:
-    """Where a range ends: as its last segment is listed, or as that one's primary answers."""
+    """Return a range's end: its last segment's sealed end, or else the end of the primary's log."""
     segment_id, segment = last
     edge = edge_of(segment)
     if edge is not None:

@@ -1,4 +1,4 @@
-"""The steps of a split or a merge: find the head, close it, record its seal, tell, give up."""
+"""The steps of a split or a merge: fence the head, record its seal, send the command, give up."""
 
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
@@ -29,11 +29,11 @@ from malachi_model.spec.replies import CommandReply, Created, Refusal
 from malachi_model.spec.values import replace
 
 Act = Callable[[Frontend, Reshaping, ControlPlane], Outcomes]
-"""What a frontend does at the control plane."""
+"""An action of a splitting or merging frontend that sends a command to the control plane."""
 
 
 def reshaping(world: World, rules: Rules) -> Iterator[Step]:
-    """Every step of every split and merge."""
+    """Yield every step of every split and merge."""
     for name, parents in world.reshapers:
         yield from _Reshaping(world, rules, name, tuple(map(range_of, parents))).steps()
     if world.is_healed:
@@ -50,7 +50,7 @@ def reshaping(world: World, rules: Rules) -> Iterator[Step]:
 
 @dataclass(frozen=True, slots=True)
 class _Reshaping:
-    """One frontend's split or merge."""
+    """The steps of one frontend's split or merge."""
 
     world: World
     rules: Rules
@@ -58,7 +58,7 @@ class _Reshaping:
     parents: RangeIds
 
     def steps(self) -> Iterator[Step]:
-        """The steps, in the order of its life."""
+        """Yield the steps of the split or merge, in the order in which it takes them."""
         name, work = self.name, f"{self.name}.work"
         told, free, closed = (name, work, "control"), {work: has_no_fence}, {work: has_closed}
         yield step(
@@ -112,7 +112,7 @@ class _Reshaping:
             )
 
     def look(self, front: Frontend, work: Reshaping) -> Outcomes:
-        """[ROL-23] Find the head of the next parent and send its fence, if there is one."""
+        """[ROL-23] Find the next parent range's head segment, if any, and send its fence."""
         parent = next((each for each in self.parents if each not in work.ready), None)
         if parent is None or self._is_due(work) or not (work.is_under_way or work.left):
             return ()
@@ -127,7 +127,7 @@ class _Reshaping:
         return [done(label, (replace(work, fence=Fence(roll)),), calls)]
 
     def close(self, work: Reshaping, held: Hashable) -> Outcomes:
-        """Close the head at its primary."""
+        """Fence the parent's head segment at its primary."""
         (place,) = places_of(self.world)
         calls = Recorder(self.rules, self.name)
         fence, closed, stored = close(calls, place, fence_of(work), held)
@@ -143,11 +143,11 @@ class _Reshaping:
         return [Outcome(f"{self.name}'s {what} of {place} is lost", (Reshaping(work.left),))]
 
     def tell(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
-        """Tell the control plane."""
+        """Run `act` against a control plane that answers its command."""
         return act(front, work, ControlPlane(self.rules, view))
 
     def fail(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
-        """Tell it, and hear nothing: the command or its answer is lost."""
+        """Run `act`, and lose its command or the control plane's answer."""
         return [
             carried(each, f"{each.label}, {delivery.value}", each.values)
             for delivery in (Delivery.LOST, Delivery.UNANSWERED)
@@ -155,7 +155,7 @@ class _Reshaping:
         ]
 
     def record(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
-        """[ROL-48] Record what closing answered; without that there is no reshape."""
+        """[ROL-48] Record the seal that the fence returned, which the split or merge requires."""
         fence = fence_of(work)
         assert fence.closed is not None, "it is recorded once it is answered"
         end, byte_size = fence.closed
@@ -169,7 +169,7 @@ class _Reshaping:
         return [done(label, (recorded, after, plane.view), calls)]
 
     def reshape(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
-        """Split the one parent, or merge the two."""
+        """Send the command that splits the one parent range, or merges the two."""
         if not self._is_due(work):
             return ()
         calls = Recorder(self.rules, self.name)
@@ -186,13 +186,13 @@ class _Reshaping:
 
 @dataclass(frozen=True, slots=True)
 class _Heal:
-    """A coordinator asks each primary whether it is fenced, and seals what nobody recorded."""
+    """The rule in which a coordinator seals the head segments that are fenced but not recorded."""
 
     world: World
     rules: Rules
 
     def __call__(self, view: View, *stores: Hashable) -> Outcomes:
-        """[HEA-15] Seal at the end that the fence answered."""
+        """[HEA-15] Seal each fenced head segment at the end that its fence returned."""
         metadata, held = metadata_of(view, TOPIC), primaries(self.world, stores)
         heads = (active_segment(metadata, range_id) for range_id in sorted(metadata.ranges))
         fenced = [
@@ -210,27 +210,27 @@ class _Heal:
 
 
 def has_no_fence(work: Reshaping) -> bool:
-    """Whether no fence of a split or a merge is under way."""
+    """Return whether a split or merge has no fence under way."""
     return work.fence is None
 
 
 def has_fence(work: Reshaping) -> bool:
-    """Whether its fence or the answer to that is under way."""
+    """Return whether a split or merge has a fence, or a fence's answer, under way."""
     return work.fence is not None
 
 
 def has_asked(work: Reshaping) -> bool:
-    """Whether its fence is on its way to the primary."""
+    """Return whether the fence of a split or merge is on its way to the primary."""
     return is_asked(work.fence)
 
 
 def has_closed(work: Reshaping) -> bool:
-    """Whether the answer to its fence is on its way back."""
+    """Return whether the answer to the fence of a split or merge is on its way back."""
     return is_closed(work.fence)
 
 
 def fence_of(work: Reshaping) -> Fence:
-    """Its fence, which is under way."""
+    """Return the pending fence of a split or merge, which must have one."""
     assert work.fence is not None, "a step of a fence needs one"
     return work.fence
 

@@ -1,4 +1,4 @@
-"""The steps of rolling: ask, send a fence, close, record, lose; and the failover coordinator."""
+"""The steps of rolling a segment: request, send a fence, close, record, lose; and failover."""
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
@@ -40,7 +40,7 @@ FENCE, RECORD = ("store_fence",), ("record_fence",)
 
 
 def rolling(world: World, rules: Rules) -> Iterator[Step]:
-    """Every step of every roll, where frontends fence on their own account."""
+    """Yield every step of every roll, in worlds where frontends roll segments themselves."""
     if world.is_reshaped or world.is_commanded:
         return
     places = [(place, segment_of(seq)) for seq, place in enumerate(places_of(world))]
@@ -66,7 +66,7 @@ def rolling(world: World, rules: Rules) -> Iterator[Step]:
 
 @dataclass(frozen=True, slots=True)
 class _Fencing:
-    """One frontend's fence of one segment."""
+    """The steps of one frontend's fence of one segment."""
 
     rules: Rules
     name: str
@@ -74,7 +74,7 @@ class _Fencing:
     segment_id: SegmentId
 
     def steps(self, world: World) -> Iterator[Step]:
-        """The steps of the fence, in the order of its life."""
+        """Yield the steps of the fence, in the order in which it takes them."""
         name, place = self.name, self.place.part
         slot = f"{name}/{place}"
         both, told = (name, slot), (name, slot, "control")
@@ -113,7 +113,7 @@ class _Fencing:
             )
 
     def send(self, front: Frontend, _fence: None) -> Outcomes:
-        """[ROL-47] Send the owed fence, or send it again past its window."""
+        """[ROL-47] Send the fence of a pending roll, or resend it after its timeout."""
         calls = Recorder(self.rules, self.name)
         marked, rolls = calls.fences_to_send(front, NOW, WINDOW)
         if not rolls or rolls[0].segment_id != self.segment_id:
@@ -128,14 +128,14 @@ class _Fencing:
         return [done(label, (marked, Fence(roll)), calls)]
 
     def close(self, fence: Fence, held: Hashable) -> Outcomes:
-        """Close the log at its primary."""
+        """Fence the segment's log at its primary."""
         calls = Recorder(self.rules, self.name)
         answered, closed, stored = close(calls, self.place, fence, held)
         label = f"{self.name}'s fence closes {self.place.part} at {closed.end}"
         return [done(label, (answered, stored), calls)]
 
     def record(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
-        """[ROL-46] Record what closing answered at the control plane."""
+        """[ROL-46] Record the fence's answer as a seal at the control plane."""
         plane = ControlPlane(self.rules, view)
         recorded, end, calls = self._record(front, fence, plane)
         if not plane.was_asked:
@@ -144,7 +144,7 @@ class _Fencing:
         return [done(label, (recorded, None, plane.view), calls)]
 
     def record_unheard(self, front: Frontend, fence: Fence, view: View) -> Outcomes:
-        """Record it, and hear nothing: the command or its answer is lost."""
+        """Send the seal to the control plane, and lose the command or its answer."""
         found: list[Outcome] = []
         for delivery in (Delivery.LOST, Delivery.UNANSWERED):
             plane = ControlPlane(self.rules, view, delivery)
@@ -156,7 +156,7 @@ class _Fencing:
         return found
 
     def settle(self, front: Frontend, fence: Fence) -> Outcomes:
-        """[ROL-46] Take an answer that the control plane need not hear."""
+        """[ROL-46] Handle a fence's answer without a command, as the seal is already known."""
         plane = out_of_reach(self.rules, front.view)
         settled, _, calls = self._record(front, fence, plane)
         if plane.was_asked:
@@ -165,18 +165,18 @@ class _Fencing:
         return [done(label, (settled, None), calls)]
 
     def lose(self, fence: Fence) -> Outcomes:
-        """Lose the request or the answer."""
+        """Lose the fence or its answer."""
         what = "the answer to " if fence.closed else ""
         return [Outcome(f"{what}{self.name}'s fence of {self.place.part} is lost", (None,))]
 
     def fail(self, front: Frontend, fence: Fence) -> Outcomes:
-        """[ROL-46] Answer the request with an error: the primary was never reached."""
+        """[ROL-46] Fail the fence with an error: it never reached the primary."""
         label = f"{self.name}'s fence of {self.place.part} fails"
         calls = Recorder(self.rules, self.name)
         return [done(label, (calls.forget_fence(front, fence.roll), None), calls)]
 
     def wait(self, front: Frontend, _fence: Fence | None) -> Outcomes:
-        """Let the window of a fence that was just sent pass, whether or not it is under way."""
+        """Let the timeout of a sent fence pass, whether or not the fence is still under way."""
         range_id = self.segment_id.range_id
         roll, fencing = front.rolling.get(range_id), front.fencing.get(range_id)
         rolling, awaited = front.rolling, front.fencing
@@ -206,7 +206,7 @@ class _Fencing:
 def fenced(
     calls: Recorder, segment_id: SegmentId, log: Log, **known: object
 ) -> tuple[Log, Offset, ByteSize]:
-    """Fence a copy, and record that. Returns the copy, its end and its bytes."""
+    """Fence a copy and record the event; return the new copy, its end and its size in bytes."""
     after, end, byte_size = calls.rules.fence(log)
     latch = Latch(end, byte_size)
     calls.operate("store_fence", latch, segment=segment_id, start_offset=log.start, **known)
@@ -216,7 +216,7 @@ def fenced(
 def close(
     calls: Recorder, place: Place, fence: Fence, held: Hashable
 ) -> tuple[Fence, Closed, Hashable]:
-    """Close a log at its primary; returns the fence with the answer, the answer, and the store."""
+    """Fence a log at its primary; return the answered fence, the answer, and the new store part."""
     segment_id = fence.roll.segment_id
     copies = place.copies(held, segment_id, fence.roll.start_offset)
     primary, end, byte_size = fenced(calls, segment_id, copies.primary)
@@ -226,13 +226,13 @@ def close(
 
 @dataclass(frozen=True, slots=True)
 class _Sweep:
-    """The retention sweep asks for the roll of what the control plane lists as active."""
+    """The rule in which the retention sweep requests a roll of the range's active segment."""
 
     rules: Rules
     name: str
 
     def __call__(self, front: Frontend, view: View) -> Outcomes:
-        """Owe the roll of the range's head."""
+        """Request a roll of the range's head segment at the frontend."""
         listed = active_segment(metadata_of(view, TOPIC), RANGE)
         if listed is None:
             return ()
@@ -243,14 +243,14 @@ class _Sweep:
 
 @dataclass(frozen=True, slots=True)
 class _Failover:
-    """The coordinator takes a primary for dead, right or wrong."""
+    """The rule that fails over a segment whose primary is presumed dead, rightly or wrongly."""
 
     rules: Rules
     place: Place
     segment_id: SegmentId
 
     def __call__(self, view: View, held: Hashable) -> Outcomes:
-        """[HEA-8, HEA-9, HEA-10, HEA-11] Fence the other replicas and seal at their end."""
+        """[HEA-8, HEA-9, HEA-10, HEA-11] Fence the followers, and seal the segment at their end."""
         metadata = metadata_of(view, TOPIC)
         segment = metadata.segments.get(self.segment_id)
         if segment is None or segment.state is not State.ACTIVE:

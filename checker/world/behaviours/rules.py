@@ -1,4 +1,4 @@
-"""What only the deep scopes need beside `Rules`: overlays, and the control plane in one step."""
+"""Helpers for the deep scopes: variants of `Rules`, and the control plane during one step."""
 
 from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, Delivery, Rules
@@ -35,21 +35,21 @@ from malachi_model.spec.vocabulary import (
 )
 
 PAST = Millis(-1)
-"""A mark whose window has passed."""
+"""The send time that marks a fence whose timeout has passed."""
 
 
 def keep_the_newest(front: Frontend, segment_id: SegmentId) -> bool:
-    """Keep of a range its last segment, so that something remembers where it ends."""
+    """Return whether a segment may expire: a range keeps its last one, to remember its end."""
     return listing_of(front.view)[-1][0] != segment_id
 
 
 def keep_the_latch(copies: Copies) -> Copies | None:
-    """Remember of a deleted copy that it was closed, and where."""
+    """Delete the records of a segment's copies, but keep whether and where each was fenced."""
     return Copies(_emptied(copies.primary), _emptied(copies.majority))
 
 
 def register_above_the_listed(view: View, request: Command) -> tuple[View, CommandReply]:
-    """Refuse a registration whose id is not above those that its range lists."""
+    """Apply a command, but refuse a registration whose id is not above its range's listed ids."""
     if isinstance(request, RegisterSegment):
         listing = segments_of(metadata_of(view, request.range_id.topic), request.range_id)
         if listing and request.segment_id <= listing[-1][0]:
@@ -58,7 +58,7 @@ def register_above_the_listed(view: View, request: Command) -> tuple[View, Comma
 
 
 def is_oldest_sealed(view: View, segment_id: SegmentId) -> bool:
-    """Whether a segment is the first that a view lists of the range, and sealed."""
+    """Return whether a segment is sealed, and is the first that a view lists for the range."""
     listing = listing_of(view)
     return bool(listing) and listing[0][0] == segment_id and edge_of(listing[0][1]) is not None
 
@@ -69,7 +69,7 @@ def _emptied(log: Log) -> Log:
 
 
 LATER = Millis(1)
-"""When retention looks: everything that is sealed by then is older than no time at all."""
+"""The time at which retention runs: by then every sealed segment has an age above 0."""
 
 
 def serve_what_a_majority_holds(
@@ -79,7 +79,7 @@ def serve_what_a_majority_holds(
     offset: Offset,
     at_most: Count,
 ) -> ReadReply:
-    """[RDG-37] An overlay: serve nothing that no majority of the replicas holds."""
+    """[RDG-37] Serve a read, but only with records that a majority of the replicas holds."""
     if broker not in held:
         return store.serve(None, offset, at_most)
     log = held[broker]
@@ -89,7 +89,7 @@ def serve_what_a_majority_holds(
 
 
 def _shared_end(log: Log, other: Log | None) -> Offset:
-    """Up to where another copy holds the same."""
+    """Return the offset up to which another copy holds the same records as `log`."""
     shared = log.start
     for one, same in zip(log.records, () if other is None else other.records, strict=False):
         if one != same:
@@ -99,26 +99,26 @@ def _shared_end(log: Log, other: Log | None) -> Offset:
 
 
 def in_set_order(healed: Healing) -> tuple[Broker, ...]:
-    """The set less the dead replica, in its order, and the new one behind it."""
+    """Return a healed replica set: the survivors in their order, and then the new replica."""
     kept = tuple(each for each in healed.replica_set if each != healed.dead)
     return (*kept, healed.spare)
 
 
 LATCHED = Rules(remove_copies=keep_the_latch)
-"""As if a broker remembered of a copy that it has deleted that it was closed."""
+"""Rules under which a broker remembers that a deleted copy was fenced."""
 REMEMBERED = Rules(
     command=register_above_the_listed,
     may_expire=keep_the_newest,
     remove_copies=keep_the_latch,
 )
-"""As if something remembered of what has expired where it ended, its id and its latch."""
+"""Rules under which the end, the id and the fence of an expired segment are remembered."""
 
 
 class ControlPlane:
-    """Takes the commands of one step, and holds what they leave behind.
+    """The control plane during one step: it applies the step's commands and holds the result.
 
-    In the mode `authoritative`, the newest view comes back with each reply. The delivery is that of
-    all commands, or that of one alone: `missed` is how many come before it.
+    In the mode `authoritative`, each reply carries the newest view. The delivery applies to all
+    commands, or only to the command whose index is `missed`.
     """
 
     def __init__(
@@ -140,7 +140,7 @@ class ControlPlane:
         return self.told > 0
 
     def tell(self, held: View, request: Command) -> tuple[View, CommandReply]:
-        """[RNG-42] Take a command: the `command_fun` of this step."""
+        """[RNG-42] Handle one command and return (view, reply): the `command_fun` of this step."""
         delivery = self.delivery if self.missed in {None, self.told} else Delivery.ANSWERED
         self.told += 1
         if delivery is Delivery.LOST:
@@ -152,20 +152,20 @@ class ControlPlane:
 
 
 def out_of_reach(rules: Rules, held: View) -> ControlPlane:
-    """Stand in for the control plane in a step that must do without it."""
+    """Return a control plane that loses every command, for a step that must not use it."""
     return ControlPlane(rules, held, Delivery.LOST)
 
 
 def unmarked(front: Frontend) -> Frontend:
-    """A frontend that never meets a mute primary, without its marks of guessed counters.
+    """Clear a frontend's marks of guessed counters, in a world where every primary answers.
 
-    No step reads them then (RFR-35), and they would only tell equal states apart.
+    No step reads the marks there (RFR-35), and they would only distinguish equivalent states.
     """
     return replace(front, guessed=frozenset()) if front.guessed else front
 
 
 def give_up(calls: Recorder, front: Frontend, dispatch: Dispatch) -> Frontend:
-    """[PRD-18] Return the frontend after a batch failed, and record that."""
+    """[PRD-18] Return the frontend after it gives up a failed batch, and record the event."""
     after = calls.rules.give_up(front, dispatch.range_id, dispatch.count)
     return calls.add("give_up", {"segment": dispatch.segment_id}, front, after)
 

@@ -30,7 +30,7 @@ from malachi_model.spec.vocabulary import (
 
 
 class Fault(Enum):
-    """What may go wrong."""
+    """The kinds of faults that the environment can cause."""
 
     LOSS = "a batch, a fence or an answer is lost"
     DELAY = "a fence or its answer takes longer than the window"
@@ -61,11 +61,11 @@ FAULTS_OF_FRONTENDS = frozenset(
         *(Fault.MUTENESS, Fault.SHORTAGE, Fault.FAILOVER),
     }
 )
-"""What may go wrong where the copies of a segment are one part."""
+"""The kinds of faults in worlds that keep all copies of a segment in one state part."""
 
 
 class Duty(Enum):
-    """What the coordinator does."""
+    """The kinds of work that the coordinator does."""
 
     FAILOVER = "failover"
     ORPHANS = "orphaned fences"
@@ -79,52 +79,54 @@ ON_THREE_BROKERS = Options(brokers=BROKERS, replication_factor=len(BROKERS))
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """What makes a world finite. By default two frontends write one record each, which fills a
-    segment, and fence it; everything else is off.
+    """The settings and bounds of a finite world.
 
-    Four kinds of worlds keep their copies in ways of their own, so that their behaviours do not
-    mix: those in which ranges are split or merged (`reshapes`), in which brokers stop (`duties`),
-    in which a consumer turns pages (`budgets`), and in which nothing is stored (`orders`).
+    By default two frontends write one record each, which fills a segment, and fence it; everything
+    else is off. Four kinds of worlds store their copies differently, so their behaviours cannot be
+    combined: those in which ranges are split or merged (`reshapes`), brokers stop (`duties`), a
+    consumer reads pages (`budgets`), or nothing is stored (`orders`).
     """
 
     batches: tuple[tuple[int | str, ...], ...] = ((1,), (1,))
-    """For each frontend its batches, each told by its count of records, or by the key of its one
-    record."""
+    """The batches of each frontend: each is a number of records, or the key of a single record."""
     segments: int = 2
-    """How many there may be in a range; a plan that would open one more is not made."""
+    """The maximum number of segments in a range. A plan that would open one more is not made."""
     roll_at: int = 1
-    """How many records of one frontend fill a segment; 0 where size rolls nothing."""
+    """The number of records from one frontend that fill a segment; 0 turns off rolling by size."""
     refreshes: tuple[int, ...] = (0, 0)
     """For each frontend how often it may read the control plane."""
     sweepers: tuple[str, ...] = ()
-    """The frontends that ask for age rolls."""
+    """The frontends that request rolls by age."""
     faults: int = 0
-    """How many things may go wrong in all, whichever of the kinds below they are."""
+    """The total number of faults that may happen, of any of the allowed `kinds`."""
     kinds: frozenset[Fault] = FAULTS_OF_FRONTENDS
 
     reshapes: tuple[tuple[int, ...], ...] = ()
     """For each frontend the range that it splits, or the two that it merges."""
     tries: int = 1
-    """How often each of them begins."""
+    """The number of times that each split or merge may be tried."""
     bits: int = 1
     """The keyspace of the topic has `2**bits` positions."""
     splits: tuple[int, ...] = ()
-    """The ranges that were split before, still empty."""
+    """The ranges that are already split, while empty, in the initial state."""
     is_healed: bool = False
-    """Whether a coordinator seals what is fenced and still listed as active."""
+    """Whether a coordinator seals segments that are fenced but still listed as active."""
 
     restarts: Mapping[str, int] = field(default_factory=dict)
-    """How often a frontend may restart; only one that refreshes can."""
+    """How often each frontend may restart. Only a frontend that refreshes can restart."""
     retainer: str | None = None
     """The frontend that removes segments by retention, as soon as they are sealed."""
     expiries: int = 0
     """How many segments may expire."""
 
     duties: frozenset[Duty] | None = None
-    """What a coordinator does, on the last frontend; then each broker is a part, and each of its
-    copies. None where there is no coordinator: the copies of a segment are one part."""
+    """The duties of the coordinator, which runs on the last frontend; None for no coordinator.
+
+    With a coordinator, each broker and each of its copies is a state part. Without one, all copies
+    of a segment are one part.
+    """
     spares: int = 0
-    """How many brokers there are beside the three that new segments are placed on."""
+    """The number of brokers in addition to the three that new segments are placed on."""
     is_late: bool = False
     """Whether a copy may be removed while a batch for it is still under way."""
     reads: int = 0
@@ -133,56 +135,60 @@ class World:
     """Whether consumers are served only what a majority holds (RDG-37)."""
 
     budgets: tuple[int, ...] = ()
-    """The sizes of the pages that a consumer asks for. Where there are any, all that happens to the
-    topic meanwhile is done in one step each."""
+    """The page sizes that a consumer asks for; empty if the world has no such consumer.
+
+    If there are any, each concurrent change to the topic is a single step.
+    """
     future: Left = field(default_factory=Left)
-    """What may happen to the topic."""
+    """The changes that may happen to the topic while it is read."""
     before: Left = field(default_factory=Left)
-    """What has happened when the world begins, in the order of these fields."""
+    """The changes to the topic before the initial state, applied in the order of their fields."""
     troubles: Troubles = field(default_factory=Troubles)
-    """What may go wrong for the consumer and the frontend that it reads from."""
+    """The budget of faults for the consumer and the frontend that it reads from."""
     is_recovered_at_once: bool = True
-    """Whether a refresh recovers every range before anybody reads; else in a step of its own."""
+    """Whether a refresh also recovers every range. Otherwise recovery is a separate step."""
     is_absence_eof: bool = False
-    """Whether a store that does not hold a segment answers `eof`; else an error."""
+    """Whether a store that does not hold a segment answers `eof`, and not an error."""
     is_retention_orderly: bool = True
-    """Whether the oldest sealed segment of a range goes first; else the newest of several does, as
-    where all of them are too many bytes."""
+    """Whether retention removes the oldest sealed segment of a range first.
+
+    Otherwise it removes the newest of several first, as it may when all of them exceed the size
+    limit.
+    """
 
     orders: tuple[tuple[Order, ...], ...] = ()
     """For each frontend the calls that it makes, each once and in any order. Where there are any,
     two vnodes own the topics, and nothing is stored."""
     operator: tuple[Command, ...] = ()
-    """What others command, each once and in any order."""
+    """The commands that an operator sends, each once and in any order."""
     earlier: tuple[Command, ...] = ()
-    """What was commanded before anything else."""
+    """The commands that are already applied in the initial state."""
     at_once: int = 1
     """How many reads of a frontend may be under way at once."""
     options: Options = ON_THREE_BROKERS
-    """What frontends are opened with."""
+    """The options with which the frontends are opened."""
     policies: Map[PolicyName, TopicPolicy] = field(default_factory=Map)
-    """What each policy name stands for."""
+    """The defined topic policies, by name."""
     further: "World | None" = None
-    """More orders, and more that others command: a name may ask for them."""
+    """Extra orders and operator commands, which a setting in the scope's name can add."""
 
     script: Script | None = None
-    """What is done in a world with clients. Of the other settings it has `faults` and `is_sure`."""
+    """The script of a world with clients, which uses only `faults` and `is_sure` besides."""
 
     idle: frozenset[str] = frozenset()
-    """Rules that never fire here, beside those that `dead_rules` derives from the other
-    settings."""
+    """Rules that never fire here, in addition to those that `dead_rules` derives from settings."""
     settles: str | None = None
-    """The kind of progress that is judged too, such as `owed rolls`: see `progress`."""
+    """The kind of progress goal to check as well, such as `owed rolls`: see `progress`."""
 
     def may(self, fault: Fault) -> bool:
-        """Whether this kind of fault can happen at all."""
+        """Return whether this kind of fault can happen at all."""
         return self.faults > 0 and fault in self.kinds
 
     @property
     def is_reshaped(self) -> bool:
-        """Whether ranges are split or merged, so that nobody knows how many there will be.
+        """Whether the world splits or merges ranges, so that their number is not fixed.
 
-        Then one part holds the logs of all segments, frontends fence for a split or a merge alone,
+        Then one part holds the logs of all segments, frontends fence only for a split or a merge,
         and a refresh recovers all ranges at once.
         """
         return bool(self.reshapes)
@@ -194,7 +200,7 @@ class World:
 
     @property
     def calls(self) -> Mapping[str, Order]:
-        """The parts that hold the calls, each with what it is."""
+        """The frontends' prescribed calls, by the name of the state part that tracks each."""
         return {
             f"{name}.{number}": order
             for name, orders in zip(self.frontends, self.orders, strict=False)
@@ -202,7 +208,7 @@ class World:
         }
 
     def may_begin(self, reads: Reads) -> bool:
-        """Whether a frontend may begin one more read of the control plane."""
+        """Return whether a frontend may begin one more read of the control plane."""
         return reads.left > 0 and len(reads.begun) < self.at_once
 
     @property
@@ -212,16 +218,16 @@ class World:
 
     @property
     def has_brokers(self) -> bool:
-        """Whether each broker is a part, and each of its copies."""
+        """Whether each broker, and each of its copies, is a separate part of the state."""
         return self.duties is not None
 
     def does(self, duty: Duty) -> bool:
-        """Whether the coordinator has a duty."""
+        """Return whether the coordinator has a duty."""
         return self.duties is not None and duty in self.duties
 
     @property
     def brokers(self) -> tuple[Broker, ...]:
-        """The brokers that are parts, the spare ones last."""
+        """The brokers that are parts of the state, the spare ones last."""
         return (*BROKERS, SPARE)[: len(BROKERS) + self.spares] if self.has_brokers else ()
 
     @property
@@ -243,23 +249,23 @@ class World:
 
     @property
     def reshapers(self) -> tuple[tuple[str, tuple[int, ...]], ...]:
-        """The frontends that split or merge, each with its parents."""
+        """The frontends that split or merge, each with the parent ranges that it reshapes."""
         pairs = zip(self.frontends, self.reshapes, strict=False)
         return tuple((name, parents) for name, parents in pairs if parents)
 
     @property
     def places(self) -> tuple[str, ...]:
-        """The parts that hold the copies of segments."""
+        """The names of the state parts that hold the copies of segments."""
         return ("logs",) if self.is_reshaped else tuple(f"s{seq}" for seq in range(self.segments))
 
     def name_of(self, segment_id: SegmentId) -> str:
-        """The short name of a segment: `s1`, and `r0.s1` where there are several ranges."""
+        """Return a segment's short name: `s1`, or `r0.s1` if there are several ranges."""
         short = f"s{segment_id.seq}"
         return f"r{segment_id.range_id.seq}.{short}" if self.is_reshaped else short
 
     @property
     def slots(self) -> tuple[str, ...]:
-        """The parts that hold the batches: f1.1, f1.2, f2.1."""
+        """The names of the state parts that hold the batches: f1.1, f1.2, f2.1."""
         return tuple(self.records)
 
     @property
@@ -273,7 +279,7 @@ class World:
 
     @property
     def segment_max_bytes(self) -> ByteSize:
-        """The threshold that `roll_at` records reach."""
+        """The segment size limit in bytes, chosen so that `roll_at` records reach it."""
         if self.is_reshaped:
             return DEFAULT_SEGMENT_MAX_BYTES
         if self.roll_at == 0:
@@ -281,7 +287,7 @@ class World:
         return ByteSize(self.roll_at * encoded_size(record_of("f1", 1, 1)))
 
     def dead_rules(self, *, is_raft: bool = False) -> Iterator[str]:
-        """The rules that these settings leave nothing to do."""
+        """Yield the names of the rules that can never fire with these settings."""
         yield from self.idle
         if self.is_reshaped or self.has_brokers or self.is_read or self.is_commanded:
             return
@@ -306,7 +312,7 @@ class World:
             yield "hold"
 
     def in_words(self) -> Mapping[str, str]:
-        """What is bounded, for the report."""
+        """Return a description of each of the world's bounds, for the report."""
         if self.script is not None:
             return self.script.in_words(self.faults)
         if self.is_read:

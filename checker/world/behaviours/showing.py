@@ -1,4 +1,4 @@
-"""Shows the parts of a deep scope to the invariants, and chooses which of them judge it."""
+"""Exposes a deep scope's state parts to the invariants, and selects the invariants that apply."""
 # ruff: noqa: D102, ARG002 # `State` describes the methods that `PartsState` overrides
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
@@ -51,21 +51,21 @@ from malachi_model.spec.vocabulary import (
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The names of the parts of a scope, by what they hold."""
+    """The names of a scope's state parts, grouped by what they hold."""
 
     rules: Rules
     policies: Mapping[PolicyName, TopicPolicy]
     frontends: tuple[str, ...]
     slots: tuple[str, ...]
-    """Each holds a batch."""
+    """The names of the parts that each hold one batch."""
     places: tuple[str, ...]
-    """By the sequence of a segment, the part that holds its `Copies`."""
+    """For each segment's sequence number, the name of the part that holds its `Copies`."""
     replicas: tuple[Mapping[Broker, str], ...]
-    """By the sequence of a segment, the part that holds each broker's copy."""
+    """For each segment's sequence number, the name of the part that holds each broker's copy."""
 
 
 def layout_of(world: World, rules: Rules, initial: Parts) -> Layout:
-    """Return the layout of a scope."""
+    """Return the names of a scope's state parts, grouped by what they hold."""
     segments = range(world.segments if world.has_brokers else 0)
     return Layout(
         rules,
@@ -78,7 +78,7 @@ def layout_of(world: World, rules: Rules, initial: Parts) -> Layout:
 
 
 def parts_by_need(world: World, layout: Layout, initial: Parts) -> dict[Need, tuple[str, ...]]:
-    """Return for each need that a scope meets the parts that meet it."""
+    """Return for each kind of data (`Need`) that a scope provides the parts that hold it."""
     replicas = [name for each in layout.replicas for name in each.values()]
     wanted: dict[Need, Iterable[str]] = {
         "control": ["control"],
@@ -108,7 +108,7 @@ def _queue_at(view: View, logs: Logs, position: Position) -> Queue:
 
 
 class PartsState(State):
-    """Some parts of a state. The docstrings of its methods are in `State`."""
+    """A `State` backed by some parts of a search state. `State` documents the methods."""
 
     __slots__ = ("earlier", "layout", "parts")
 
@@ -248,7 +248,7 @@ class PartsState(State):
 
 
 def source_of(model: Model, world: World, rules: Rules) -> Source:
-    """Return what the model of a scope shows to invariants."""
+    """Return the adapter that exposes a scope's states and events to the invariants."""
     layout = layout_of(world, rules, model.initial)
     parts = parts_by_need(world, layout, model.initial)
     return Source(model.steps, parts, partial(PartsState, layout), calls_of, events_in)
@@ -261,10 +261,10 @@ def judged(
     names: Collection[str] = (),
     findings: Collection[str] = (),
 ) -> Model:
-    """Return the model with every invariant that it shows enough for, and with those named.
+    """Return the model with every invariant that it has the data for, and with those in `names`.
 
-    An invariant that is broken by one of the findings passes. A script keeps its invariants of
-    harm, which the observer judges.
+    A violation is tolerated if one of `findings` explains it. A script keeps its invariants of
+    harm, which the observer checks.
     """
     source, left_out = source_of(model, world, rules), exempt(model, world, rules)
     found = [

@@ -16,9 +16,9 @@ from malachi_model.spec.values import replace
 Outcomes = Sequence[Outcome]
 Function = TypeVar("Function", bound=Callable[..., object])
 Condition = Callable[[Any], bool]
-"""Takes the value of one part."""
+"""A predicate on the value of one state part."""
 Conditions = Mapping[str, Condition]
-"""What must hold of some of the parts that a step reads, for the step to be possible at all."""
+"""The conditions that must hold for a step to be enabled, by the name of the part each tests."""
 ALWAYS: Conditions = MappingProxyType({})
 
 
@@ -32,9 +32,10 @@ def step(
     *,
     makes: Iterable[str] = (),
 ) -> Step:
-    """Return a step whose rule runs only where these conditions hold.
+    """Return a step whose rule runs only if the given conditions hold.
 
-    `makes` names the kinds of its events. Invariants that take one of them judge the step.
+    `makes` names the kinds of events that it emits. Invariants of those events are checked on the
+    step.
     """
     places = tuple((reads.index(part), holds) for part, holds in conditions.items())
     conditional = Conditional(rule, len(reads), places, frozenset(makes))
@@ -51,9 +52,9 @@ def fault(
     *,
     makes: Iterable[str] = (),
 ) -> Step:
-    """The same for something that goes wrong: it takes one of the faults that are left.
+    """Return a step, as `step` does, that uses up one fault of the world's budget.
 
-    The rule neither reads nor writes their number.
+    The rule itself neither reads nor writes the budget.
     """
     left = {**conditions, "faults": is_left}
     both = (*reads, "faults"), (*writes, "faults")
@@ -63,19 +64,19 @@ def fault(
 
 @dataclass(frozen=True, slots=True)
 class Conditional:
-    """A rule that runs only where some conditions hold."""
+    """A rule that runs only if some conditions on its parts hold."""
 
     rule: Rule
     reads: int
-    """How many parts are read for the rule; what stands behind them is read for laws alone."""
+    """The number of leading parts that the rule reads; the rest are read only for invariants."""
     conditions: tuple[tuple[int, Condition], ...]
-    """With each condition the place of its part among those that are read."""
+    """Each condition, with the index of its part among the parts read."""
     makes: frozenset[str]
     is_fault: bool = False
-    """Whether the last of them is the number of faults that are left."""
+    """Whether the last part that the rule reads is the remaining budget of faults."""
 
     def __call__(self, *values: Any) -> Outcomes:  # noqa: ANN401 - parts of any kind
-        """What the rule answers."""
+        """Return the rule's outcomes, or no outcome if a condition does not hold."""
         for place, holds in self.conditions:
             if not holds(values[place]):
                 return ()
@@ -86,7 +87,7 @@ class Conditional:
 
 
 class Done(Outcome):
-    """An outcome with the events that led to it. They are no part of the state."""
+    """An outcome with the events that led to it. The events are not part of the state."""
 
     events: Sequence[AnyEvent]
 
@@ -113,7 +114,7 @@ def calls_of(step: Step) -> frozenset[str]:
 
 
 def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
-    """Return the events of the outcome of a step. If the search did not pass it, run the rule."""
+    """Return the events of a step's outcome, re-running the rule if `after` lacks the outcome."""
     outcome = getattr(after, "outcome", None)
     if outcome is None:
         outcomes = step.rule(*[before[name] for name in step.reads])
@@ -140,7 +141,7 @@ def _guard(conditions: Conditions) -> Guard | None:
 
 
 def owner_of(rule: Callable[..., object]) -> object:
-    """What a rule is a method of, whatever conditions it has; or the rule itself."""
+    """Return the object that a rule is a method of, unwrapping conditions; else the rule itself."""
     if isinstance(rule, Conditional):
         return owner_of(rule.rule)
     if isinstance(rule, partial):
@@ -149,7 +150,7 @@ def owner_of(rule: Callable[..., object]) -> object:
 
 
 def with_owner(rule: Function, owner: object) -> Function:
-    """The same rule of another object, with the same conditions."""
+    """Return the same rule as a method of another object, with the same conditions."""
     if isinstance(rule, Conditional):
         return replace(rule, rule=with_owner(rule.rule, owner))
     if isinstance(rule, partial):
@@ -159,35 +160,35 @@ def with_owner(rule: Function, owner: object) -> Function:
 
 
 def is_left(number: int) -> bool:
-    """Whether it may happen once more."""
+    """Return whether a budget, such as that of faults, is not used up yet."""
     return number > 0
 
 
 def being(*kinds: type) -> Condition:
-    """Whether a part holds a value of one of these kinds."""
+    """Return the condition that a part's value is an instance of one of the given classes."""
     return lambda value: isinstance(value, kinds)
 
 
 is_up: Condition = bool
-"""Whether a broker is up, told from its part."""
+"""The condition, on a broker's part, that the broker is up."""
 is_down: Condition = not_
 is_nothing = being(NoneType)
 is_unplanned = being(NoneType, Held)
-"""Whether a batch waits to be planned, for the first time or again."""
+"""The condition that a batch waits to be planned, for the first time or again."""
 is_under_way = being(Sent, Answered)
-"""Whether a batch or its answer is on its way."""
+"""The condition that a batch or its answer is on its way."""
 
 
 def is_something(value: object) -> bool:
-    """Whether there is anything at all in a part."""
+    """Return whether a part's value is not None."""
     return value is not None
 
 
 def is_asked(fence: Fence | None) -> bool:
-    """Whether a fence is on its way to the primary."""
+    """Return whether a fence is on its way to the primary."""
     return fence is not None and fence.closed is None
 
 
 def is_closed(fence: Fence | None) -> bool:
-    """Whether the answer to a fence is on its way back."""
+    """Return whether the answer to a fence is on its way back."""
     return fence is not None and fence.closed is not None

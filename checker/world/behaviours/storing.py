@@ -1,4 +1,4 @@
-"""Where the copies of segments stand, and how a batch reaches them."""
+"""The state parts that hold the copies of segments, and the steps that append a batch to them."""
 
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ APPEND = ("store_append",)
 def note_append(
     calls: Recorder, sent: Dispatch, reply: object, call: str = "store_append"
 ) -> Recorder:
-    """Record that a batch has reached its primary. Returns the recorder."""
+    """Record the event that a batch has reached its primary, and return the recorder."""
     calls.operate(
         call, reply, segment=sent.segment_id, records=sent.records, base_offset=sent.base_offset
     )
@@ -29,47 +29,47 @@ def note_append(
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A part that holds the copies of one segment, or the primary's logs of all."""
+    """A state part that holds the copies of one segment, or the primaries' logs of all segments."""
 
     part: str
     segment_id: SegmentId | None = None
 
     def takes(self, slot: object) -> bool:
-        """Whether a batch is on its way to here."""
+        """Return whether a batch is on its way to a segment that this part holds."""
         return isinstance(slot, Sent) and self.holds(slot.dispatch.segment_id)
 
     def holds(self, segment_id: SegmentId) -> bool:
-        """Whether the copies of a segment stand here."""
+        """Return whether this part holds the copies of a segment."""
         return self.segment_id is None or self.segment_id == segment_id
 
     def copies(self, held: Any, segment_id: SegmentId, start: Offset) -> Copies:  # noqa: ANN401
-        """The copies of a segment; empty ones where nobody has written to it."""
+        """Return a segment's copies from the part's value; empty logs if it was never written."""
         if self.segment_id is None:
             log = held.get(segment_id, Log(start))
             return Copies(log, log)
         return held or Copies(Log(start), Log(start))
 
     def holding(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
-        """What the part is with these copies of a segment in it."""
+        """Return the part's value after the given copies of a segment are stored in it."""
         return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
 
 
 def places_of(world: World) -> tuple[Place, ...]:
-    """Every part that holds copies."""
+    """Return every state part that holds copies of segments."""
     if world.is_reshaped:
         return (Place("logs"),)
     return tuple(Place(part, segment_of(seq)) for seq, part in enumerate(world.places))
 
 
 def primaries(world: World, stores: tuple[Any, ...]) -> Mapping[SegmentId, Log]:
-    """The primary's log of each segment that somebody has written to, or has fenced."""
+    """Return the primary's log of each segment that has been written to or fenced."""
     if world.is_reshaped:
         return dict(stores[0])
     return {segment_of(seq): held.primary for seq, held in enumerate(stores) if held is not None}
 
 
 def appending(world: World, rules: Rules, slot: str) -> Iterator[Step]:
-    """The steps in which a batch reaches its segment."""
+    """Yield the steps in which a batch reaches its segment."""
     places = places_of(world)
     for each in places:
         parts, append = (slot, each.part), _Append(world, rules, slot, each)
@@ -85,7 +85,7 @@ def appending(world: World, rules: Rules, slot: str) -> Iterator[Step]:
 
 @dataclass(frozen=True, slots=True)
 class _Append:
-    """A batch reaches the primary of its segment."""
+    """The rules in which a batch reaches the primary of its segment."""
 
     world: World
     rules: Rules
@@ -93,7 +93,10 @@ class _Append:
     place: Place
 
     def reach(self, slot: Sent, held: Hashable) -> Outcomes:
-        """Refuse it, or store it, with a majority unless a failover has closed that."""
+        """Let the primary refuse the batch, or store it and replicate it to a majority.
+
+        The batch gets no majority if a failover has fenced the followers.
+        """
         copies = self.place.copies(held, slot.dispatch.segment_id, slot.dispatch.base_offset)
         primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
         if isinstance(reply, Sealed):
@@ -105,7 +108,7 @@ class _Append:
         return [self._outcome(self._phrase(slot, reply), slot, reply, held, stored)]
 
     def fall_short(self, slot: Sent, held: Hashable) -> Outcomes:
-        """Store it at the primary alone."""
+        """Store the batch at the primary only, without a majority."""
         copies = self.place.copies(held, slot.dispatch.segment_id, slot.dispatch.base_offset)
         primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
         if copies.majority.fenced or isinstance(reply, Sealed):

@@ -1,4 +1,4 @@
-"""Worlds by their names: `roll`, `roll-raft`, `roll:faults=2`. See `scopes.toml`."""
+"""Resolves names such as `roll`, `roll-raft` and `roll:faults=2` to worlds. See `scopes.toml`."""
 
 import re
 from collections.abc import Callable, Collection, Mapping
@@ -28,15 +28,20 @@ from malachi_model.checker.world.goals import kind_of
 from malachi_model.spec.values import replace
 
 MODES = ("raft", "authoritative")
-"""The last ending of a world's name, as in `roll-raft`: how a command changes its caller's view."""
+"""The modes, which end a name as in `roll-raft`: how a command changes its caller's view."""
 STORES: Mapping[str, Rules] = {"remembered": REMEMBERED, "latched": LATCHED}
-"""The ending before it, as in `expire-remembered-raft`: what is remembered of expired segments."""
+"""The name suffixes before the mode, as in `expire-remembered-raft`, each with its rules.
+
+They choose what is remembered of expired segments.
+"""
 NAME = re.compile(
     rf"(.*?)(?:-({'|'.join(STORES)}))?(?:-({'|'.join(MODES)}))?(-repaired)?(:.*)?", re.DOTALL
 )
 OF_REPAIRS = re.compile(r"(repairs|without)=([a-z+-]+)")
-"""Settings that add repairs, as in `open-rolled:repairs=keep-latch+any-replica`, or take some from
-the ending `-repaired`."""
+"""Matches the settings that add repairs, or remove some from the suffix `-repaired`.
+
+An example is `open-rolled:repairs=keep-latch+any-replica`.
+"""
 AUTHORITATIVE = frozenset(
     {
         *("age", "batches", "crowd", "crowd-race", "disks", "doubts", "doubts-deep", "expire"),
@@ -51,7 +56,7 @@ AUTHORITATIVE = frozenset(
         *("twins", "unheard", "unheard-deep", "unread"),
     }
 )
-"""The worlds whose bare names are released as meaning `authoritative`. Any other means `raft`."""
+"""The worlds whose bare names were released with the mode `authoritative`. Others mean `raft`."""
 
 
 SETS: Mapping[str, Callable[[str], object]] = {
@@ -59,7 +64,7 @@ SETS: Mapping[str, Callable[[str], object]] = {
     "duties": lambda name: Duty[name.upper()],
     "idle": str,
 }
-"""Settings that are sets, with what their words stand for."""
+"""The settings whose values are sets, each with the function that parses one member."""
 NUMBERS: Mapping[str, tuple[str, Callable[[World], bool], int]] = {
     "segments": ("segments", lambda world: not world.is_commanded, 1),
     "faults": ("faults", lambda _: True, 0),
@@ -69,28 +74,33 @@ NUMBERS: Mapping[str, tuple[str, Callable[[World], bool], int]] = {
     "atonce": ("at_once", lambda world: world.is_commanded, 1),
     "reads": ("reads", lambda world: world.has_brokers, 0),
 }
-"""Numbers that may follow the colon, as in `roll:faults=2`: the setting, which worlds have it,
-and its lowest value."""
+"""The numeric settings that may follow the colon, as in `roll:faults=2`.
+
+Each has its field of `World`, a predicate for the worlds that have it, and its lowest value.
+"""
 SHAPES = ((0,), (1, 2), (3,))
-"""The root is split, its children are merged, and what they became is split once more."""
+"""The sequence of reshapes: split the root, merge its children, and split the result again."""
 FAULTS = {"breaks": Fault.BREAK, "stops": Fault.STOP, "turns": Fault.TURN, "misses": Fault.MISS}
 DUTIES = {"fails": Duty.FAILOVER, "cuts": Duty.OVERRUNS}
-"""What a name may add to a world with a coordinator, as `quiet:breaks=1`."""
+"""The coordinator duties that a setting in a scope's name can add, by the setting's name."""
 
 
 SETTING = re.compile(r"([a-z]+)=([0-9](?:\+[0-9])*)")
-"""A name and its number, or its numbers: one for each frontend."""
+"""Matches one setting: a name and a number, or one number for each frontend."""
 
 
 @cache
 def listed() -> Mapping[str, Mapping[str, Any]]:
-    """What `scopes.toml` says of each scope and world."""
+    """Return the entries of `scopes.toml`, by the name of the scope or world."""
     return read_entries()
 
 
 @cache
 def _unsized() -> Mapping[str, Mapping[str, Any]]:
-    """The same with empty sizes. Models read this, so that a new size leaves verdicts cached."""
+    """Return the entries of `scopes.toml` with empty sizes.
+
+    Models read this version, so that recording a new size does not invalidate cached verdicts.
+    """
     return {
         name: {key: () if key == "size" else value for key, value in entry.items()}
         for name, entry in listed().items()
@@ -99,7 +109,7 @@ def _unsized() -> Mapping[str, Mapping[str, Any]]:
 
 @cache
 def worlds() -> Mapping[str, World]:
-    """The worlds whose settings are listed."""
+    """Return the worlds whose settings are listed in `scopes.toml` or `COMMANDED`, by name."""
     found: dict[str, World] = dict(COMMANDED)
     for name, entry in listed().items():
         if "world" in entry:
@@ -129,19 +139,19 @@ def _frozen(value: Any) -> Any:  # noqa: ANN401 - of any setting
 
 
 class Name(NamedTuple):
-    """What a name says. `roll` and `roll-authoritative` say the same."""
+    """A parsed scope name. Equivalent names, such as `roll` and `roll-authoritative`, are equal."""
 
     world: str
     stores: str
     mode: str
     settings: str
-    """The colon and what follows it, but for the repairs."""
+    """The colon and the settings after it, without the repairs."""
     repairs: frozenset[str] = frozenset()
 
 
 @cache
 def parsed(name: str) -> Name:
-    """The parts of a name, with the mode that it means where it names none."""
+    """Parse a scope's name, filling in the default mode if the name has none."""
     found = NAME.fullmatch(name)
     assert found is not None, "every part of a name is optional"
     world, stores, mode, is_repaired, settings = found.groups("")
@@ -169,18 +179,18 @@ def with_repairs(name: str, repairs: Collection[str]) -> str:
 
 
 def listed_as(name: str) -> Mapping[str, Any]:
-    """What `scopes.toml` says of a scope under any spelling; nothing where it is not listed."""
+    """Return a scope's entry in `scopes.toml`, under any equivalent name; empty if unlisted."""
     alike = (entry for each, entry in _unsized().items() if parsed(each) == parsed(name))
     return _unsized().get(name) or next(alike, {})
 
 
 def mode_of(name: str) -> str:
-    """The mode of a world: `raft` or `authoritative`."""
+    """Return the mode of a world: `raft` or `authoritative`."""
     return parsed(name).mode
 
 
 def rules_of(name: str) -> Rules:
-    """The rules that the endings of a name select, with the overlay of a world that has one."""
+    """Return the rules that a scope's name selects: stores, mode, repairs and any world overlay."""
     world, rules = world_named(name), STORES.get(parsed(name).stores, REFERENCE)
     if is_today(world):
         return as_today(in_raft(rules), parsed(name).repairs)
@@ -190,10 +200,10 @@ def rules_of(name: str) -> Rules:
 
 
 def findings_in(name: str) -> tuple[str, ...]:
-    """The findings that a scope lists.
+    """Return the findings that a scope tolerates: normally those that it lists.
 
-    The open search may show every hole. A size that nobody has recorded may show the findings
-    that are listed for its kind of world and mode.
+    The open search may show every hole. A scope with unrecorded bounds may show the findings that
+    are listed for its kind of world and mode.
     """
     entry, world = listed_as(name), world_named(name)
     if (
@@ -214,10 +224,10 @@ def findings_in(name: str) -> tuple[str, ...]:
 
 
 def world_named(name: str) -> World | None:
-    """The settings that a name stands for, whatever its mode; none where it stands for no world.
+    """Return the world settings for a scope's name, whatever its mode; None if it is unknown.
 
-    After a colon stand other numbers. `batches` and `refreshes` count for each frontend, as in
-    `roll:batches=2+1,faults=0`, and `roll:batches=1+1+1` has three frontends.
+    Settings after a colon change the bounds. `batches` and `refreshes` have a number for each
+    frontend, as in `roll:batches=2+1,faults=0`, and `roll:batches=1+1+1` has three frontends.
     """
     stem, stores, mode, settings, repairs = parsed(name)
     spellings = (
@@ -270,19 +280,19 @@ def is_today(world: World | None) -> bool:
 
 
 def is_scripted(name: str) -> bool:
-    """Whether a name is that of a world with clients."""
+    """Return whether a name refers to a scripted world: one with clients."""
     world = world_named(name)
     return world is not None and world.script is not None
 
 
 def is_written(name: str) -> bool:
-    """Whether a name is that of a script whose acts are written out, without repairs."""
+    """Return whether a name refers to a script with fixed acts (not open), and has no repairs."""
     world = world_named(name)
     return bool(world and world.script and not (world.script.acts or parsed(name).repairs))
 
 
 def resized(world: World | None, name: str) -> World | None:
-    """The world with each setting of a name in it; none where one of them means nothing there."""
+    """Apply the settings after a name's colon to a world; return None if one does not apply."""
     settings = parsed(name).settings
     for setting in settings[1:].split(",") if settings else ():
         found = SETTING.fullmatch(setting)
@@ -295,7 +305,7 @@ def resized(world: World | None, name: str) -> World | None:
 def with_setting(  # noqa: C901, PLR0911 - one case for each setting
     world: World, name: str, numbers: tuple[int, ...]
 ) -> World | None:
-    """The world with one of these numbers exchanged; none where it means nothing there."""
+    """Return the world with one numeric setting changed, or None if the setting does not apply."""
     match name, numbers:
         case _, (number,) if world.is_read:
             return _with_count(world, name, number)
@@ -334,7 +344,7 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
 
 
 def _with_count(world: World, name: str, number: int) -> World | None:
-    """A world with a consumer, with another number of what may happen or go wrong."""
+    """Return a world with a consumer with one budget changed, or None if it has no such budget."""
     listed = {
         "keys": tuple(place % 2 for place in range(number)),
         "shapes": SHAPES[:number],
@@ -349,14 +359,17 @@ def _with_count(world: World, name: str, number: int) -> World | None:
 
 
 def _keys(positions: int, keys: tuple[int | str, ...], count: int) -> tuple[str, ...]:
-    """The first `count` keys; if there are too few, the next positions follow."""
+    """Return the first `count` keys, padded with the following positions if there are too few."""
     last = int(keys[-1]) if keys else 0
     further = (str((last + step) % positions) for step in range(1, count + 1))
     return (*map(str, keys), *further)[:count]
 
 
 def model_named(name: str, rules: Rules | None = None, findings: tuple[str, ...] = ()) -> Model:
-    """A world by its name, run by the rules of its mode or by others. Only `findings` pass."""
+    """Return the model for a world's name, run by `rules` or else by those that the name selects.
+
+    Only `findings` are tolerated.
+    """
     from malachi_model.checker.world.behaviours.model import model_of  # noqa: PLC0415 - a list of scopes does not wait for it
 
     world = world_named(name)
@@ -365,5 +378,5 @@ def model_named(name: str, rules: Rules | None = None, findings: tuple[str, ...]
 
 
 def model_of_scope(name: str) -> Model:
-    """A world by its name, whose invariants hold but for the findings that it lists."""
+    """Return the model for a scope's name, tolerating the findings that the scope lists."""
     return model_named(name, findings=findings_in(name))

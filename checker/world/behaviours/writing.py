@@ -1,6 +1,6 @@
-"""What happens to a topic while it is read, each act in one step: other worlds interleave them.
+"""The changes to a topic while it is read, each as one atomic step; other worlds interleave them.
 
-The frontend that writes always holds the newest view; it forgets all but that when it restarts.
+The writing frontend always holds the newest view. It forgets everything else when it restarts.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
@@ -59,12 +59,15 @@ JUDGED = {
     "restart": ("restart",),
     "recover": ("seed_range_state",),
 }
-"""By act, the events that invariants judge. The other acts make several calls that change the
-control plane or a log, and no state between those calls is kept."""
+"""For each act, the kinds of its events that invariants check.
+
+The other acts make several calls that change the control plane or a log, and no state between those
+calls is kept.
+"""
 
 
 class Topic(NamedTuple):
-    """What an act finds and leaves: a frontend, the control plane, the logs, the ghost."""
+    """The state that an act changes: a frontend, the control plane, the logs and the ghost past."""
 
     front: Frontend
     view: View
@@ -73,11 +76,11 @@ class Topic(NamedTuple):
 
 
 Act = Callable[[Topic, Left], Iterable[Outcome]]
-"""Answers each way to act, with the topic that it leaves."""
+"""Returns each possible outcome of an act, with the `Topic` state that results."""
 
 
 def writing(world: World, rules: Rules) -> Iterator[Step]:
-    """Every step that changes what there is to read."""
+    """Yield every step that changes the topic while a consumer reads it."""
     if not world.is_read:
         return
     writer = _Writing(world, rules)
@@ -92,7 +95,7 @@ def writing(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def first_parts(world: World, rules: Rules) -> dict[str, Hashable]:
-    """Every part after all that has happened before: two frontends, a topic, a consumer."""
+    """Return the initial parts, after `world.before`: two frontends, a topic and a consumer."""
     view = vnodes.command(vnodes.single(), CreateTopic(TOPIC, world.bits), NOW)[0]
     front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
     front = replace(front, options=replace(front.options, position_fun=position_of))
@@ -112,14 +115,14 @@ def first_parts(world: World, rules: Rules) -> dict[str, Hashable]:
 
 @dataclass(frozen=True, slots=True)
 class _Counted:
-    """An act that happens only so often."""
+    """An act that may happen only a limited number of times."""
 
     count: str
-    """What counts how often it may still happen."""
+    """The name of the field of `Left` that holds the act's remaining budget."""
     act: Act
 
     def __call__(self, *parts: Hashable) -> Outcomes:
-        """Do it, if any is left."""
+        """Run the act and reduce its budget, or return no outcome if the budget is used up."""
         *topic, left = parts
         assert isinstance(left, Left), "it is the last part"
         if not getattr(left, self.count):
@@ -130,13 +133,13 @@ class _Counted:
 
 @dataclass(frozen=True, slots=True)
 class _Writing:
-    """What the frontend that writes does, and what happens to its segments."""
+    """The acts of the writing frontend, and the other changes to its segments."""
 
     world: World
     rules: Rules
 
     def acts(self, left: Left) -> Iterator[tuple[str, Callable[..., Outcomes]]]:
-        """The acts of which some are left, by the names of their rules."""
+        """Yield (rule name, rule) for each act that has a budget in `left`."""
         acts: tuple[tuple[str, str, Act], ...] = (
             ("produce", "keys", self.produce),
             ("open", "spares", self.open),
@@ -155,7 +158,7 @@ class _Writing:
                     yield "recover", self.recover
 
     def produce(self, topic: Topic, left: Left) -> Iterator[Outcome]:
-        """Produce the next record; it is acknowledged."""
+        """Produce the next record, which is stored and acknowledged."""
         key, *later = left.keys
         record = Record(str(key).encode(), f"{len(later)}".encode())
         for after, sent, calls in self._plan(topic, record):
@@ -170,7 +173,7 @@ class _Writing:
                 yield done(label, Topic(adopted, after.view, logs, past), calls)
 
     def open(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """Open a head for a batch that never arrives."""
+        """Open a head segment for a batch that never arrives."""
         for after, sent, calls in self._plan(topic, Record(b"0", b"lost")):
             if after.view != topic.view:
                 logs = after.logs.set(sent.segment_id, Log(sent.base_offset))
@@ -178,7 +181,7 @@ class _Writing:
                 yield done(label, after._replace(logs=logs), calls)
 
     def fall_short(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """Store a batch at the primary alone; nobody is told that it is safe."""
+        """Store a batch at the primary only, without acknowledging it."""
         for after, sent, calls in self._plan(topic, Record(b"0", b"short")):
             log = append_past_latch(_log_for(sent, after), sent.records)
             label = f"a batch reaches the primary of {place(sent.segment_id)} alone"
@@ -186,18 +189,18 @@ class _Writing:
             yield done(label, after._replace(logs=after.logs.set(sent.segment_id, log)), calls)
 
     def roll(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """Close a head, and record it."""
+        """Fence a head segment, and record its seal."""
         for head in _heads_of(topic.view):
             seq, calls = head.range_id.seq, Recorder(self.rules, "f2")
             yield done(f"f2 rolls r{seq}", _seal(calls, _refreshed(calls, topic), seq), calls)
 
     def reshape(self, topic: Topic, left: Left) -> Iterator[Outcome]:
-        """Close the heads of the next parents, and split or merge them."""
+        """Seal the head segments of the next parent ranges, and split or merge those ranges."""
         calls = Recorder(self.rules, "f2")
         return self._reshape(calls, _refreshed(calls, topic), left.shapes[0])
 
     def reshape_here(self, topic: Topic, left: Left) -> Iterator[Outcome]:
-        """The same by the frontend that reads, with whatever view it holds."""
+        """Split or merge through the reading frontend, with its possibly stale view."""
         return self._reshape(Recorder(self.rules, "f1"), topic, left.own[0])
 
     def expire(self, topic: Topic, _: Left) -> Iterator[Outcome]:
@@ -216,7 +219,7 @@ class _Writing:
             yield done(label, after, calls)
 
     def fail_over(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """[HEA-10] Seal a head at what a majority holds; its primary may hold more."""
+        """[HEA-10] Seal a head at the end that a majority holds; its primary may hold more."""
         for head in _heads_of(topic.view):
             start = metadata_of(topic.view, TOPIC).segments[head].start_offset
             end = max([start, *((each.offset or 0) + 1 for each in topic.past.get(head, ()))])
@@ -227,13 +230,13 @@ class _Writing:
             yield done(f"a failover seals {place(head)} at {end}", after, calls)
 
     def restart(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """Forget everything, and read the control plane."""
+        """Restart the writing frontend: it loses its memory, and reads the control plane."""
         calls = Recorder(self.rules, "f2")
         born = restart_without_journal(calls, topic.front, topic.view)
         yield done("f2 restarts", topic._replace(front=born), calls)
 
     def recover(self, front: Frontend, view: View, logs: Logs, past: Past, left: Left) -> Outcomes:
-        """Learn the ends of the ranges that it lists, as often as there is something to learn."""
+        """Let the writing frontend learn its ranges' ends; no outcome if nothing would change."""
         calls = Recorder(self.rules, "f2")
         recovered = recover(calls, replace(front, view=view), logs)
         if recovered == front:
@@ -250,7 +253,7 @@ class _Writing:
         yield done("the topic is deleted and created again", Topic(topic.front, view, Map()), calls)
 
     def _plan(self, topic: Topic, record: Record) -> Iterator[tuple[Topic, Dispatch, Recorder]]:
-        """Send a record to its head, unless that is refused."""
+        """Plan a batch of one record; yield the new state, dispatch and events, unless refused."""
         plane, calls = ControlPlane(self.rules, topic.view), Recorder(self.rules, "f2")
         front = _refreshed(calls, topic).front
         planned, reply = calls.produce_plan(front, TOPIC, (record,), plane.tell)
@@ -287,7 +290,7 @@ def _refreshed(calls: Recorder, topic: Topic) -> Topic:
 
 
 def _seal(calls: Recorder, topic: Topic, seq: int) -> Topic:
-    """Close the head of a range that the frontend knows of, and record it."""
+    """Fence the head segment that the frontend knows for a range, and record its seal."""
     roll = calls.active_roll(topic.front, range_of(seq))
     if roll is None or roll.segment_id not in topic.logs:
         return topic
@@ -298,11 +301,11 @@ def _seal(calls: Recorder, topic: Topic, seq: int) -> Topic:
 
 
 def _heads_of(view: View) -> list[SegmentId]:
-    """The open segment of each range that has one."""
+    """Return the active segment of each range that has one."""
     heads = (active_segment(metadata_of(view, TOPIC), each) for each, _ in blocks_of(view))
     return [head[0] for head in heads if head is not None]
 
 
 def _log_for(sent: Dispatch, topic: Topic) -> Log:
-    """The primary's log that a batch comes to."""
+    """Return the primary's log of a batch's segment, or a new empty log."""
     return topic.logs.get(sent.segment_id, Log(sent.base_offset))
