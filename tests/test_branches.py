@@ -15,8 +15,9 @@ from malachi_model.checker.world.scopes import scope_named
 ROOT = Path(__file__).parents[1]
 LISTED = tomllib.loads((ROOT / "tests/data/unreached.toml").read_text("utf-8"))["unreached"]
 
-SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft")
-"""A part of the default scopes. They reach all that is not listed."""
+REPAIRED = ("rolled", "split", "lagging", "healing", "expired", "operated", "pair", "single")
+SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" for it in REPAIRED))
+"""A part of the default scopes, and of the open ones the first two acts. They reach all that is not listed."""
 
 
 def unreached(report):
@@ -38,9 +39,10 @@ def test_each_branch_is_reached_by_a_search_or_listed(tmp_path):
     )
     measure.set_option("run:disable_warnings", ["already-imported"])
     with measure.collect():
-        for scope in map(scope_named, SCOPES):
-            assert scope.level is Level.QUICK
-            assert search(scope.build()).verdict == "holds"
+        for name in SCOPES:
+            assert scope_named(name).level is Level.QUICK
+            fewer = f"{name}:acts=2,faults=0" if name.startswith("open-") else name
+            assert search(scope_named(fewer).build()).verdict == "holds"
     measure.json_report(outfile=str(tmp_path / "report.json"))
 
     found = list(unreached(json.loads((tmp_path / "report.json").read_text("utf-8"))))

@@ -111,7 +111,7 @@ def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_
 
     (hole,) = report["holes"]
     assert (code, report["departures"]) == (Exit.OK, [])
-    assert hole["finding"]
+    assert hole["holes"]
     assert reported(capsys, *given, "--strict")[0] == Exit.BROKEN
     assert run(["run", hole["case"]]) == Exit.BROKEN
 

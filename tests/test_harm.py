@@ -14,6 +14,7 @@ from malachi_model.checker.invariants.facts import size_of
 from malachi_model.checker.pages.sequences import scene_of
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.system.cluster import PHRASES
+from malachi_model.checker.system.open_search import ACT, START
 from malachi_model.checker.system.scripts import actors_of, task_of
 from malachi_model.checker.system.state import record_named
 from malachi_model.checker.system.stepping import UNMET
@@ -104,6 +105,15 @@ def test_the_command_tells_harm_and_its_absence_and_saves_the_run(tmp_path, caps
     assert run(["run", str(tmp_path)]) == Exit.OK
 
 
+def begun_in(scope):
+    """The acts that an open scope offers first."""
+    space = scope_named(scope).build().steps[0].rule.space
+    state = space.first
+    while started := space.moves(state, START):
+        state = started[0][1]
+    return {move[3].work.task.name for move in space.moves(state, ACT)}
+
+
 def test_every_act_is_searched_and_stands_in_the_manual():
     rows = [
         line.split("|")[1]
@@ -111,8 +121,10 @@ def test_every_act_is_searched_and_stands_in_the_manual():
     ]
     shown = {task_of(each, is_whole=True).name for each in re.findall("`(.+?)`", "".join(rows))}
 
+    written = {task.name for scope in CLIENT_SCOPES for task in tasks_in(scope)}
+
     assert (
-        {task.name for scope in CLIENT_SCOPES for task in tasks_in(scope)} == set(PHRASES) == shown
+        written | begun_in("open-replicated") | begun_in("open-operated") == set(PHRASES) == shown
     )
     assert [each for each in HARMS if each not in MANUAL] == []
 

@@ -145,7 +145,7 @@ def test_a_fault_is_found_without_stamps():
 
 
 def test_a_stamp_has_a_place_for_all_that_a_frontend_holds():
-    others = {"options", "view", "journal", "guessed"}
+    others = {"options", "view", "journal", "guessed"} | {"durable", "closed"}  # of the repairs
 
     assert {each.name for each in fields(Frontend)} <= {*stamps.FIELDS.values(), *others}
 

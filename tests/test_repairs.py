@@ -154,6 +154,15 @@ def test_a_refresh_keeps_a_newer_topic_and_replays_nothing():
     assert "policy of t: zones" in rebound.last
 
 
+def test_a_command_that_undoes_another_outlasts_an_older_read():
+    """[REP-2]"""
+    script = world_named("client-unjournaled").script
+
+    run = Played(*script.first, together=script.together, last=script.last)
+
+    assert run.last == "keys of t: 4"
+
+
 def test_a_topic_stays_when_its_new_vnode_is_silent():
     """[REP-3]"""
     script = world_named("client-new-vnode").script

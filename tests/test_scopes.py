@@ -44,7 +44,7 @@ def test_every_bound_of_a_scope_is_felt_somewhere_or_is_what_the_world_is_made_o
 ) -> None:
     model = scope.build()
     felt = {limit.bound for limit in model.limits}
-    felt |= {"faults"} if is_scripted(scope.name) else set()  # a script is made for so many
+    felt |= {"faults", "acts"} if is_scripted(scope.name) else set()  # a script is made for so many
 
     silent = {
         name

@@ -122,7 +122,7 @@ def test_a_checkpoint_of_other_rules_is_refused_by_name(tmp_path: Path) -> None:
 def test_rules_that_answer_otherwise_are_refused_though_they_look_the_same(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fingerprints, "told_of", lambda _value, _depth=0: "")
+    monkeypatch.setattr(fingerprints, "told_of", lambda *_, **__: "")
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
 
     with pytest.raises(CheckpointError, match="is of other rules than those of counters now"):

@@ -27,6 +27,8 @@ from malachi_model.checker.search.report import CheckpointError
 
 DEEPEST = 6
 """The maximum depth to which the model's hash follows the values captured by functions."""
+Known = dict[tuple[int, int], tuple[str, object]]
+"""By id and depth, the hash of a value, and the value itself, which keeps its id unique."""
 
 
 def rules_hash(model: Model) -> str:
@@ -35,39 +37,51 @@ def rules_hash(model: Model) -> str:
     Functions that a rule calls by a global name are not hashed. A change in them shows in the
     results when the rule is run again.
     """
+    hashed = partial(told_of, known={})
     told = [model.name, *(f"{name}={shown(value)}" for name, value in model.initial.items())]
     told += [
-        f"step {step.name} {step.rule_name} {step.reads} {step.writes} {told_of(step.rule)}"
-        f" {step.guard and step.guard.reads} {told_of(step.guard and step.guard.holds)}"
+        f"step {step.name} {step.rule_name} {step.reads} {step.writes} {hashed(step.rule)}"
+        f" {step.guard and step.guard.reads} {hashed(step.guard and step.guard.holds)}"
         for step in model.steps
     ]
-    told += [f"law {law.name} {law.reads} {told_of(law.holds)}" for law in model.laws]
-    told += [f"step law {law.name} {told_of(law.holds)}" for law in model.step_laws]
-    told += [f"goal {goal.name} {goal.reads} {told_of(goal.reached)}" for goal in model.goals]
-    told += [f"limit {each.bound} {each.reads} {told_of(each.is_hit)}" for each in model.limits]
+    told += [f"law {law.name} {law.reads} {hashed(law.holds)}" for law in model.laws]
+    told += [f"step law {law.name} {hashed(law.holds)}" for law in model.step_laws]
+    told += [f"goal {goal.name} {goal.reads} {hashed(goal.reached)}" for goal in model.goals]
+    told += [f"limit {each.bound} {each.reads} {hashed(each.is_hit)}" for each in model.limits]
     told += [
         f"symmetry {each.name} {sorted(each.parts.items())} {sorted(each.steps.items())}"
-        f" {sorted(each.names.items())} {told_of(each.renamed)}"
+        f" {sorted(each.names.items())} {hashed(each.renamed)}"
         for each in model.symmetries
     ]
     return hashlib.sha256("\n".join(told).encode()).hexdigest()
 
 
-def told_of(value: object, depth: int = 0) -> str:
+def told_of(value: object, depth: int = 0, known: Known | None = None) -> str:
+    """Return a hash that identifies a value. `known` saves the work for values that are shared."""
+    known = {} if known is None else known
+    if (id(value), depth) not in known:
+        described = _described(value, depth, known).encode(errors="replace")
+        known[id(value), depth] = hashlib.sha256(described).hexdigest(), value
+    return known[id(value), depth][0]
+
+
+def _described(value: object, depth: int, known: Known) -> str:
     """Return a string that identifies a value, or a function with the values it captures."""
     if depth > DEEPEST:
         return "..."
     if isinstance(value, partial):
         held = (value.func, value.args, sorted(value.keywords.items()))
-        return "".join(told_of(each, depth + 1) for each in held)
+        return "".join(told_of(each, depth + 1, known) for each in held)
     code = getattr(value, "__code__", None)
     if isinstance(code, CodeType):
         cells = [cell.cell_contents for cell in getattr(value, "__closure__", None) or ()]
         defaults = getattr(value, "__defaults__", None) or ()
-        return _told_code(code) + "".join(told_of(each, depth + 1) for each in (*cells, *defaults))
+        return _told_code(code) + "".join(
+            told_of(each, depth + 1, known) for each in (*cells, *defaults)
+        )
     content = content_of(value)
     if content is not None:
-        inside = (told_of(each, depth + 1) for each in content.members.values())
+        inside = (told_of(each, depth + 1, known) for each in content.members.values())
         return f"{content.opening}{','.join(inside)}{content.closing}"
     if isinstance(value, CodeType):
         return _told_code(value)

@@ -6,7 +6,7 @@ A violation is attributed to a hole only after that moment, and only while that 
 
 from collections.abc import Callable, Hashable, Iterator
 from functools import cache
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_type_hints
+from typing import Any, NamedTuple, Protocol, TypeVar, get_type_hints
 
 from malachi_model.checker.invariants.happenings import (
     Applied,
@@ -20,19 +20,45 @@ from malachi_model.checker.invariants.happenings import (
     Turned,
     TurnedAway,
 )
+from malachi_model.checker.protocol.rules import Copies, Rules
+from malachi_model.checker.system.state import Callers, Setup
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import sealed_edge, segments_of
+from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec import commands
 from malachi_model.spec.replies import Created, Ok, Records, Refusal, SegmentOverlap
 from malachi_model.spec.truth import edge_of
-from malachi_model.spec.vocabulary import RangeId, Segment, SegmentId, TopicName
-
-if TYPE_CHECKING:
-    from malachi_model.checker.system.cluster import Cluster
+from malachi_model.spec.vocabulary import Broker, RangeId, Segment, SegmentId, TopicName
 
 Notices = TypeVar("Notices", bound=Callable[..., bool])
 RESHAPES = (commands.SplitRange, commands.MergeRanges)
+
+
+class Cluster(Protocol):
+    """The parts of `cluster.Cluster` that are looked at here."""
+
+    name: str
+    setup: Setup
+    rules: Rules
+
+    @property
+    def front(self) -> Frontend:
+        """The frontend that acts."""
+
+    @property
+    def control(self) -> View:
+        """The control plane."""
+
+    @property
+    def callers(self) -> Callers:
+        """The state of servers and consumers."""
+
+    def copies(self, segment_id: SegmentId) -> Copies:
+        """Return each broker's copy of a segment."""
+
+    def is_up(self, broker: Broker) -> bool:
+        """Return whether a broker runs."""
 
 
 class Opening(NamedTuple):
@@ -41,7 +67,7 @@ class Opening(NamedTuple):
     hole: str
     repair: str
     """The repair that prevents this trigger, or makes it harmless."""
-    notices: Callable[[Any, "Cluster"], bool]
+    notices: Callable[[Any, Cluster], bool]
 
 
 OPENINGS: list[tuple[type, Opening]] = []
@@ -52,7 +78,7 @@ def opens(hole: str, repair: str) -> Callable[[Notices], Notices]:
     """Declare a function that detects a trigger of `hole`, unless `repair` is in use."""
 
     def keep(function: Notices) -> Notices:
-        kind = get_type_hints(function, localns={"Cluster": object})["it"]
+        kind = get_type_hints(function)["it"]
         OPENINGS.append((kind, Opening(hole, repair, function)))
         return function
 
@@ -68,7 +94,7 @@ def _openings(repairs: frozenset[str], holes: frozenset[str] | None) -> dict[typ
     return found
 
 
-def opened_in(cluster: "Cluster", happening: object) -> Iterator[str]:
+def opened_in(cluster: Cluster, happening: object) -> Iterator[str]:
     """Yield the names of the known holes that a happening triggers."""
     for opening in _openings(cluster.rules.repairs, cluster.setup.holes).get(type(happening), ()):
         if opening.notices(happening, cluster):
@@ -79,7 +105,7 @@ def opened_in(cluster: "Cluster", happening: object) -> Iterator[str]:
 
 
 @opens("refused-command", "fetch-topic")
-def refusal_is_believed(it: Replied, cluster: "Cluster") -> bool:
+def refusal_is_believed(it: Replied, cluster: Cluster) -> bool:
     """Return whether a refused command left the caller's view different from the control plane.
 
     It counts only if the command changed that view.
@@ -89,13 +115,13 @@ def refusal_is_believed(it: Replied, cluster: "Cluster") -> bool:
 
 
 @opens("split-ids", "fetch-topic")
-def children_are_misnamed(it: Replied, cluster: "Cluster") -> bool:
+def children_are_misnamed(it: Replied, cluster: Cluster) -> bool:
     """Return whether a split or merge left the caller with wrong key bounds for some range."""
     return isinstance(it.command, RESHAPES) and _has_other_blocks(it.came, cluster.control)
 
 
 @opens("stale-end", "fetch-topic")
-def parent_lacks_segments(it: Replied, cluster: "Cluster") -> bool:
+def parent_lacks_segments(it: Replied, cluster: Cluster) -> bool:
     """Return whether the caller's view applied a split or merge but lacks a parent's segments."""
     if not isinstance(it.command, RESHAPES) or it.came == it.held:
         return False
@@ -105,7 +131,7 @@ def parent_lacks_segments(it: Replied, cluster: "Cluster") -> bool:
 
 
 @opens("partial-view", "fetch-topic")
-def view_has_a_gap(it: Replied, cluster: "Cluster") -> bool:
+def view_has_a_gap(it: Replied, cluster: Cluster) -> bool:
     """Return whether a registration or seal succeeded while the caller's view lacks a segment."""
     if not isinstance(it.command, commands.RegisterSegment | commands.SealSegment):
         return False
@@ -115,13 +141,13 @@ def view_has_a_gap(it: Replied, cluster: "Cluster") -> bool:
 
 
 @opens("partial-view", "fetch-topic")
-def view_lacks_the_parent(it: Replied, _cluster: "Cluster") -> bool:
+def view_lacks_the_parent(it: Replied, _cluster: Cluster) -> bool:
     """Return whether a split or merge succeeded, but the caller's view could not apply it."""
     return isinstance(it.command, RESHAPES) and isinstance(it.reply, Created) and it.came == it.held
 
 
 @opens("stale-replay", "no-replay")
-def replay_invents(it: Installed, cluster: "Cluster") -> bool:
+def replay_invents(it: Installed, cluster: Cluster) -> bool:
     """Return whether a replay left a topic matching neither the read nor the control plane."""
     topics = {vnodes.topic_of(each) for each in it.replayed}
     return any(
@@ -131,14 +157,14 @@ def replay_invents(it: Installed, cluster: "Cluster") -> bool:
 
 
 @opens("stale-replay", "no-replay")
-def command_is_not_journaled(it: Replied, cluster: "Cluster") -> bool:
+def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
     """While a read is under way, a new binding leaves the caller's view as it was."""
     is_silent = isinstance(it.command, commands.BindTopicPolicy) and it.came == it.held
     return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes
 
 
 @opens("older-read", "no-replay")
-def read_takes_back(it: Installed, cluster: "Cluster") -> bool:
+def read_takes_back(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh replaced a topic that a reply had updated by an older version."""
     return any(
         _is_like(it.before, cluster.control, each) and not _is_like(it.view, it.before, each)
@@ -147,7 +173,7 @@ def read_takes_back(it: Installed, cluster: "Cluster") -> bool:
 
 
 @opens("unread-vnode", "keep-topics")
-def topic_is_lost(it: Installed, cluster: "Cluster") -> bool:
+def topic_is_lost(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh dropped a topic that the control plane still has."""
     lost = {*vnodes.merged(it.before).topics} - {*vnodes.merged(it.view).topics}
     return any(each in vnodes.merged(cluster.control).topics for each in lost)
@@ -157,14 +183,14 @@ def topic_is_lost(it: Installed, cluster: "Cluster") -> bool:
 
 
 @opens("closed-head", "pass-closed")
-def refusal_is_forgotten(it: TurnedAway, cluster: "Cluster") -> bool:
+def refusal_is_forgotten(it: TurnedAway, cluster: Cluster) -> bool:
     """Return whether the frontend's view still lacks the seal of a segment that refused a batch."""
     listed = _listed(cluster.front.view, it.segment_id)
     return listed is None or listed.length is None
 
 
 @opens("counter-off-edge", "open-at-edge")
-def registration_misses_the_edge(it: Replied, _cluster: "Cluster") -> bool:
+def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
     """Return whether a refused registration's start or id contradicts the caller's own view."""
     if not isinstance(it.command, commands.RegisterSegment) or not isinstance(it.reply, Refusal):
         return False
@@ -176,7 +202,7 @@ def registration_misses_the_edge(it: Replied, _cluster: "Cluster") -> bool:
 
 
 @opens("late-message", "steady-horizon")
-def counter_falls_back(it: Turned, cluster: "Cluster") -> bool:
+def counter_falls_back(it: Turned, cluster: Cluster) -> bool:
     """Return whether a frontend's offset counter fell below the records of a later segment."""
     if it.after.offsets is it.before.offsets:
         return False
@@ -189,7 +215,7 @@ def counter_falls_back(it: Turned, cluster: "Cluster") -> bool:
 
 
 @opens("moved-head", "listed-replicas")
-def head_moves_alone(it: Turned, cluster: "Cluster") -> bool:
+def head_moves_alone(it: Turned, cluster: Cluster) -> bool:
     """Return whether a cached head segment got replicas that the control plane does not list."""
     return it.after.heads is not it.before.heads and any(
         listed.replica_set != head.replica_set
@@ -203,7 +229,7 @@ def head_moves_alone(it: Turned, cluster: "Cluster") -> bool:
 
 
 @opens("stale-end", "known-ends")
-def end_is_not_known(it: Paged, cluster: "Cluster") -> bool:
+def end_is_not_known(it: Paged, cluster: Cluster) -> bool:
     """Return whether a range is read while its end, or an ancestor's, is not known correctly.
 
     The range or an ancestor is unrecovered, or an ancestor's counter is not at its sealed end.
@@ -218,13 +244,13 @@ def end_is_not_known(it: Paged, cluster: "Cluster") -> bool:
 
 
 @opens("stale-end", "steady-horizon")
-def counter_stays_behind(it: Promised, cluster: "Cluster") -> bool:
+def counter_stays_behind(it: Promised, cluster: Cluster) -> bool:
     """Return whether a frontend acknowledges a record at or above its own offset counter."""
     return any(cluster.front.offsets.get(each.range_id, 0) <= each.last for each in it.placements)
 
 
 @opens("uncommitted-read", "read-horizon")
-def minority_is_served(it: Served, cluster: "Cluster") -> bool:
+def minority_is_served(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker serves a record of an active segment that no majority holds."""
     replicas = cluster.setup.options.replication_factor
     if not isinstance(it.reply, Records) or not it.reply.records or replicas == 1:
@@ -234,19 +260,19 @@ def minority_is_served(it: Served, cluster: "Cluster") -> bool:
 
 
 @opens("returning-primary", "any-replica")
-def short_copy_is_believed(it: Served, cluster: "Cluster") -> bool:
+def short_copy_is_believed(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker answers `eof` below a sealed end because its copy is too short."""
     return it.has_copy and _is_short(it, cluster)
 
 
 @opens("missing-copy", "any-replica")
-def missing_copy_is_believed(it: Served, cluster: "Cluster") -> bool:
+def missing_copy_is_believed(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker answers `eof` below a sealed end because it has no copy."""
     return not it.has_copy and _is_short(it, cluster)
 
 
 @opens("missing-copy", "keep-latch")
-def missing_head_is_believed(it: Served, cluster: "Cluster") -> bool:
+def missing_head_is_believed(it: Served, cluster: Cluster) -> bool:
     """Return whether a broker answers `eof` for a deleted copy that the view lists as active."""
     if it.has_copy or isinstance(it.reply, Refusal | Records):
         return False
@@ -254,7 +280,7 @@ def missing_head_is_believed(it: Served, cluster: "Cluster") -> bool:
     return own is not None and own.length is None and (listed is None or bool(listed.length))
 
 
-def _is_short(it: Served, cluster: "Cluster") -> bool:
+def _is_short(it: Served, cluster: Cluster) -> bool:
     listed = _listed(cluster.front.view, it.segment_id)
     is_empty = not isinstance(it.reply, Refusal | Records)
     return is_empty and listed is not None and it.offset < (edge_of(listed) or 0)
@@ -264,7 +290,7 @@ def _is_short(it: Served, cluster: "Cluster") -> bool:
 
 
 @opens("expired-range", "keep-edge")
-def end_is_forgotten(it: Applied, _cluster: "Cluster") -> bool:
+def end_is_forgotten(it: Applied, _cluster: Cluster) -> bool:
     """Return whether retention removes the last listed segment of a range."""
     if not isinstance(it.command, commands.DeleteSegment) or it.reply != Ok():
         return False
@@ -272,19 +298,19 @@ def end_is_forgotten(it: Applied, _cluster: "Cluster") -> bool:
 
 
 @opens("recreated-topic", "new-range-ids")
-def ids_are_free_again(it: Applied, _cluster: "Cluster") -> bool:
+def ids_are_free_again(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a topic is deleted, after which nothing remembers the ids of its ranges."""
     return isinstance(it.command, commands.DeleteTopic) and it.after != it.before
 
 
 @opens("late-message", "commit-upward")
-def group_falls_back(it: Applied, _cluster: "Cluster") -> bool:
+def group_falls_back(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a late commit, which nobody waits for, changes a group's position."""
     return isinstance(it.command, commands.CommitOffset) and not it.caller and it.after != it.before
 
 
 @opens("moved-head", "fixed-head")
-def head_is_moved(it: Applied, _cluster: "Cluster") -> bool:
+def head_is_moved(it: Applied, _cluster: Cluster) -> bool:
     """Return whether the replica set of an active segment is changed."""
     if not isinstance(it.command, commands.SetSegmentReplicas) or it.after == it.before:
         return False
@@ -293,14 +319,14 @@ def head_is_moved(it: Applied, _cluster: "Cluster") -> bool:
 
 
 @opens("late-move", "expected-replicas")
-def move_lands_late(it: Applied, _cluster: "Cluster") -> bool:
+def move_lands_late(it: Applied, _cluster: Cluster) -> bool:
     """Return whether a late command, which nobody waits for, replaces a replica set."""
     is_late = isinstance(it.command, commands.SetSegmentReplicas) and not it.caller
     return is_late and it.after != it.before
 
 
 @opens("unanswered-removal", "orphan-sweep")
-def removal_is_unanswered(it: Replied, _cluster: "Cluster") -> bool:
+def removal_is_unanswered(it: Replied, _cluster: Cluster) -> bool:
     """Return whether the command that removes a segment gets no answer."""
     return isinstance(it.command, commands.DeleteSegment) and not it.is_answered
 
@@ -309,7 +335,7 @@ def removal_is_unanswered(it: Replied, _cluster: "Cluster") -> bool:
 
 
 @opens("forgotten-fence", "keep-latch")
-def deleted_copy_is_begun_again(it: Copied, cluster: "Cluster") -> bool:
+def deleted_copy_is_begun_again(it: Copied, cluster: Cluster) -> bool:
     """Return whether a primary starts a new copy of a segment that is sealed or not listed."""
     if it.action != "append" or it.before is not None:
         return False
@@ -318,7 +344,7 @@ def deleted_copy_is_begun_again(it: Copied, cluster: "Cluster") -> bool:
 
 
 @opens("returning-primary", "fence-primary")
-def fenced_follower_is_overlooked(it: Passed, cluster: "Cluster") -> bool:
+def fenced_follower_is_overlooked(it: Passed, cluster: Cluster) -> bool:
     """Return whether a coordinator pass leaves a head unsealed despite a fenced follower."""
     return any(
         broker in copies and copies[broker].fenced
@@ -329,7 +355,7 @@ def fenced_follower_is_overlooked(it: Passed, cluster: "Cluster") -> bool:
 
 
 @opens("no-majority", "enough-fences")
-def half_is_down(it: Passed, cluster: "Cluster") -> bool:
+def half_is_down(it: Passed, cluster: Cluster) -> bool:
     """Return whether a coordinator pass leaves a head unsealed with half of its replicas down."""
     return any(
         2 * sum(map(cluster.is_up, segment.replica_set)) == len(segment.replica_set)

@@ -315,7 +315,9 @@ def field_not_updated(page: Page, node: ast.AST) -> Iterator[Edit]:
             yield page.replaced(node, page.text(changed))
         case ast.Call(func=ast.Name(id=name), args=given, keywords=named):
             texts = [page.text(each) for each in given]
-            texts += [f"{keyword.arg}={page.text(keyword.value)}" for keyword in named]
+            texts += [
+                (f"{each.arg}=" if each.arg else "**") + page.text(each.value) for each in named
+            ]
             for kept in list(all_but_one(texts))[len(given) :]:
                 yield page.replaced(node, f"{name}({', '.join(kept)})")
 
