@@ -17,7 +17,7 @@ LISTED = tomllib.loads((ROOT / "tests/data/unreached.toml").read_text("utf-8"))[
 
 REPAIRED = ("rolled", "split", "lagging", "healing", "expired", "operated", "pair", "single")
 SCOPES = (*CLIENT_SCOPES, "race", "read-overrun-raft", *(f"open-{it}-repaired" for it in REPAIRED))
-"""A part of the default scopes, and of the open ones the first two acts. They reach all that is not listed."""
+"""Some default scopes, of the open ones two acts. They reach all that is not listed."""
 
 
 def unreached(report):

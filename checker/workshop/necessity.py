@@ -212,7 +212,7 @@ class Negated:
     def search(self) -> Report:
         """Search the scope, checking only the negation of the invariant."""
         model = self.scope.build()
-        bare = replace(judged_by(model, ()), accepting=None)
+        bare = replace(judged_by(model, ()), accepting=None, own_search=None)
         (law,) = (each for each in judging(model) if each.name == self.law)
         match law:
             case Law():
@@ -235,10 +235,7 @@ def to_negate() -> Iterator[Negated]:
         if may_be_idle(fault.caught_by) and scope is not None:
             found.setdefault(fault.caught_by, scope)
     for scope in SCOPES:
-        if scope.level is not Level.QUICK:
-            continue
-        if is_scripted(scope.name):
-            found |= {law: scope for law in HARMS if witness_of(law)[1] == scope.name}
+        if scope.level is not Level.QUICK or is_scripted(scope.name):
             continue
         for law in judging(scope.build()):
             known = found.get(law.name)
@@ -246,6 +243,7 @@ def to_negate() -> Iterator[Negated]:
                 known is None or states_of(scope) < states_of(known)
             ):
                 found[law.name] = scope
+    found |= {law: it for law in HARMS if (it := scope_named(witness_of(law)[1]))}
     return (Negated(law, scope) for law, scope in sorted(found.items()))
 
 
@@ -268,7 +266,7 @@ def opposite_of_steps(law: StepLaw) -> StepLaw:
     def holds(step: Step, before: Parts, after: Parts) -> bool:
         return not (speaks(step, before, after) and law.holds(step, before, after))
 
-    return replace(law, holds=holds)
+    return replace(law, holds=holds, together=None)
 
 
 def states_of(scope: Scope) -> int:
