@@ -15,7 +15,7 @@ from malachi_model.checker.protocol.repairs import with_needs
 from malachi_model.checker.protocol.rules import RAFT
 from malachi_model.checker.protocol.today import as_today
 from malachi_model.checker.search.explore import search
-from malachi_model.checker.system.model import ScriptSpace
+from malachi_model.checker.system.model import ScriptSpace, scripted
 from malachi_model.checker.system.settings import Script
 from malachi_model.checker.system.stepping import Stepper
 from malachi_model.checker.world.assumptions import ASSUMPTIONS
@@ -112,6 +112,15 @@ def test_the_old_cursor_of_f29_is_refused_until_the_new_log_reaches_it():
 
     assert said[-3] == "r0 gives nothing, then invalid_position"
     assert said[-1] == "r0 gives e0; not delivered: c0 d0"
+
+
+@pytest.mark.parametrize(("callers", "is_broken"), [("documented", True), ("today", False)])
+def test_reads_of_one_node_overlap_only_with_the_documented_callers(callers, is_broken):
+    together = (("f1 refreshes",), ("f1 refreshes",), ("f1 commits r0 at 0.1 for g",))
+    script = Script(together=together, last=("f1 is asked",), frontends=1, callers=callers)
+    model = scripted("overlap", script, 0, as_today(RAFT) if callers == "today" else RAFT)
+
+    assert (search(model).trace is not None) == is_broken
 
 
 @pytest.mark.parametrize("start", ["single", "expired", "pair", "empty", "rolled"])

@@ -27,7 +27,8 @@ def refresh(cluster: Cluster) -> None:
 
     With today's callers the recovery is a task of its own, and pages are served before it.
     """
-    cluster.then(install, begin_read(cluster), True)
+    if not _is_reading(cluster):
+        cluster.then(install, begin_read(cluster), True)
 
 
 def refresh_quietly(cluster: Cluster) -> None:
@@ -44,7 +45,13 @@ def refresh_view(cluster: Cluster) -> None:
 
     The frontend may thus serve pages before it has recovered.
     """
-    cluster.then(install, begin_read(cluster), False)
+    if not _is_reading(cluster):
+        cluster.then(install, begin_read(cluster), False)
+
+
+def _is_reading(cluster: Cluster) -> bool:
+    """Whether today's server begins no read, as one of its own is under way."""
+    return cluster.setup.is_today and cluster.name in cluster.callers.refreshes
 
 
 def begin_read(cluster: Cluster) -> int:
@@ -110,6 +117,8 @@ def _with_journal(refresh: Refresh, journal: tuple[Command, ...]) -> PendingRead
 def recover(cluster: Cluster) -> None:
     """Ask the primaries where the ranges end. Their answers may be stale when they arrive."""
     under_way = cluster.callers.recoveries
+    if cluster.setup.is_today and any(name == cluster.name for name, _ in under_way):
+        return  # today's server runs one recovery at a time
     number = _free({number for name, number in under_way if name == cluster.name})
     cluster.remember(recoveries=under_way | {(cluster.name, number)})
     cluster.report(facts.RecoveryBegan(number))
