@@ -1,4 +1,4 @@
-"""`malachi-model prove`: whether each step keeps the laws, for every integer."""
+"""`malachi-model prove`: whether each step keeps the invariants, for every integer."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -7,13 +7,25 @@ from typing import Any
 
 import click
 
-from malachi_model.checker.commands.options import FOLDER, Format, format_option, number, seconds
+from malachi_model.checker.commands import durability
+from malachi_model.checker.commands.options import (
+    FOLDER,
+    Format,
+    format_option,
+    number,
+    repair_options,
+    seconds,
+)
 from malachi_model.checker.exits import CommandError, Exit, unknown_name, worst
 from malachi_model.checker.output import complain, own, progress_line, say, write_json
 from malachi_model.checker.pages.explanations import laws as known_laws
 from malachi_model.checker.pages.traces import story
 from malachi_model.checker.processes import cores
+from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.protocol.rules import REFERENCE
+from malachi_model.checker.prove.closure import SHAPE
+from malachi_model.checker.prove.durability.invariant import PARTS
+from malachi_model.checker.prove.durability.proof import STEPS
 from malachi_model.checker.prove.obligations import CUT, clause_of_law, law_names, obligations
 from malachi_model.checker.prove.pages import LAW_NAMES
 from malachi_model.checker.prove.refuting import MOST_STATES, Reach, has_rules, reach, rules_of
@@ -24,7 +36,8 @@ from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.search.verdicts import remove_oldest
 from malachi_model.checker.wording import counted, unknown
-from malachi_model.checker.world.defects import defect_named
+from malachi_model.checker.world.behaviours.worlds import MODES
+from malachi_model.checker.world.defects import FAULTS, defect_named
 from malachi_model.checker.world.formatting import of_one_range
 
 
@@ -121,8 +134,8 @@ class Outcome:
         }
 
 
-def write_text(outcome: Outcome, asked: Asked, *, is_long: bool) -> None:
-    """The table, for people."""
+def write_table(outcome: Outcome, *, is_long: bool) -> None:
+    """Print a line for each invariant, and if it is long one for each of its steps."""
     rows = sorted(outcome.rows.values(), key=lambda row: row.law)
     width = max((len(row.law) for row in rows), default=0)
     for row in rows:
@@ -132,6 +145,16 @@ def write_text(outcome: Outcome, asked: Asked, *, is_long: bool) -> None:
         )
         if is_long:
             write_steps(outcome, row.law)
+
+
+def write_text(outcome: Outcome, asked: Asked, *, is_long: bool, is_verbose: bool) -> None:
+    """Print the report of the proof in the mode `authoritative`."""
+    rows = outcome.rows.values()
+    word = "proved" if outcome.verdict == "proved" else "NOT PROVED"
+    say(f"{word}: in the mode authoritative, each step keeps {counted(len(rows), 'invariant')}.")
+    say("Production runs the mode raft: `malachi-model prove --repaired` is the proof for that.")
+    if is_long or is_verbose:
+        write_table(outcome, is_long=is_long)
     for step, law in outcome.refuted:
         write_refuted(step, law, outcome.reach)
     told: set[tuple[str, ...]] = set()
@@ -163,6 +186,25 @@ def write_text(outcome: Outcome, asked: Asked, *, is_long: bool) -> None:
     )
 
 
+def write_durability(
+    outcome: Outcome, asked: Asked, defect: str | None, *, is_verbose: bool
+) -> None:
+    """Print the report of the proof in the mode `raft`."""
+    repairs = asked.repairs or ()
+    durability.write_theorem(outcome.verdict, repairs, asked.segments, defect)
+    durability.write_functions(durability.functions_in(outcome.results), is_verbose=is_verbose)
+    if is_verbose:
+        write_table(outcome, is_long=False)
+    durability.write_failures(outcome.refuted, repairs, shows_all=is_verbose or defect is not None)
+    for what, why in outcome.unknown:
+        say(f"UNKNOWN {what}: {why}")
+    paths = sum(int(str(each["paths"])) for each in outcome.results)
+    say(
+        f"{outcome.verdict}: {counted(len(outcome.rows), 'invariant')},"
+        f" {counted(len(outcome.results), 'step')}, {counted(paths, 'path')}"
+    )
+
+
 def write_steps(outcome: Outcome, law: str) -> None:
     """What came of one law at each step."""
     for result in outcome.results:
@@ -187,6 +229,9 @@ def write_refuted(step: str, law: Mapping[str, Any], reach: Reach) -> None:
         say(f"    {line}")
     if law["law"] in LAW_NAMES:
         say("  whoever reads this with that budget is answered so")
+        return
+    if law["law"] == SHAPE:
+        say("  no step is proved from the state after it, so the induction is not closed")
         return
     trace = reach.traces.get(law["law"])
     if trace is not None:
@@ -241,7 +286,21 @@ MOST_SEGMENTS = 8
     "--segments",
     default=3,
     most=MOST_SEGMENTS,
-    said="The most segments of the range. Frontends and messages are not limited.",
+    said="The most segments that the range lists. Frontends and messages are not limited.",
+)
+@repair_options
+@click.option(
+    "--mode",
+    type=click.Choice(MODES),
+    help="`raft` tries the theorem of --repaired on the documented protocol."
+    " [default: authoritative]",
+)
+@click.option(
+    "-v",
+    "--verbose",
+    "is_verbose",
+    is_flag=True,
+    help="List the invariants; in the mode raft also the functions, and each counterexample.",
 )
 @click.option("--defect", metavar="DEFECT", help="Put a known fault into the model first.")
 @click.option(
@@ -265,7 +324,8 @@ MOST_SEGMENTS = 8
     "--without",
     multiple=True,
     metavar="LAW",
-    help="Do not assume this invariant, to see what rests on it. May be given several times.",
+    help="Do not assume this invariant, to see what rests on it; with --repaired, leave out this"
+    " repair. May be given several times.",
 )
 @number(
     "--max-states",
@@ -282,6 +342,9 @@ MOST_SEGMENTS = 8
 def prove(
     names: tuple[str, ...],
     segments: int,
+    repairs: tuple[str, ...],
+    mode: str | None,
+    is_verbose: bool,
     defect: str | None,
     timeout: float,
     jobs: int | None,
@@ -294,12 +357,32 @@ def prove(
 ) -> int:
     """Prove with Z3 that no step breaks an invariant, for every offset, size and time.
 
-    LAW is the name of an invariant; without one, all are proved. It takes about 40 seconds on two
-    cores the first time, and one second as long as nothing changed.
+    With --repaired it proves that the repaired protocol loses no acknowledged record in the mode
+    raft, which production runs. With --mode raft the same attempt fails for the documented
+    protocol, and names the holes.
+
+    Otherwise it proves the invariants of the mode authoritative: those named as LAW, or all. Each
+    proof takes about a minute on two cores the first time, and seconds as long as nothing changed.
 
     If a step can break an invariant, you see a state with numbers in which it does. What the solver
     cannot decide is reported as unknown. So is a LAW whose proof assumes one that is not proved.
     """
+    if repairs and mode == "authoritative":
+        raise CommandError("repairs are for the mode raft: drop --mode authoritative")
+    if repairs or mode == "raft":
+        if names or is_listed:
+            raise CommandError(
+                "in the mode raft the invariants are proved together: drop LAW and --list, and"
+                " see them with -v"
+            )
+        kept, changed = (
+            repairs_without(repairs, without),
+            None if defect is None else defect_known(defect),
+        )
+        asked = Asked(segments, timeout, scripts=folder_of(scripts), repairs=kept)
+        is_fresh = fresh or scripts is not None
+        results = worked(asked, changed, jobs or min(2, cores()), is_fresh=is_fresh)
+        return report_durability(results, asked, changed, form, is_verbose=is_verbose)
     if is_listed:
         list_laws(names, form)
         return Exit.OK
@@ -313,14 +396,49 @@ def prove(
     outcome = Outcome([limited(result, laws) for result in results], wanted)
     outcome.assume(Outcome(results))
     if outcome.refuted:
-        broken = {str(law["law"]) for _, law in outcome.refuted} - LAW_NAMES
+        broken = {str(law["law"]) for _, law in outcome.refuted} - LAW_NAMES - {SHAPE}
         outcome.reach = reach(rules_of(changed), broken, segments, max_states)
     if form == "json":
         about = {"segments": segments, "defect": changed, "without": sorted(asked.without)}
         write_json("prove", {**outcome.as_json(), **about})
     else:
-        write_text(outcome, asked, is_long=bool(names))
+        write_text(outcome, asked, is_long=bool(names), is_verbose=is_verbose)
     return outcome.exit
+
+
+def report_durability(
+    results: list[Plain], asked: Asked, defect: str | None, form: Format, *, is_verbose: bool
+) -> Exit:
+    """Report what came of the proof in the mode `raft`, and return the exit code."""
+    outcome, repairs = Outcome(results, (each.__name__ for each in PARTS)), asked.repairs or ()
+    if form != "json":
+        write_durability(outcome, asked, defect, is_verbose=is_verbose)
+        return outcome.exit
+    about = {
+        "segments": asked.segments,
+        "defect": defect,
+        "without": [],
+        "cut": [{"step": step, "why": why} for step, why in durability.LEFT_OUT.items()],
+        "durability": {
+            "theorem": durability.THEOREM,
+            "repairs": list(repairs),
+            "assumptions": [durability.bound_of(asked.segments), *durability.ASSUMPTIONS],
+            "holes": durability.holes_in(outcome.refuted, repairs),
+            **durability.functions_in(results),
+        },
+    }
+    write_json("prove", {**outcome.as_json(), **about})
+    return outcome.exit
+
+
+def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str, ...]:
+    """Return some repairs but for those that are left out. Those that need one of them stay."""
+    for name in without:
+        if name not in REPAIRS:
+            raise CommandError(unknown("repair", name, REPAIRS, "malachi-model spec repairs"))
+        if name not in repairs:
+            raise CommandError(f"--without {name} leaves out nothing: add --repaired")
+    return tuple(each for each in repairs if each not in without)
 
 
 def taken_out(names: Sequence[str]) -> frozenset[str]:
@@ -398,27 +516,39 @@ def judged_laws() -> list[Plain]:
     ]
 
 
-def rules_named(defect: str) -> str:
-    """The name of a defect that changes a rule which is proved."""
+def defect_known(defect: str) -> str:
+    """Return the name of a defect that changes a rule, however it was spelled."""
     found = defect_named(defect)
     if found is None:
         raise unknown_name("defect", defect.upper(), [], "malachi-model defects")
-    if not has_rules(found.name):
-        raise CommandError(
-            f"{found.name} changes nothing that is proved: see its world with"
-            f" malachi-model defects {found.name}"
-        )
+    if found.name not in FAULTS or not FAULTS[found.name].changes:
+        raise _not_proved(found.name)
     return found.name
+
+
+def rules_named(defect: str) -> str:
+    """The name of a defect that changes a rule which is proved."""
+    name = defect_known(defect)
+    if not has_rules(name):
+        raise _not_proved(name)
+    return name
+
+
+def _not_proved(defect: str) -> CommandError:
+    return CommandError(
+        f"{defect} changes nothing that is proved: see its world with"
+        f" malachi-model defects {defect}"
+    )
 
 
 def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> list[Plain]:
     """What came of every obligation, in their order: kept from before, or worked on now."""
-    names = list(obligations(REFERENCE, asked.segments))
-    proofs = None if is_fresh else Proofs(asked, rules_of(defect))
+    names = list(obligations(REFERENCE, asked.segments) if asked.repairs is None else STEPS)
+    proofs = None if is_fresh else Proofs(asked, asked.rules(defect))
     results = {name: found for name in names if proofs and (found := proofs.kept(name))}
     left = [name for name in names if name not in results]
     if left:
-        complain(f"{counted(len(left), 'step')} to prove, which takes up to a minute; {KEPT}")
+        complain(f"{counted(len(left), 'step')} to prove, which takes about a minute; {KEPT}")
         remove_oldest()
     reasons: list[object] = []
     with progress_line() as show:

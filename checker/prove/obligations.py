@@ -8,6 +8,8 @@
 `f1 refreshes with a journal`
               a refresh keeps what was commanded since the read, whatever the numbers in it are.
 `pacing`      fences are sent, and awaited, by their windows, at any time and for any window.
+`three copies ...`
+              the reference's own quorum and failover keep the laws: see `replicas`.
 """
 
 from collections.abc import Hashable, Iterable, Mapping
@@ -17,7 +19,7 @@ from typing import TYPE_CHECKING, cast
 
 from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import REFERENCE, Rules
-from malachi_model.checker.prove import pages
+from malachi_model.checker.prove import pages, replicas
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.proving import (
     FRONT_LAWS,
@@ -34,11 +36,19 @@ from malachi_model.checker.prove.proving import (
     model_for,
     obligation_of,
     refuse_made_up,
+    shape_claim,
     steps_of,
 )
-from malachi_model.checker.prove.states import FORMS, Entries, StateDrawer, entries_of, listing
+from malachi_model.checker.prove.states import (
+    FORMS,
+    Entries,
+    StateDrawer,
+    entries_of,
+    listing,
+    placed,
+    sealed_sets,
+)
 from malachi_model.checker.world.behaviours.parts import (
-    BROKERS,
     RANGE,
     Reading,
     listing_of,
@@ -83,6 +93,8 @@ def obligations(
         "growth": growth(cast),
         "overlap": overlap(cast),
         "pacing": pacing(rules, cast),
+        "three copies take a batch": replicas.quorum(rules),
+        "three copies fail over": replicas.failover(rules),
         "f1 refreshes with a journal": replaying(rules, cast),
         **pages.paging(rules, segments),
         "read_consume goes on": pages.turning(min(segments, pages.MOST), is_child=segments > 1),
@@ -105,6 +117,7 @@ def initially(rules: Rules, segments: int) -> Obligation:
         listed = listing_of(cast("View", parts["control"]))
         claims = [claim(law, listed) for law in LISTING_LAWS]
         claims += front_claims(cast("Frontend", parts["f1"]), listed)
+        claims.append(shape_claim((None, parts["control"])))
         yield Taken("nothing has happened", parts, parts, tuple(claims))
 
     return stage
@@ -160,6 +173,7 @@ def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
     if entries and entries[-1].state is State.ACTIVE:
         closed = replace(
             entries[-1],
+            replica_set=draw.pick("closed.replicas", sealed_sets(len(entries) - 1)),
             state=State.SEALED,
             length=Count(draw.integer("closed.length", 0)),
             byte_size=ByteSize(draw.integer("closed.bytes")),
@@ -170,7 +184,7 @@ def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
         return None
     last = entries[-1] if entries else None
     edge = Offset(0) if last is None else Offset(last.start_offset + (last.length or 0))
-    opened = Segment(RANGE, BROKERS, edge, opened_at=Millis(0))
+    opened = Segment(RANGE, placed(len(entries)), edge, opened_at=Millis(0))
     return listing((*entries, opened))
 
 
@@ -202,7 +216,7 @@ def _commanded(draw: Draw, name: str, entries: Entries) -> Command:
     """A command that this frontend may have sent: a seal of a listed segment, or the first one."""
     seq = draw.pick(f"{name} closes", (None, *range(len(entries))))
     if seq is None:
-        return RegisterSegment(RANGE, segment_of(0), BROKERS, Offset(0))
+        return RegisterSegment(RANGE, segment_of(0), placed(0), Offset(0))
     return SealSegment(
         segment_of(seq),
         Count(draw.integer(f"{name}.length", 0)),
@@ -268,7 +282,7 @@ def pacing(rules: Rules, drawer_of: Drawers) -> Obligation:
         front = drawer.front("f1", entries, floors=False)
         now, window = Millis(draw.integer("now")), Millis(draw.integer("window"))
         calls = Recorder(rules)
-        after, _ = calls.fences_to_send(front, now, window)
+        after, sent = calls.fences_to_send(front, now, window)
         if (awaited := front.fencing.get(RANGE)) is not None:
             calls.is_awaiting_fence(front, RANGE, awaited.segment_id, now, window)
         claims = claims_by_table(
@@ -278,7 +292,8 @@ def pacing(rules: Rules, drawer_of: Drawers) -> Obligation:
             rolling.a_sent_fence_is_marked,
             rolling.a_fence_is_awaited_only_inside_its_window,
         )
-        yield Taken("time passes", {"f1": front}, {"f1": after}, tuple(claims))
+        shape = shape_claim((front, after), *((None, roll) for roll in sent))
+        yield Taken("time passes", {"f1": front}, {"f1": after}, (*claims, shape))
 
     return stage
 

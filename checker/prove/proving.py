@@ -18,9 +18,10 @@ Nothing bounds how many frontends, batches and messages there are, and integers 
 throughout. What is bounded is the number of segments of the range. A step that would list one
 more leaves the bound and is cut; so are the steps that the world does not have.
 
-A state is drawn as some shape with unknown integers (see `states`), the step is the world's own and
-runs the reference; each comparison forks. Where a path ends, each law is asked in turn: it runs
-on the same unknowns, and if it is false on any way through it, the solver has integers for it.
+A state is drawn as some shape with unknown integers (see `states`), and each step has to end in
+such a shape (see `closure`). The step is the world's own and runs the reference; each comparison
+forks. Where a path ends, each law is asked in turn: it runs on the same unknowns, and if it is
+false on any way through it, the solver has integers for it.
 """
 
 import time
@@ -37,6 +38,7 @@ from malachi_model.checker.invariants.projection import seen_by
 from malachi_model.checker.invariants.states import State
 from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import Rules
+from malachi_model.checker.prove.closure import SHAPE, SHAPE_CLAUSE, can_be_drawn
 from malachi_model.checker.prove.paths import Draw, Explorer, Given, drawing
 from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
 from malachi_model.checker.prove.stand_ins import measuring
@@ -112,6 +114,11 @@ def clause_of(law: Judgement) -> str:
 def claim(law: Judgement, *shown: object) -> Claim:
     """That a law holds of these."""
     return Claim(law.__name__, clause_of(law), lambda: law(*shown))
+
+
+def shape_claim(*changes: tuple[object, object]) -> Claim:
+    """Return the claim that each new value is one that can be drawn, as the old one was."""
+    return Claim(SHAPE, SHAPE_CLAUSE, lambda: all(can_be_drawn(*each) for each in changes))
 
 
 def claims_by_table(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
@@ -415,6 +422,7 @@ def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
                 *step_claims(step, model.step_laws, before, after),
                 *number_claims(step, before, after, size),
                 *state_claims(step, before, after),
+                shape_claim(*((before.get(name), after[name]) for name in step.writes)),
             )
             yield Taken(outcome.label, before, after, claims)
 

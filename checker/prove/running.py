@@ -25,6 +25,7 @@ import malachi_model
 from malachi_model.checker.differences import differences
 from malachi_model.checker.differences import shown as words
 from malachi_model.checker.protocol.rules import REFERENCE, Rules
+from malachi_model.checker.prove.durability.proof import prove_step, rules_with
 from malachi_model.checker.prove.obligations import obligations
 from malachi_model.checker.prove.paths import Given, drawing
 from malachi_model.checker.prove.proving import (
@@ -44,6 +45,7 @@ from malachi_model.checker.search.fingerprints import UnknownValueError
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.verdicts import Verdicts
 from malachi_model.checker.world.behaviours.parts import Copies
+from malachi_model.checker.world.defects import FAULTS
 from malachi_model.checker.world.formatting import of_one_range
 from malachi_model.spec.vocabulary import Record
 
@@ -66,6 +68,14 @@ class Asked:
     """The laws that states need not fulfil, and that are not asked for."""
     scripts: str | None = None
     """A folder for the questions to the solver; None where nobody wants them."""
+    repairs: tuple[str, ...] | None = None
+    """For the proof of durability, the repairs that the mode `raft` has; else None."""
+
+    def rules(self, defect: str | None) -> Rules:
+        """Return the rules to prove, with a seeded defect or none."""
+        if self.repairs is None:
+            return rules_of(defect)
+        return rules_with(self.repairs, {} if defect is None else FAULTS[defect].changes)
 
     def is_about(self, law: str) -> bool:
         """Whether a law is asked for."""
@@ -80,13 +90,17 @@ class Asked:
 def asked_in(given: Mapping[str, Any]) -> Asked:
     """What was asked, from plain data."""
     laws = None if given["laws"] is None else frozenset(given["laws"])
-    return Asked(**{**given, "laws": laws, "without": frozenset(given["without"])})
+    repairs = None if given["repairs"] is None else tuple(given["repairs"])
+    sets: dict[str, Any] = {"laws": laws, "without": frozenset(given["without"])}
+    return Asked(**{**given, **sets, "repairs": repairs})
 
 
 def run(name: str, asked: Asked, rules: Rules = REFERENCE) -> Plain:
     """Work on one obligation."""
-    stage = obligations(rules, asked.segments, asked.without)[name]
     hear = None if asked.scripts is None else Scripts(Path(asked.scripts), name).hear
+    if asked.repairs is not None:
+        return prove_step(name, rules, asked.segments, asked.timeout, hear)
+    stage = obligations(rules, asked.segments, asked.without)[name]
     return as_plain(stage, work(name, stage, asked.is_about, asked.timeout, hear))
 
 
@@ -292,7 +306,8 @@ def main() -> None:
     # An interrupt is for whoever started this, also where somebody sends it to this process.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     given = json.loads(sys.argv[1])
-    proofs = Proofs(asked_in(given["asked"]), rules_of(given["defect"]))
+    asked = asked_in(given["asked"])
+    proofs = Proofs(asked, asked.rules(given["defect"]))
     for name in map(str.strip, sys.stdin):
         result, reason = proofs.work_on(name)
         sys.stdout.write(json.dumps(result | ({UNCACHED: reason} if reason else {})) + "\n")
@@ -310,7 +325,8 @@ class Proofs:
         self._verdicts: Verdicts | None = None
         self._reason: str | None = None
         try:
-            self._verdicts = Verdicts((run, rules, asked.segments, asked.laws, asked.without))
+            about = asked.segments, asked.laws, asked.without, asked.repairs
+            self._verdicts = Verdicts((run, rules, *about))
         except UnknownValueError as error:
             self._reason = str(error)
 

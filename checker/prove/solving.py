@@ -193,6 +193,7 @@ def _values(model: z3.ModelRef) -> Values:
 
 
 LOGIC = "(set-logic QF_LIA)"
+LOGIC_WITH_FUNCTIONS = "(set-logic QF_UFLIA)"
 
 
 @dataclass(slots=True)
@@ -221,5 +222,10 @@ def script(obligation: str, text: str, answer: str) -> str:
     """A question as any solver reads it: its logic, the answer that it got, its conditions."""
     lines = text.replace("(set-info :status unknown)", "").splitlines()
     kept = [line for line in lines if line.strip() and not line.startswith(";")]
-    first = [f"; a question in the proof of: {obligation}", LOGIC, f"(set-info :status {answer})"]
+    logic = (
+        LOGIC_WITH_FUNCTIONS
+        if re.search(r"^\(declare-fun \w+ \(Int", text, re.MULTILINE)
+        else LOGIC
+    )
+    first = [f"; a question in the proof of: {obligation}", logic, f"(set-info :status {answer})"]
     return "\n".join([*first, *kept, ""])

@@ -110,6 +110,37 @@ def late(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, 
     return cast("Map[Key, Value]", LazyMap(name, key, make))
 
 
+class LazyTuple(Generic[Value]):
+    """One of some tuples. Which one is picked when somebody first looks into it."""
+
+    def __init__(self, name: str, options: tuple[tuple[Value, ...], ...]) -> None:
+        self.name = name
+        self.options = options
+
+    def _tuple(self) -> tuple[Value, ...]:
+        return current().once(self.name, lambda draw: draw.pick(self.name, self.options))
+
+    def __getitem__(self, place: int) -> Value:
+        return self._tuple()[place]
+
+    def __iter__(self) -> Iterator[Value]:
+        return iter(self._tuple())
+
+    def __len__(self) -> int:
+        return len(self._tuple())
+
+    def __eq__(self, other: object) -> bool:
+        return self is other or (isinstance(other, LazyTuple | tuple) and (*self,) == (*other,))
+
+    def __hash__(self) -> int:
+        return hash(self._tuple())
+
+
+def one_of(name: str, options: tuple[tuple[Value, ...], ...]) -> tuple[Value, ...]:
+    """Return a tuple that is picked when it is read."""
+    return cast("tuple[Value, ...]", LazyTuple(name, options))
+
+
 class LazyRoll(Roll):
     """A roll of which it is drawn late when its fence was sent, if it was."""
 
@@ -238,6 +269,9 @@ MEASURED = (
 """The modules in which records are counted."""
 UNMEASURED = frozenset(
     {
+        "malachi_model.checker.prove.durability.formulas",
+        "malachi_model.checker.prove.durability.judging",
+        "malachi_model.checker.prove.durability.scenes",
         "malachi_model.checker.prove.integers",
         "malachi_model.checker.prove.paths",
         "malachi_model.checker.prove.regions",
@@ -291,10 +325,14 @@ INSTEAD: dict[object, object] = {seen_by: seen_lazily, segments_in: listed, list
 """What is asked in the place of a function that keeps results."""
 
 
-class Blob(bytes):
-    """Some bytes of which only their number is of interest."""
+class Counted:
+    """A sequence whose length may be unknown."""
 
     size: int
+
+
+class Blob(Counted, bytes):
+    """Some bytes of which only their number is of interest."""
 
     def __new__(cls, size: int) -> Self:
         """Answer bytes of this number."""
@@ -323,12 +361,12 @@ def run_of(count: int, byte_size: int, overhead: int) -> Run:
 
 def measured(some: object) -> int:
     """How many there are: `len`, but that a run counts as many records as it stands for."""
-    if isinstance(some, Blob):
+    if isinstance(some, Counted):
         return some.size
     if isinstance(some, tuple | list):
         for each in some:
-            if type(each) is Run:
-                return sum((each.count if type(each) is Run else 1) for each in some)
+            if isinstance(each, Run):
+                return sum((each.count if isinstance(each, Run) else 1) for each in some)
     return builtins.len(cast("tuple[object, ...]", some))
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import cast
 
 from malachi_model.checker.prove.paths import Draw, current
-from malachi_model.checker.prove.stand_ins import LazyRanges, Run, late, owed, run_of
+from malachi_model.checker.prove.stand_ins import LazyRanges, Run, late, one_of, owed, run_of
 from malachi_model.checker.search.model import Step
 from malachi_model.checker.world.behaviours.model import first_view
 from malachi_model.checker.world.behaviours.parts import (
@@ -34,6 +34,7 @@ from malachi_model.checker.world.behaviours.stepping import owner_of, with_owner
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.frontend import open as open_frontend
+from malachi_model.reference.placing import place as place_on
 from malachi_model.reference.producing import RECORD_OVERHEAD
 from malachi_model.reference.store import NO_QUORUM, Latch, Log
 from malachi_model.reference.vnodes import DEFAULT_VNODE, View, metadata_of
@@ -42,6 +43,7 @@ from malachi_model.spec.premises import Judgement
 from malachi_model.spec.replies import Appended, ReplicateReply, Sealed
 from malachi_model.spec.truth import Acknowledged, Listing
 from malachi_model.spec.vocabulary import (
+    Broker,
     ByteSize,
     Count,
     Dispatch,
@@ -78,6 +80,17 @@ TAKEN_OUT: tuple[Judgement, ...] = (
 """The laws that states can be drawn without, to see what rests on them: something rests on each."""
 
 
+def placed(seq: int) -> tuple[Broker, ...]:
+    """Return the replicas that a segment is opened with."""
+    return cast("tuple[Broker, ...]", place_on(segment_of(seq), BROKERS, len(BROKERS)))
+
+
+def sealed_sets(seq: int) -> tuple[tuple[Broker, ...], ...]:
+    """Return the replicas that a segment has after a roll, and those after a failover."""
+    holder = min(placed(seq)[1:])
+    return placed(seq), (holder, *(each for each in placed(seq) if each != holder))
+
+
 def any_run(draw: Draw, name: str, at_least: int = 1) -> Run:
     """So many records or more, of any size."""
     count = draw.integer(f"{name}.count", at_least)
@@ -112,7 +125,7 @@ class StateDrawer:
         entries: list[Segment] = []
         start = Offset(0)
         for seq in range(count):
-            entry = self._segment(f"s{seq}", start, is_open=is_open and seq == count - 1)
+            entry = self._segment(seq, start, is_open=is_open and seq == count - 1)
             entries.append(entry)
             if entry.length is not None:
                 edge = Offset(start + entry.length)
@@ -120,13 +133,14 @@ class StateDrawer:
                 start = self.offset(f"s{seq + 1}.start", edge, law)
         return listing(entries)
 
-    def _segment(self, name: str, start: Offset, *, is_open: bool) -> Segment:
-        opened = Segment(RANGE, BROKERS, start, opened_at=Millis(0))
+    def _segment(self, seq: int, start: Offset, *, is_open: bool) -> Segment:
+        name, opened = f"s{seq}", Segment(RANGE, placed(seq), start, opened_at=Millis(0))
         if is_open:
             return opened
         least = 0 if self.keeps(supporting.no_segment_ends_before_it_begins) else None
         return replace(
             opened,
+            replica_set=one_of(f"{name} has failed over", sealed_sets(seq)),
             state=State.SEALED,
             length=Count(self.draw.integer(f"{name}.length", least)),
             byte_size=ByteSize(self.draw.integer(f"{name}.bytes")),
@@ -146,7 +160,9 @@ class StateDrawer:
             held = [self._as_seen(name, seq, entry) for seq, entry in enumerate(entries[:count])]
             if is_open and held[-1].state is State.SEALED:
                 last = held[-1]
-                held[-1] = Segment(RANGE, BROKERS, last.start_offset, opened_at=last.opened_at)
+                held[-1] = Segment(
+                    RANGE, placed(count - 1), last.start_offset, opened_at=last.opened_at
+                )
             return metadata_of(listing(held), TOPIC)
 
         return replace(view, vnodes=late(f"{name}.view", DEFAULT_VNODE, make))
@@ -212,9 +228,9 @@ class StateDrawer:
         first = Offset(self.draw.integer(f"{name}.first", 0))
         return Dispatch(
             range_id=RANGE,
-            primary=BROKERS[0],
+            primary=placed(segment_id.seq)[0],
             segment_id=segment_id,
-            replica_set=BROKERS,
+            replica_set=placed(segment_id.seq),
             base_offset=self._named(f"{name}.base", segment_id, entries),
             records=(batch,),
             first=first,
@@ -251,7 +267,7 @@ class StateDrawer:
     ) -> Fence:
         """A fence of a listed segment, answered or not."""
         start = self._named(f"{name}.fence.start", segment_id, entries)
-        return Fence(Roll(RANGE, segment_id, BROKERS[0], start), closed)
+        return Fence(Roll(RANGE, segment_id, placed(segment_id.seq)[0], start), closed)
 
     def closed(self, name: str, latch: Latch) -> Closed:
         """The answer to a fence: what the latch of the primary says."""
@@ -310,14 +326,14 @@ class _Remembered:
         if found is None:
             return None
         tally = ByteSize(draw.integer(f"{self.name}.head.bytes", 0))
-        return Head(found, self._start("head", found.seq), tally, BROKERS)
+        return Head(found, self._start("head", found.seq), tally, placed(found.seq))
 
     def owed(self, draw: Draw) -> Roll | None:
         """The owed roll: of a listed segment, at its start."""
         found = self._one_of(draw, "owes")
         if found is None:
             return None
-        roll = Roll(RANGE, found, BROKERS[0], self._start("owed", found.seq))
+        roll = Roll(RANGE, found, placed(found.seq)[0], self._start("owed", found.seq))
         return owed(roll, f"{self.name}.owed.sent_at", self.sent_at)
 
     def sent_at(self, draw: Draw) -> Millis | None:

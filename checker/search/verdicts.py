@@ -81,7 +81,7 @@ class Verdicts:
         """
         for memo in self._found.memos:
             memo.cache_clear()
-        undo = [_watch(each, body, self._ran) for each, body in self._found.bodies.items()]
+        undo = [watch(each, body, self._ran) for each, body in self._found.bodies.items()]
         try:
             yield
         finally:
@@ -115,11 +115,11 @@ def _tools(sources: list[str]) -> str:
 
 
 def _stand_in(*values: object, **named: object) -> object:
-    first_call: Any = "replaced by _watch"
+    first_call: Any = "replaced by watch"
     return first_call(*values, **named)
 
 
-def _watch(function: FunctionType, body: str, ran: set[str]) -> Callable[[], None]:
+def watch(function: FunctionType, body: str, ran: set[str]) -> Callable[[], None]:
     """Give a function code that notes its first call and puts its own back; return how to undo it.
 
     The function stays the same object, so that this works whoever holds it. Python 3.11 has no

@@ -1,0 +1,96 @@
+"""How far the proof of durability can be trusted, and what it costs.
+
+    python -m bench.durability [defects] [repairs] [reached] [cvc5]
+
+Each part prints its figures. The exit code is 1 if one of them is not as docs/proof.md says.
+"""
+
+import sys
+from collections import Counter
+from collections.abc import Callable
+from typing import Any
+
+from malachi_model.checker.protocol.repairs import REPAIRS
+from malachi_model.checker.protocol.rules import Rules
+from malachi_model.checker.prove.durability.holes import NEEDED
+from malachi_model.checker.prove.durability.proof import STEPS, prove_step, rules_with
+from malachi_model.checker.prove.solving import script
+from tests.large_defects import DEFECTS, seeded
+from tests.reached import judge_search
+from tests.test_prove_refuted import second
+
+SCOPES = ("open-replicated-repaired", "open-lagging-repaired", "open-healing-repaired")
+"""The open searches with three replicas."""
+
+
+def verdict_of(step: str, rules: Rules, segments: int = 1) -> str:
+    """Return `proved`, `refuted` or `unknown`."""
+    result: Any = prove_step(step, rules, segments, stops_at_first=True)
+    if any(law["refuted"] for law in result["laws"]):
+        return "refuted"
+    return "proved" if result["unknown"] is None else "unknown"
+
+
+def defects() -> bool:
+    """Seed each defect. One that is not refuted must also do no harm with a threshold of 0."""
+    rules, found = rules_with(REPAIRS), Counter[str]()
+    for defect in DEFECTS:
+        if "step" in defect:
+            with seeded(defect):
+                verdict = verdict_of(defect["step"], rules)
+        else:
+            with seeded(defect):
+                is_proved = all(verdict_of(step, rules) == "proved" for step in STEPS)
+            with seeded(defect, large=0):
+                is_kept = not judge_search(SCOPES[1], acts=2)[2]
+            verdict = "harmless" if is_proved and is_kept else "not harmless"
+        found[verdict] += 1
+        print(f"{defect['function']}: {verdict}", flush=True)
+    print(dict(found))
+    return found.keys() <= {"refuted", "harmless"}
+
+
+def repairs() -> bool:
+    """Leave out each needed repair, and then all the others at once."""
+    is_right = True
+    for name, need in NEEDED.items():
+        rules = rules_with(REPAIRS.keys() - {name})
+        failing = [step for step in STEPS if verdict_of(step, rules) != "proved"]
+        print(f"without {name}: {', '.join(failing)}", flush=True)
+        is_right &= {*failing} == {*need.steps}
+    failing = [step for step in STEPS if verdict_of(step, rules_with(NEEDED)) != "proved"]
+    print(f"with only these {len(NEEDED)}: {', '.join(failing) or 'proved'}")
+    return is_right and not failing
+
+
+def reached() -> bool:
+    """Evaluate the invariant in every state of the open searches."""
+    is_right = True
+    for name in SCOPES:
+        states, judged, broken = judge_search(name)
+        print(
+            f"{name}: {states:,} states, {len(judged)} parts, broken: {sorted(broken)}", flush=True
+        )
+        is_right &= not broken
+    return is_right
+
+
+def cvc5() -> bool:
+    """Put every question of the proof with three segments to a second solver."""
+    found = Counter[str]()
+
+    def hear(text: str, answer: str) -> None:
+        found[answer if second(script("it", text, answer)) == answer else "differs"] += 1
+
+    for step in STEPS:
+        prove_step(step, rules_with(REPAIRS), 3, 3_600, hear)
+    print(f"cvc5: {dict(found)}")
+    return "differs" not in found
+
+
+PARTS: dict[str, Callable[[], bool]] = {
+    each.__name__: each for each in (defects, repairs, reached, cvc5)
+}
+
+if __name__ == "__main__":
+    sys.exit(not all([PARTS[name]() for name in sys.argv[1:] or PARTS]))  # noqa: C419 - all of them run

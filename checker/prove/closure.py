@@ -1,0 +1,118 @@
+"""Whether a part that a step has written is one that `states` can draw.
+
+`states` fixes more than the invariants say: the brokers, the primary, the range, some lower bounds.
+The induction is closed only if each step keeps all that.
+"""
+
+from collections.abc import Iterable
+from dataclasses import fields
+from typing import Any
+
+from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges, LazyTuple, measured
+from malachi_model.checker.prove.states import FIRST_VIEW, placed, sealed_sets
+from malachi_model.checker.world.behaviours.parts import (
+    RANGE,
+    TOPIC,
+    Answered,
+    Fence,
+    Reading,
+    Sent,
+)
+from malachi_model.reference.frontend import Frontend
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec.replies import Appended, Sealed
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Dispatch, Roll, State
+
+SHAPE = "a_step_ends_in_a_state_of_the_assumed_shape"
+SHAPE_CLAUSE = "RNG-2"
+
+
+def can_be_drawn(old: object, new: object) -> bool:  # noqa: PLR0911 - one for each kind of part
+    """Return whether the new value of a part has the shape that the proof assumes."""
+    match new:
+        case _ if new is old:
+            return True
+        case Frontend():
+            assert isinstance(old, Frontend), "a frontend stays one"
+            return _is_frontend(old, new)
+        case (View() as view) | Reading(_, View() as view):
+            return _is_view(view)
+        case Answered(sent, Appended(last)):
+            return _is_dispatch(sent) and last >= sent.base_offset + sent.count - 1
+        case Answered(sent, Sealed(end)):
+            return _is_dispatch(sent) and end >= sent.base_offset
+        case Sent(sent) | Answered(sent):
+            return _is_dispatch(sent)
+        case Fence(roll) | (Roll() as roll):
+            return _is_roll(roll)
+        case _:
+            return True
+
+
+def _drawn(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
+    """Return the values of a map; none if nobody has changed it since it was drawn."""
+    return () if isinstance(part, LazyMap) else part.values()
+
+
+def _is_frontend(old: Frontend, new: Frontend) -> bool:
+    kept = ("options", "journal", "durable", "closed")
+    by_range = (each.name for each in fields(Frontend) if each.name not in {*kept, "view"})
+    parts = (getattr(new, name) for name in by_range)
+    return (
+        all(getattr(new, name) == getattr(old, name) for name in kept)
+        and all(isinstance(each, LazyMap | LazyRanges) or {*each} <= {RANGE} for each in parts)
+        and (new.view is old.view or _is_view(new.view))
+        and all(each >= 0 for each in (*_drawn(new.offsets), *_drawn(new.sequences)))
+        and all(
+            head.id.range_id == RANGE
+            and head.replica_set == placed(head.id.seq)
+            and head.bytes >= 0
+            for head in _drawn(new.heads)
+        )
+        and all(map(_is_roll, _drawn(new.rolling)))
+        and all(each.segment_id.range_id == RANGE for each in _drawn(new.fencing))
+    )
+
+
+def _is_view(view: View) -> bool:
+    if isinstance(view.vnodes, LazyMap):
+        return view.ring == FIRST_VIEW.ring
+    metadata, empty = (metadata_of(each, TOPIC) for each in (view, FIRST_VIEW))
+    return (
+        (view.ring, {*view.vnodes}) == (FIRST_VIEW.ring, {*FIRST_VIEW.vnodes})
+        and replace(metadata, segments=empty.segments) == empty
+        and all(
+            segment_id.range_id == each.range_id == RANGE
+            and _has_replicas(each.replica_set, segment_id.seq, is_sealed=is_sealed)
+            and (segment_id.seq > 0 or each.start_offset == 0)
+            and (each.opened_at, each.sealed_at) == (0, 0 if is_sealed else None)
+            and (each.length is not None) == (each.byte_size is not None) == is_sealed
+            for segment_id, each in metadata.segments.items()
+            for is_sealed in [each.state is State.SEALED]
+        )
+    )
+
+
+def _has_replicas(replicas: object, seq: int, *, is_sealed: bool) -> bool:
+    if isinstance(replicas, LazyTuple):
+        return is_sealed and replicas.options == sealed_sets(seq)
+    return replicas in sealed_sets(seq) if is_sealed else replicas == placed(seq)
+
+
+def _is_roll(roll: Roll) -> bool:
+    return (
+        roll.range_id == roll.segment_id.range_id == RANGE
+        and roll.primary == placed(roll.segment_id.seq)[0]
+    )
+
+
+def _is_dispatch(sent: Dispatch) -> bool:
+    return (
+        sent.range_id == sent.segment_id.range_id == RANGE
+        and sent.replica_set == placed(sent.segment_id.seq)
+        and sent.primary == sent.replica_set[0]
+        and sent.count == measured(sent.records)
+        and sent.first >= 0
+        and sent.last == sent.first + sent.count - 1
+    )

@@ -1,0 +1,466 @@
+"""The steps that change the log or a copy, and the decisions of coordinators.
+
+A message is never used up. So each may be lost, late, or delivered any number of times.
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import fields
+from functools import partial
+from itertools import permutations
+from typing import Any, cast
+
+from malachi_model.checker.prove.durability import invariant
+from malachi_model.checker.prove.durability.formulas import (
+    any_of,
+    equal,
+    implies,
+    negation,
+)
+from malachi_model.checker.prove.durability.invariant import NO_COPY, History
+from malachi_model.checker.prove.durability.scenes import (
+    FIRST_VIEW,
+    FLAGS,
+    Listed,
+    Scene,
+    Step,
+    any_integer,
+    history_of,
+    listing,
+    premise_of,
+)
+from malachi_model.checker.prove.durability.values import entry_of, number_of, numbers_of
+from malachi_model.checker.prove.paths import ExcludedError
+from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
+from malachi_model.reference import calling, coordinating
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.coordinating import FenceAnswer
+from malachi_model.reference.repairs import SET_CHANGED
+from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View, metadata_of
+from malachi_model.spec import replies
+from malachi_model.spec.commands import (
+    Command,
+    DeleteSegment,
+    RegisterSegment,
+    ReplaceSegmentReplicas,
+    SealSegment,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Appended, CommandReply, Failed, NoSuchSegment, Ok, Sealed
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, Segment, SegmentId
+
+SegmentCommand = RegisterSegment | SealSegment | SetSegmentReplicas | DeleteSegment
+
+
+def initially(scene: Scene) -> None:
+    """The log lists no segment, no broker has a copy, and no message is under way."""
+    scene.require(not scene.judge_shape(FIRST_VIEW))
+    never: dict[str, Any] = dict.fromkeys(FLAGS, False)
+    it = replace(history_of(scene.segment_id("any").seq), copy_at=lambda _: NO_COPY, **never)
+    scene.claims += invariant.of_segment(it, (any_integer("any.broker"),))
+    scene.conclude(invariant.segments_share_no_offset, it, it)
+    scene.conclude(invariant.the_newest_segment_stays_listed, it, it)
+
+
+# The log
+
+
+def replies_to(command: Command) -> tuple[CommandReply, ...]:
+    """Return what the log may answer. `land` proves that it answers nothing else."""
+    if isinstance(command, RegisterSegment):
+        kinds = replies.SegmentExists, replies.ActiveSegmentExists, replies.SegmentOverlap
+        return Ok(), *(kind() for kind in kinds)
+    if isinstance(command, SealSegment):
+        return Ok(), NoSuchSegment(), replies.AlreadySealed(any_integer("reply.length"))
+    is_named = isinstance(command, ReplaceSegmentReplicas)
+    return Ok(), NoSuchSegment(), replies.SegmentActive(), *([SET_CHANGED] if is_named else [])
+
+
+def promise_of(command: Command, reply: CommandReply) -> tuple[Any, ...]:
+    """Return the part of the invariant that a reply vouches for, and then its arguments."""
+    if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
+        replicas = numbers_of(command.replica_set)
+        return invariant.a_head_is_as_it_was_opened, command.start_offset, replicas
+    if isinstance(command, DeleteSegment) and isinstance(reply, Ok | NoSuchSegment):
+        return (invariant.only_expired_records_are_removed,)
+    return ()
+
+
+class TheLog:
+    """The control plane's listing, and one segment that a step is about: listed or not."""
+
+    def __init__(self, scene: Scene) -> None:
+        self.scene, self.listed = scene, scene.entries("log")
+        place = scene.pick("it is about", *range(len(self.listed)), None)
+        self.target = scene.segment_id("target") if place is None else self.listed[place][0]
+        self.segment = None if place is None else self.listed[place][1]
+        if place is None:
+            scene.assumed.append(negation(history_of(self.target.seq).is_listed))
+        elif self.listed[place][1].length is not None and scene.may("it has never moved"):
+            plain = {each.name: getattr(self.segment, each.name) for each in fields(Segment)}
+            self.listed[place] = self.target, Segment(**plain)
+        self.view = listing(self.listed)
+        self.ids = [each for each, _ in self.listed] + ([self.target] if place is None else [])
+        self.unlisted = history_of(scene.segment_id("unlisted").seq)
+        """It stands for every other segment."""
+        self.newest = history_of(scene.segment_id("newest").seq)
+        self._assume()
+
+    def _assume(self) -> None:
+        scene, newest = self.scene, self.newest
+        for segment_id, segment in self.listed:
+            scene.assume(invariant.the_log_lists_a_segment_as_it_is, segment_id, entry_of(segment))
+        known = [*map(scene.know, self.ids), self.unlisted]
+        scene.assumed += (
+            negation(self.unlisted.is_listed),
+            negation(equal(self.unlisted.seq, self.target.seq)),
+            invariant.a_history_is_in_order(self.unlisted),
+            invariant.acknowledged_records_are_listed_below_the_edge(self.unlisted),
+            implies(newest.is_listed, any_of(*(equal(newest.seq, k.seq) for k, _ in self.listed))),
+            *(invariant.the_newest_segment_stays_listed(each, newest) for each in known),
+            *(invariant.segments_share_no_offset(*pair) for pair in permutations(known, 2)),
+        )
+
+    def judge(self, after: View, *, has_expired: bool) -> History:
+        """Judge a new listing, in which only the target may differ; return the target's history."""
+        scene, old = self.scene, history_of(self.target.seq)
+        now = Map(scene.judge_shape(after))
+        others = [pair for pair in self.listed if pair[0] is not self.target]
+        segment = now.get(self.target)
+        scene.require(len(now) == len(others) + (segment is not None))
+        for segment_id, _ in others:
+            scene.require(segment_id in now)
+            entry = entry_of(now[segment_id])
+            scene.claim(invariant.the_log_lists_a_segment_as_it_is, segment_id, entry)
+        new = self._history_after(old, segment)
+        new = replace(new, is_expired=has_expired or new.is_expired)
+        if segment is not None:
+            scene.conclude(invariant.the_log_lists_a_segment_as_it_is, new, entry_of(segment))
+        is_new = self.segment is None and segment is not None
+        is_newest = is_new or equal(self.newest.seq, old.seq)
+        for each in (new, self.unlisted, *(history_of(one.seq) for one, _ in others)):
+            part = invariant.the_newest_segment_stays_listed
+            scene.claims.append((part, implies(is_newest, part(each, new))))
+            scene.claims.append((part, any_of(is_newest, part(each, self.newest))))
+            scene.conclude(invariant.segments_share_no_offset, each, new)
+            scene.conclude(invariant.segments_share_no_offset, new, each)
+        return new
+
+    def _history_after(self, old: History, segment: Segment | None) -> History:
+        if segment is None:
+            return replace(old, is_listed=False)
+        start, edge, replicas, moves = entry_of(segment)
+        new = replace(old, is_listed=True, replicas=replicas, moves=moves)
+        if self.segment is None:
+            self.scene.claims.append((invariant.a_history_is_in_order, negation(old.is_opened)))
+            new = replace(new, is_opened=True, start=start, first_replicas=replicas)
+            new = replace(new, written=start, acknowledged=start)
+        if edge is not None and (self.segment is None or self.segment.length is None):
+            new = replace(new, is_sealed=True, edge=edge)
+        return new
+
+
+def land(scene: Scene, log: TheLog, command: SegmentCommand) -> tuple[History, CommandReply]:
+    """Let the log judge a command, and return the target's new history and the reply."""
+    if not isinstance(command, RegisterSegment):
+        part, *given = premise_of(command)
+        scene.assume(part, log.target, *given)
+    after, reply = scene.rules.command(log.view, command)
+    scene.require(type(reply) in map(type, replies_to(command)))
+    new = log.judge(after, has_expired=isinstance(command, DeleteSegment) and reply == Ok())
+    if promise := promise_of(command, reply):
+        scene.conclude(promise[0], new, *promise[1:])
+    return new, reply
+
+
+def registration_lands(scene: Scene) -> None:
+    """A `register_segment` with any id, any start and any three brokers reaches the log."""
+    log, replicas = TheLog(scene), scene.brokers("command.replica")
+    command = RegisterSegment(RANGE, log.target, replicas, any_integer("command.start"))
+    scene.judge_change(history_of(log.target.seq), land(scene, log, command)[0])
+
+
+def any_seal(segment_id: SegmentId) -> SealSegment:
+    """Return a `seal_segment` with any numbers."""
+    return SealSegment(segment_id, *(any_integer(f"seal.{n}") for n in ("length", "bytes", "at")))
+
+
+def seal_lands(scene: Scene) -> None:
+    """A `seal_segment` reaches the log."""
+    log = TheLog(scene)
+    scene.judge_change(history_of(log.target.seq), land(scene, log, any_seal(log.target))[0])
+
+
+def deletion_lands(scene: Scene) -> None:
+    """A `delete_segment` of any segment reaches the log."""
+    log = TheLog(scene)
+    scene.judge_change(history_of(log.target.seq), land(scene, log, DeleteSegment(log.target))[0])
+
+
+def move_lands(scene: Scene, *, is_active: bool) -> None:
+    """A new replica set reaches the log. Then a broker outside it may delete its copy."""
+    log, replicas = TheLog(scene), scene.brokers("command.replica")
+    if is_active != (log.segment is not None and log.segment.length is None):
+        raise ExcludedError("the other step has this case")
+    command = SetSegmentReplicas(log.target, replicas)
+    if scene.counts_moves:
+        named = scene.brokers("command.expected"), any_integer("command.moves")
+        command = ReplaceSegmentReplicas(log.target, replicas, *named)
+    old = scene.know(log.target, replicas)
+    new, reply = land(scene, log, command)
+    if not is_active and scene.rules.may_clear_old_copy(reply) and scene.may("a copy is deleted"):
+        (broker,) = scene.brokers("replaced", 1)
+        scene.assumed.append(invariant.are_different(numbers_of((broker, *replicas))))
+        left = scene.rules.remove(scene.copy(old, broker, "replaced copy"))
+        new = scene.with_copies(new, {broker: left})
+    scene.judge_change(old, new)
+
+
+def log_is_read(scene: Scene) -> None:
+    """A refresh or a reply takes the log's listing, and a broker looks for copies that it lacks."""
+    log = TheLog(scene)
+    scene.judge_view(log.view)
+    (broker,) = scene.brokers("broker", 1)
+    it = scene.know(log.target, (broker,))
+    for each in scene.rules.orphans(metadata_of(log.view, TOPIC), (log.target,)):
+        part = invariant.only_expired_records_are_removed
+        is_stored = it.copy_at(number_of(broker)).is_stored
+        scene.claims.append((part, implies(is_stored, part(history_of(each.seq)))))
+
+
+# The stores
+
+
+class Some:
+    """Any set of brokers. Whether it has one is picked when somebody asks."""
+
+    def __init__(self, scene: Scene, name: str, among: tuple[Broker, ...]) -> None:
+        self.scene, self.name, self.among = scene, name, among
+
+    def __contains__(self, broker: Broker) -> bool:
+        if broker not in self.among:
+            return False
+        name = f"{self.name} {self.among.index(broker)}"
+        return self.scene.draw.once(name, lambda _: self.scene.may(name))
+
+    def __iter__(self) -> Iterator[Broker]:
+        return (each for each in self.among if each in self)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
+def batch_arrives(scene: Scene) -> None:
+    """The primary takes a batch, and copies it to any of its followers."""
+    written = any_integer("written before")
+    sent = scene.dispatch(scene.batch(written))
+    it = scene.know(sent.segment_id)
+    scene.assumed.append(equal(written, it.written))
+    drawn = {each: scene.copy(it, each, f"copy {n}") for n, each in enumerate(sent.replica_set)}
+    before = Map(pair for pair in drawn.items() if pair[1] is not None)
+    reached = Some(scene, "it reaches replica", sent.replica_set)
+    given: Any = before, sent.replica_set, sent.base_offset, sent.records, reached
+    after, reply = scene.rules.append_with_quorum(*given)
+    changed = {b: after.get(b) for b in (*drawn, *after) if after.get(b) is not before.get(b)}
+    new = scene.with_copies(it, changed)
+    if sent.primary in changed:
+        new = replace(new, written=written + sent.count)
+    scene.require(isinstance(reply, Appended | Sealed | Failed))
+    if isinstance(reply, Appended):
+        part = invariant.a_batch_is_acknowledged_where_it_was_written
+        scene.conclude(part, written, sent.count, reply.last)
+        new = replace(new, acknowledged=written + sent.count)
+    scene.judge_change(it, new)
+
+
+def fence_arrives(scene: Scene) -> None:
+    """Any broker is fenced, by a roll or by a coordinator."""
+    segment_id, (broker,) = scene.segment_id("fence"), scene.brokers("broker", 1)
+    it, start = scene.know(segment_id), any_integer("fence.start")
+    scene.assumed += (it.is_opened, equal(start, it.start))
+    held = scene.copy(it, broker, "copy")
+    log, end, _ = scene.rules.fence(Log(start) if held is None else held)
+    new = scene.with_copies(it, {broker: log})
+    scene.conclude(invariant.a_fence_answers_the_end_of_a_closed_copy, new, number_of(broker), end)
+    scene.judge_change(it, new)
+
+
+def _any_copy(scene: Scene, segment_id: SegmentId) -> tuple[History, Broker, Log | None]:
+    it, (broker,) = scene.know(segment_id), scene.brokers("broker", 1)
+    return it, broker, scene.copy(it, broker, "copy")
+
+
+def broker_restarts(scene: Scene) -> None:
+    """A broker comes back with its disk."""
+    it, broker, log = _any_copy(scene, scene.segment_id("segment"))
+    if log is not None:
+        scene.judge_change(it, scene.with_copies(it, {broker: scene.rules.come_back(log)}))
+
+
+def copy_is_removed(scene: Scene) -> None:
+    """A broker deletes its copy for retention, or as an orphan."""
+    segment_id = scene.segment_id("segment")
+    scene.assume(invariant.only_expired_records_are_removed, segment_id)
+    it, broker, log = _any_copy(scene, segment_id)
+    scene.judge_change(it, scene.with_copies(it, {broker: scene.rules.remove(log)}))
+
+
+# The coordinators. Each acts on a view of any age, and fails over or heals segment by segment.
+
+
+def _viewed(scene: Scene) -> Metadata:
+    return metadata_of(scene.view("view"), TOPIC)
+
+
+def _one_of(scene: Scene, metadata: Metadata) -> Listed:
+    if not metadata.segments:
+        raise ExcludedError("the view lists no segment")
+    return scene.pick("it is about", *metadata.segments.items())
+
+
+def overrun_is_cut(scene: Scene) -> None:
+    """A copy is cut at the edge that a view lists, whatever end was reported for it."""
+    metadata = _viewed(scene)
+    segment_id, _ = _one_of(scene, metadata)
+    (reporter,) = scene.brokers("reporter", 1)
+    for each in scene.rules.sealed_overrun(metadata, [(segment_id, reporter, any_integer("end"))]):
+        it, broker, log = _any_copy(scene, each.segment_id)
+        if log is not None:
+            scene.judge_change(it, scene.with_copies(it, {broker: scene.rules.cut(log, each.edge)}))
+
+
+def judge_plan(scene: Scene, metadata: Metadata, plan: tuple[Command, ...], it: History) -> None:
+    """Claim what `plan_is_sent` assumes: a seal, a move or both, of a segment that the view has."""
+    kinds = tuple(map(type, plan))
+    scene.require(kinds in {(), *PLANS})
+    for command in cast("tuple[SealSegment | SetSegmentReplicas, ...]", plan):
+        scene.require(command.segment_id.range_id == RANGE, equal(command.segment_id.seq, it.seq))
+        segment = metadata.segments[command.segment_id]
+        part, *given = premise_in(scene, segment, command)
+        scene.conclude(part, it, *given)
+        if isinstance(command, SealSegment):
+            scene.require(segment.length is None)
+            scene.require(command.byte_size is not None, command.sealed_at is not None)
+
+
+PLANS = ((SealSegment,), (SetSegmentReplicas,), (SealSegment, SetSegmentReplicas))
+
+
+def premise_in(
+    scene: Scene, segment: Segment, command: SealSegment | SetSegmentReplicas
+) -> tuple[Any, ...]:
+    """Return what holds of a planned command. A move is for the segment as the view lists it."""
+    if isinstance(command, SetSegmentReplicas) and scene.counts_moves:
+        replicas = numbers_of(command.replica_set)
+        return invariant.a_move_keeps_a_majority, replicas, entry_of(segment).moves
+    return premise_of(command)
+
+
+def _failing(scene: Scene, segment_id: SegmentId, brokers: tuple[Broker, ...]) -> tuple[Any, Any]:
+    """Draw whom a coordinator takes for alive, and which copies for failed: rightly or not."""
+    failed = tuple((segment_id, each) for each in Some(scene, "failed is replica", brokers))
+    return Some(scene, "alive is replica", brokers), failed
+
+
+def failover_begins(scene: Scene) -> None:
+    """A coordinator chooses segments to fence. It takes their starts from its view."""
+    metadata, segment_id, segment = scene.lone_segment()
+    live, failed = _failing(scene, segment_id, segment.replica_set)
+    for each, _ in scene.rules.failover_candidates(metadata, live, failed):
+        found = metadata.segments[each]
+        replicas = numbers_of(found.replica_set)
+        scene.claim(invariant.a_head_is_as_it_was_opened, each, found.start_offset, replicas)
+
+
+def failover_is_decided(scene: Scene) -> None:
+    """A coordinator plans a seal from the answers of any replicas, and of one other broker."""
+    metadata, segment_id, segment = scene.lone_segment()
+    (stray,), replicas = scene.brokers("stray", 1), segment.replica_set
+    scene.assumed.append(invariant.are_different(numbers_of((stray, *replicas))))
+    live, failed = _failing(scene, segment_id, replicas)
+
+    def answers() -> Iterator[FenceAnswer]:
+        for broker in (*Some(scene, "heard is replica", replicas), stray):
+            name = f"answer {(*replicas, stray).index(broker)}"
+            answer = FenceAnswer(broker, any_integer(f"{name}.end"), any_integer(f"{name}.bytes"))
+            part = invariant.a_fence_answers_the_end_of_a_closed_copy
+            scene.assume(part, segment_id, number_of(broker), answer.end_offset)
+            yield from (answer, answer)
+
+    it = scene.know(segment_id)
+    heard = cast("Mapping[SegmentId, Any]", Map({segment_id: _Again(answers)}))
+    plan = scene.rules.failover_plan(metadata, live, heard, any_integer("now"), failed)
+    judge_plan(scene, metadata, plan, it)
+
+
+class _Again:
+    """Values that are drawn only if somebody loops over them."""
+
+    def __init__(self, values: Any) -> None:  # noqa: ANN401 - a generator function
+        self._values = values
+
+    def __iter__(self) -> Any:  # noqa: ANN401 - its values
+        return self._values()
+
+
+def orphaned_fence_is_sealed(scene: Scene) -> None:
+    """A coordinator asks the primary of an active segment whether it is fenced."""
+    metadata = _viewed(scene)
+    live = tuple(each for one in metadata.segments.values() for each in one.replica_set)
+    for primary, asked in coordinating.orphaned_fence_candidates(metadata, live[::-1]):
+        for segment_id, _ in asked:
+            it = scene.know(segment_id)
+            if probed := scene.rules.probe(scene.copy(it, primary, "copy")):
+                new = scene.with_copies(it, {primary: probed[0]})
+                answers = [(segment_id, *probed[1:])]
+                plan = scene.rules.orphaned_fence_plan(metadata, answers, any_integer("now"))
+                judge_plan(scene, metadata, plan, new)
+                scene.judge_change(it, new)
+
+
+def segment_is_healed(scene: Scene) -> None:
+    """A coordinator copies a sealed segment to any other broker, and plans to list that one."""
+    rules, segment_id = scene.rules, scene.segment_id("segment")
+    _, segment = scene.seen(segment_id, scene.segment("segment", is_active=False))
+    *_, spare = brokers = scene.brokers("segment.replica", invariant.REPLICAS + 1)
+    replicas, start = brokers[:-1], segment.start_offset
+    edge: Any = entry_of(segment).edge
+    it = new = scene.know(segment_id, brokers)
+    dead = scene.pick("replaced is replica", *replicas)
+    work = calling.Healing(segment_id, replicas, dead, spare, start, edge)
+    whole: dict[Broker, Log] = {}
+    for broker in Some(scene, "whole is replica", replicas):
+        log = scene.copy(it, broker, f"copy {replicas.index(broker)}") or Log(start)
+        scene.draw.assume(lambda: log.start <= start and log.end >= edge)  # noqa: B023 - called at once
+        whole[broker] = log
+    if whole:
+        new = scene.with_copies(it, {spare: rules.cut(next(iter(whole.values())), edge)})
+        work = replace(work, holders=(*(each for each in whole if each != dead), spare))
+    if rules.may_name(work):
+        command = SetSegmentReplicas(segment_id, rules.healed_set(work))
+        scene.require(dead not in command.replica_set)
+        view = listing([(segment_id, replace(segment, replica_set=replicas))])
+        judge_plan(scene, metadata_of(view, TOPIC), (command,), new)
+    scene.judge_change(it, new)
+
+
+STEPS: Mapping[str, Step] = {
+    "initially": initially,
+    "a registration lands": registration_lands,
+    "a seal lands": seal_lands,
+    "a deletion lands": deletion_lands,
+    "a move of an active segment lands": partial(move_lands, is_active=True),
+    "a move of a sealed segment lands": partial(move_lands, is_active=False),
+    "the log is read": log_is_read,
+    "a batch arrives": batch_arrives,
+    "a fence arrives": fence_arrives,
+    "a broker restarts": broker_restarts,
+    "a copy is removed": copy_is_removed,
+    "an overrun is cut": overrun_is_cut,
+    "a failover begins": failover_begins,
+    "a failover is decided": failover_is_decided,
+    "an orphaned fence is sealed": orphaned_fence_is_sealed,
+    "a segment is healed": segment_is_healed,
+}

@@ -1,0 +1,114 @@
+"""Formulas over unknown integers, as SMT-LIB text. On plain integers they evaluate to a bool."""
+
+from functools import lru_cache
+from typing import cast
+
+from malachi_model.checker.prove.integers import Atom, Number, Parts, atom_of, is_unknown, unknown
+
+Formula = bool | str
+TERM = "@"
+"""An unknown whose name begins with this is the SMT-LIB term that follows."""
+
+
+def term(text: str) -> int:
+    """Return the integer that an SMT-LIB term stands for."""
+    return unknown(TERM + text)
+
+
+def text_of(number: int) -> str:
+    """Return an integer as an SMT-LIB term."""
+    if not is_unknown(number):
+        return _constant(number)
+    found = cast("Number", number)
+    return f"(+ {_sum(found.parts)} {_constant(found.rest)})" if found.rest else _sum(found.parts)
+
+
+def written(formula: Formula) -> str:
+    """Return a formula as SMT-LIB, also if it is a bool."""
+    return formula if isinstance(formula, str) else str(formula).lower()
+
+
+@lru_cache(maxsize=1 << 16)
+def formula_of(atom: Atom | bool) -> Formula:
+    """Return a condition of a path as a formula."""
+    if isinstance(atom, bool):
+        return atom
+    text = f"({atom.kind.replace('==', '=')} {_sum(atom.parts)} {_constant(atom.bound)})"
+    return text if atom.holds else f"(not {text})"
+
+
+def ascending(*numbers: int) -> Formula:
+    """Return that each integer is at most the next."""
+    pairs = zip(numbers, numbers[1:], strict=False)  # noqa: RUF007 - as short as `pairwise`
+    return all_of(*(formula_of(atom_of(low - high, "<=")) for low, high in pairs))
+
+
+def equal(one: int, other: int) -> Formula:
+    """Return that two integers are equal."""
+    return formula_of(atom_of(one - other, "=="))
+
+
+def all_equal(some: tuple[int, ...], others: tuple[int, ...]) -> Formula:
+    """Return that two tuples of integers are equal."""
+    return len(some) == len(others) and all_of(*map(equal, some, others))
+
+
+def negation(formula: Formula) -> Formula:
+    """Return the opposite of a formula."""
+    return f"(not {formula})" if isinstance(formula, str) else not formula
+
+
+def all_of(*formulas: Formula) -> Formula:
+    """Return that all formulas hold."""
+    return False if False in formulas else _joined("and", formulas, empty=True)
+
+
+def any_of(*formulas: Formula) -> Formula:
+    """Return that at least one formula holds."""
+    return True if True in formulas else _joined("or", formulas, empty=False)
+
+
+def implies(premise: Formula, *conclusions: Formula) -> Formula:
+    """Return that the conclusions hold if the premise does."""
+    conclusion = all_of(*conclusions)
+    return premise == conclusion or any_of(negation(premise), conclusion)
+
+
+def same(one: Formula, other: Formula) -> Formula:
+    """Return that two formulas both hold, or neither does."""
+    return all_of(implies(one, other), implies(other, one))
+
+
+def choice(condition: Formula, then: int, otherwise: int) -> int:
+    """Return one of two integers."""
+    if isinstance(condition, bool):
+        return then if condition else otherwise
+    return term(f"(ite {condition} {text_of(then)} {text_of(otherwise)})")
+
+
+def either(condition: Formula, then: Formula, otherwise: Formula) -> Formula:
+    """Return one of two formulas."""
+    if isinstance(condition, bool):
+        return then if condition else otherwise
+    return then if then == otherwise else f"(ite {condition} {written(then)} {written(otherwise)})"
+
+
+def _joined(word: str, formulas: tuple[Formula, ...], *, empty: bool) -> Formula:
+    left = [each for each in formulas if isinstance(each, str)]
+    if len(left) > 1:
+        return f"({word} {' '.join(left)})"
+    return left[0] if left else empty
+
+
+def _constant(value: int) -> str:
+    return str(int(value)) if value >= 0 else f"(- {-value})"
+
+
+@lru_cache(maxsize=1 << 16)
+def _sum(parts: Parts) -> str:
+    terms = [
+        text if times == 1 else f"(* {_constant(times)} {text})"
+        for name, times in parts
+        for text in [name[1:] if name.startswith(TERM) else f"|{name}|"]
+    ]
+    return terms[0] if len(terms) == 1 else f"(+ {' '.join(terms)})"

@@ -1,0 +1,337 @@
+"""The calls of a frontend. None changes the log or a copy: it only sends messages.
+
+A command is judged when it is sent. Its reply is any that the log can give, with any view that the
+invariant allows, or there is none. `cluster_steps` proves that the real replies are among these.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import fields
+from functools import partial
+from typing import Any
+
+from malachi_model.checker.prove.durability import invariant
+from malachi_model.checker.prove.durability.cluster_steps import (
+    PLANS,
+    any_seal,
+    premise_in,
+    promise_of,
+    replies_to,
+)
+from malachi_model.checker.prove.durability.formulas import equal
+from malachi_model.checker.prove.durability.lemma import (
+    FREE,
+    MaybeForgotten,
+    any_value,
+    is_of_the_range,
+    prove_lemma,
+)
+from malachi_model.checker.prove.durability.scenes import FIRST_VIEW, Scene, Step, any_integer
+from malachi_model.checker.prove.durability.values import number_of, numbers_of
+from malachi_model.checker.prove.paths import ExcludedError
+from malachi_model.checker.prove.stand_ins import late, measured, owed
+from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
+from malachi_model.reference import calling, coordinating, vnodes
+from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.reference.vnodes import DEFAULT_VNODE, View, metadata_of
+from malachi_model.spec.commands import (
+    Command,
+    DeleteSegment,
+    RegisterSegment,
+    SealSegment,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import (
+    Appended,
+    CommandReply,
+    Failed,
+    Ok,
+    Planned,
+    Produced,
+    ReplicateReply,
+    Sealed,
+    Unexpected,
+)
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Dispatch, Head, Roll, SegmentId
+
+TIMEOUT = Failed("timeout")
+
+
+class Caller:
+    """Any frontend that the invariant allows. Each field is drawn when the call reads it."""
+
+    def __init__(self, scene: Scene, view: View | None = None) -> None:
+        self.scene = scene
+        self.heard: list[tuple[Command, CommandReply]] = []
+        brokers = scene.brokers("placed on", invariant.REPLICAS + 1)
+        options = Options(
+            brokers,
+            invariant.REPLICAS,
+            any_integer("segment_max_bytes"),
+            rank_fun=lambda _segment_id, broker: -brokers.index(broker),
+        )
+        held = late("view", DEFAULT_VNODE, lambda _: metadata_of(scene.view("view"), TOPIC))
+        self.front = Frontend(
+            options,
+            replace(FIRST_VIEW, vnodes=held) if view is None else view,
+            heads=self._maybe("a head", self.head),
+            rolling=self._maybe("an owed roll", self._owed),
+            journal=(),
+            **{name: any_value(name, name) for name in FREE},
+        )
+
+    def _maybe(self, name: str, make: Callable[[], Any]) -> Any:  # noqa: ANN401 - any field
+        return late(name, RANGE, lambda _: make() if self.scene.may(f"it has {name}") else None)
+
+    def head(self, name: str = "head") -> Head:
+        """Draw a cached head."""
+        scene, start = self.scene, any_integer(f"{name}.start")
+        segment_id, replicas = scene.segment_id(name), scene.brokers(f"{name}.replica")
+        scene.assume(invariant.a_head_is_as_it_was_opened, segment_id, start, numbers_of(replicas))
+        return Head(segment_id, start, any_integer(f"{name}.bytes"), replicas)
+
+    def _owed(self) -> Roll:
+        def sent_at(_draw: object) -> Any:  # noqa: ANN401 - a time or None
+            return any_integer("owed.sent_at") if self.scene.may("its fence is sent") else None
+
+        return owed(self.scene.roll("owed"), "owed.sent_at", sent_at)
+
+    def tell(self, held: View, command: Any) -> tuple[View, CommandReply]:  # noqa: ANN401 - of a segment
+        """Send a command, and return any view and reply that can come back."""
+        scene, name = self.scene, f"reply {len(self.heard) + 1}"
+        scene.judge_command(command)
+        unheard = (TIMEOUT, Unexpected("garbled"))
+        reply = scene.pick(name, *unheard, *replies_to(command))
+        self.heard.append((command, reply))
+        if any(reply is each for each in unheard):
+            return held, reply
+        if promise := promise_of(command, reply):
+            scene.assume(promise[0], command.segment_id, *promise[1:])
+        log = late(f"{name}.view", DEFAULT_VNODE, lambda _: metadata_of(scene.view(name), TOPIC))
+        return scene.rules.bring(replace(FIRST_VIEW, vnodes=log), held, command, reply), reply
+
+    def judge(self, after: Frontend) -> None:
+        """Claim that the frontend after a call is one that can be drawn."""
+        scene, before = self.scene, self.front
+        changed = {}
+        for each in fields(Frontend):
+            new = getattr(after, each.name)
+            while isinstance(new, MaybeForgotten):  # what holds of an entry holds without it
+                new = new.source
+            if new is not getattr(before, each.name):
+                changed[each.name] = new
+        scene.require(changed.keys() <= {*FREE, "view", "heads", "rolling", "journal"})
+        scene.require(after.journal is not None)
+        for name in (*FREE, "heads", "rolling"):
+            scene.require(is_of_the_range(changed.get(name, ())))
+        if "view" in changed:
+            scene.judge_view(after.view)
+        for head in changed.get("heads", {}).values():
+            given = head.start_offset, numbers_of(head.replica_set)
+            scene.claim(invariant.a_head_is_as_it_was_opened, head.id, *given)
+        for roll in changed.get("rolling", {}).values():
+            scene.judge_roll(roll)
+
+
+# Producing
+
+
+def produce_is_planned(scene: Scene) -> None:
+    """A frontend plans a batch, and opens or adopts a head for it."""
+    caller, batch = Caller(scene), scene.batch()
+    after, reply = scene.rules.produce_plan(caller.front, TOPIC, batch, caller.tell)
+    caller.judge(after)
+    if isinstance(reply, Planned):
+        scene.require(len(reply.dispatches) == 1)
+        scene.judge_dispatch(reply.dispatches[0], batch)
+
+
+def produce_waits(scene: Scene) -> None:
+    """A frontend sends a batch by itself, and acknowledges it at the primary's offsets."""
+    caller, batch, answers = Caller(scene), scene.batch(), list[ReplicateReply]()
+
+    def replicate(sent: Dispatch) -> ReplicateReply:
+        scene.judge_dispatch(sent, batch)
+        end = any_integer("answer.offset")
+        answers.append(scene.pick("the primary answers", Appended(end), Sealed(end), TIMEOUT))
+        return answers[-1]
+
+    after, reply = scene.rules.produce(caller.front, TOPIC, batch, replicate, caller.tell)
+    caller.judge(after)
+    if isinstance(reply, Produced):
+        part, count = invariant.a_batch_is_acknowledged_where_it_was_written, measured(batch)
+        (answer,), (placed,) = answers, reply.placements
+        scene.claims.append(
+            (part, isinstance(answer, Appended) and equal(placed.last, answer.last))
+        )
+        scene.conclude(part, placed.first, count, placed.last)
+
+
+def batch_is_answered(scene: Scene) -> None:
+    """A frontend hears any answer to a batch, or none."""
+    rules, caller, sent = scene.rules, Caller(scene), scene.dispatch(scene.batch())
+    end, kind = any_integer("answer.offset"), scene.pick("it hears", Appended, Sealed, Failed)
+    if kind is Appended:
+        caller.judge(rules.adopt_answer(caller.front, sent, end)[0])
+    elif kind is Sealed:
+        caller.judge(rules.forget_sealed(caller.front, RANGE, sent.segment_id, end))
+    else:
+        caller.judge(rules.give_up(caller.front, RANGE, sent.count))
+
+
+# Rolling
+
+
+def rolls_are_requested(scene: Scene) -> None:
+    """A frontend owes a roll of what is too old, by any view and any clock."""
+    caller, listed = Caller(scene), vnodes.merged(scene.view("swept"))
+    old = coordinating.age_rolls(listed, {TOPIC: any_integer("max_age")}, any_integer("now"))
+    caller.judge(scene.rules.request_rolls(caller.front, old))
+
+
+def fences_are_sent(scene: Scene) -> None:
+    """A frontend sends the fences that are due, at any time."""
+    caller, now, window = Caller(scene), any_integer("now"), any_integer("window")
+    after, rolls = scene.rules.fences_to_send(caller.front, now, window)
+    caller.judge(after)
+    for roll in rolls:
+        scene.judge_roll(roll)
+        if guess := scene.rules.end_without_fence(caller.front, roll):
+            part = invariant.a_fence_answers_the_end_of_a_closed_copy
+            scene.claim(part, roll.segment_id, number_of(roll.primary), guess[0])
+
+
+def head_is_closed_by_hand(scene: Scene) -> None:
+    """An operator asks which fence closes the range, as before a split."""
+    if (roll := scene.rules.active_roll(Caller(scene).front, RANGE)) is not None:
+        scene.judge_roll(roll)
+
+
+def fence_fails(scene: Scene) -> None:
+    """A frontend hears that its fence has failed."""
+    caller = Caller(scene)
+    caller.judge(scene.rules.forget_fence(caller.front, scene.roll("fence")))
+
+
+def answer_is_recorded(scene: Scene, *, is_owed: bool) -> None:
+    """A frontend sends the seal for a fence that was answered: its own, or an operator's."""
+    caller, roll = Caller(scene), scene.roll("fence")
+    end, size, now = (any_integer(name) for name in ("answer.end", "answer.bytes", "now"))
+    scene.know(roll.segment_id)
+    part = invariant.a_fence_answers_the_end_of_a_closed_copy
+    scene.assume(part, roll.segment_id, number_of(roll.primary), end)
+    record = scene.rules.record_fence if is_owed else scene.rules.record_seal
+    caller.judge(record(caller.front, roll, end, size, now, caller.tell)[0])
+
+
+# Coordinating
+
+
+def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
+    """A frontend sends what a coordinator has just planned on its view."""
+    view = scene.view("view")
+    caller, listed = Caller(scene, view), [*metadata_of(view, TOPIC).segments.items()]
+    if not listed:
+        raise ExcludedError("a plan is about a listed segment")
+    segment_id, segment = scene.pick("it is about", *listed)
+    if SealSegment in kinds and segment.length is not None:
+        raise ExcludedError("a seal is planned for an active segment")
+    move = SetSegmentReplicas(segment_id, scene.brokers("move.replica"))
+    plan = tuple(each for each in (any_seal(segment_id), move) if type(each) in kinds)
+    for command in plan:
+        part, *given = premise_in(scene, segment, command)
+        scene.assume(part, segment_id, *given)
+    after, answer = scene.rules.apply_heal_reply(caller.front, plan, caller.tell)
+    caller.judge(after)
+    if kinds == (SetSegmentReplicas,) and scene.rules.may_clear_old_copy(answer):
+        ((sent, reply),) = caller.heard  # only then does `move_lands` delete a copy
+        assert isinstance(sent, SetSegmentReplicas), "it is the move of the plan"
+        pairs = zip(numbers_of(sent.replica_set), numbers_of(move.replica_set), strict=True)
+        scene.require(reply == Ok(), equal(sent.segment_id.seq, segment_id.seq))
+        scene.require(*(equal(*pair) for pair in pairs))
+
+
+def nothing_is_planned(scene: Scene) -> None:
+    """A frontend is handed an empty plan."""
+    caller = Caller(scene)
+    caller.judge(scene.rules.apply_heal_reply(caller.front, (), caller.tell)[0])
+
+
+def segment_expires(scene: Scene) -> None:
+    """Retention deletes any segment that was ever opened, and then maybe its copies."""
+    rules, caller, segment_id = scene.rules, Caller(scene), scene.segment_id("expiring")
+    scene.assume(invariant.only_an_opened_segment_is_deleted, segment_id)
+    after, reply = rules.delete_segment(caller.front, segment_id, caller.tell)
+    caller.judge(after)
+    if rules.may_remove_copies(not calling.is_unlisted(reply)):
+        scene.claim(invariant.only_expired_records_are_removed, segment_id)
+
+
+# Refreshing and restarting
+
+
+def read_is_installed(scene: Scene) -> None:
+    """A frontend installs a read of any age, or one that its vnode did not answer."""
+    caller, segment_id = Caller(scene), SegmentId(RANGE, any_integer("journaled.seq"))
+    replicas = scene.brokers("journaled.replica")
+    commands: tuple[Command, ...] = (
+        RegisterSegment(RANGE, segment_id, replicas, any_integer("journaled.start")),
+        any_seal(segment_id),
+        SetSegmentReplicas(segment_id, replicas),
+        DeleteSegment(segment_id),
+    )
+    journal = scene.pick("its journal has", (), *((each,) for each in commands))
+    since = journal if journal and scene.may("that is newer than the read") else ()
+    read = PendingRead(
+        replace(FIRST_VIEW, vnodes=Map({DEFAULT_VNODE: vnodes.NOTHING})),
+        frozenset({DEFAULT_VNODE}),
+        since,
+    )
+    if scene.may("the vnode answers"):
+        read = PendingRead(scene.view("read"), since=since)
+    caller.judge(scene.rules.install(replace(caller.front, journal=journal), read))
+
+
+def ends_are_recovered(scene: Scene) -> None:
+    """A frontend is told any end of its range, or none."""
+    caller, last = Caller(scene), SegmentId(RANGE, any_integer("last.seq"))
+    end = scene.pick("the end is", None, any_integer("end"))
+    caller.judge(scene.rules.recover(caller.front, ((last, end),)))
+
+
+def frontend_restarts(scene: Scene) -> None:
+    """A frontend starts, or starts again, on a read of any age."""
+    caller = Caller(scene)
+    caller.judge(scene.rules.restart(caller.front, scene.view("read")))
+
+
+def helper_is_called(scene: Scene) -> None:
+    """A helper does no more than the other steps assume of it."""
+    caller = Caller(scene)
+    prove_lemma(scene, caller.front, partial(caller.head, "given"))
+
+
+LEMMA = "a helper is called"
+STEPS: Mapping[str, Step] = {
+    "a failover is sent": partial(plan_is_sent, kinds=PLANS[2]),
+    "a read is installed": read_is_installed,
+    "a produce waits": produce_waits,
+    "a produce is planned": produce_is_planned,
+    LEMMA: helper_is_called,
+    "a fence is recorded": partial(answer_is_recorded, is_owed=True),
+    "a seal is recorded": partial(answer_is_recorded, is_owed=False),
+    "a move is sent": partial(plan_is_sent, kinds=PLANS[1]),
+    "a seal is sent": partial(plan_is_sent, kinds=PLANS[0]),
+    "an empty plan is sent": nothing_is_planned,
+    "a batch is answered": batch_is_answered,
+    "rolls are requested": rolls_are_requested,
+    "fences are sent": fences_are_sent,
+    "an operator closes the head": head_is_closed_by_hand,
+    "a fence fails": fence_fails,
+    "a segment expires": segment_expires,
+    "ends are recovered": ends_are_recovered,
+    "a frontend restarts": frontend_restarts,
+}
+"""Those with the most paths come first, so that all processes end together."""

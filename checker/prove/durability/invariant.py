@@ -1,0 +1,328 @@
+"""The inductive invariant: what holds of each segment, and of all that names a segment.
+
+Each function is one part of it, and its name is its sentence. It returns a formula for unknown
+integers and a bool for plain ones, so the proof and the search judge by the same text. Brokers are
+numbers here: b2 is 2.
+"""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from itertools import combinations
+from typing import NamedTuple
+
+from malachi_model.checker.prove.durability.formulas import (
+    Formula,
+    all_equal,
+    all_of,
+    any_of,
+    ascending,
+    choice,
+    equal,
+    implies,
+    negation,
+    same,
+)
+
+REPLICAS = 3
+Brokers = tuple[int, ...]
+
+
+class Copy(NamedTuple):
+    """What one broker keeps of a segment: the records from `start` up to `end`, if any."""
+
+    is_stored: Formula
+    start: int
+    end: int
+    is_fenced: Formula
+
+
+NO_COPY = Copy(is_stored=False, start=0, end=0, is_fenced=False)
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """All that is true of one segment id, also what the cluster has forgotten."""
+
+    seq: int
+    is_opened: Formula
+    """Whether the log has ever registered it."""
+    start: int
+    first_replicas: Brokers
+    """The replicas that it was opened with, the primary first."""
+    written: int
+    """The offset after the last record that its primary has stored."""
+    acknowledged: int
+    """The offset after the last record that its primary has acknowledged."""
+    is_sealed: Formula
+    edge: int
+    is_expired: Formula
+    """Whether the log has accepted a `delete_segment` for it."""
+    is_listed: Formula
+    replicas: Brokers
+    moves: int
+    copy_at: Callable[[int], Copy]
+
+
+class Entry(NamedTuple):
+    """A segment as the log or a view lists it."""
+
+    start: int
+    edge: int | None
+    """None while it is active."""
+    replicas: Brokers
+    moves: int
+
+
+Part = Callable[..., Formula]
+Claim = tuple[Part, Formula]
+
+
+# The theorem
+
+
+def acknowledged_records_stay_on_a_majority(it: History) -> Formula:
+    """[ROL-32] Until a segment expires, two of its three listed replicas hold all of them."""
+    return implies(_is_kept(it), _majority_holds(it, it.replicas))
+
+
+def acknowledged_records_are_listed_below_the_edge(it: History) -> Formula:
+    """[ROL-35] The log lists a segment until it expires, and seals it above those records."""
+    return all_of(
+        implies(_is_kept(it), it.is_listed),
+        implies(it.is_sealed, ascending(it.acknowledged, it.edge)),
+    )
+
+
+def segments_share_no_offset(one: History, other: History) -> Formula:
+    """[RNG-16] A segment begins at or above the edge of each earlier one, expired or not."""
+    is_earlier = all_of(one.is_opened, other.is_opened, ascending(one.seq + 1, other.seq))
+    return implies(is_earlier, one.is_sealed, ascending(one.edge, other.start))
+
+
+def a_batch_is_acknowledged_where_it_was_written(written: int, count: int, last: int) -> Formula:
+    """[PRD-27] An acknowledgement names the offsets after all that the primary wrote before."""
+    return equal(last, written + count - 1)
+
+
+THEOREM = (
+    acknowledged_records_stay_on_a_majority,
+    acknowledged_records_are_listed_below_the_edge,
+    segments_share_no_offset,
+    a_batch_is_acknowledged_where_it_was_written,
+)
+
+
+# Segments and their copies
+
+
+def a_sealed_segment_acknowledges_no_batch(it: History) -> Formula:
+    """[ROL-35] Its primary is fenced, or both followers are; also after it has expired."""
+    return implies(it.is_sealed, _is_closed(it))
+
+
+def a_segment_keeps_its_replicas_until_it_is_sealed(it: History) -> Formula:
+    """[REP-13] So a failover asks the same brokers that acknowledged."""
+    is_unmoved = equal(it.moves, 0)
+    return implies(
+        it.is_opened,
+        any_of(it.is_sealed, is_unmoved),
+        implies(is_unmoved, all_equal(it.replicas, it.first_replicas)),
+    )
+
+
+def a_history_is_in_order(it: History) -> Formula:
+    """[RNG-19] A segment is opened, sealed and expired in turn, and its edge is within its log."""
+    return all_of(
+        implies(any_of(it.is_listed, it.is_sealed), it.is_opened),
+        implies(it.is_expired, it.is_sealed),
+        implies(it.is_sealed, ascending(it.start, it.edge, it.written)),
+        implies(
+            it.is_opened,
+            ascending(it.start, it.acknowledged, it.written),
+            ascending(0, it.moves),
+            are_replicas(it.first_replicas),
+            are_replicas(it.replicas),
+        ),
+    )
+
+
+def the_primary_has_all_that_was_written(it: History) -> Formula:
+    """[ROL-31] Only a fenced primary of a sealed segment may have less."""
+    primary = it.copy_at(it.first_replicas[0])
+    is_whole = equal(choice(primary.is_stored, primary.end, it.start), it.written)
+    return implies(it.is_opened, any_of(all_of(it.is_sealed, primary.is_fenced), is_whole))
+
+
+def a_copy_lies_within_its_segment(it: History, broker: int) -> Formula:
+    """[ROL-34] It begins at the segment's start, unless it is a fenced rest of a sealed one."""
+    copy = it.copy_at(broker)
+    return all_of(
+        implies(copy.is_fenced, copy.is_stored),
+        implies(
+            copy.is_stored,
+            it.is_opened,
+            ascending(it.start, copy.start, copy.end, it.written),
+            any_of(equal(copy.start, it.start), all_of(it.is_sealed, copy.is_fenced)),
+        ),
+    )
+
+
+def the_newest_segment_stays_listed(it: History, newest: History) -> Formula:
+    """[REP-10] So the log always knows the highest id and the highest edge."""
+    return implies(it.is_opened, ascending(it.seq, newest.seq), newest.is_listed)
+
+
+def the_log_lists_a_segment_as_it_is(it: History, entry: Entry) -> Formula:
+    """[RNG-19] Its start and its edge never change. An expired one is listed as empty."""
+    return all_of(
+        it.is_listed,
+        equal(entry.start, choice(it.is_expired, it.edge, it.start)),
+        same(it.is_sealed, entry.edge is not None),
+        entry.edge is None or equal(entry.edge, it.edge),
+        all_equal(entry.replicas, it.replicas),
+        equal(entry.moves, it.moves),
+    )
+
+
+def of_segment(it: History, brokers: Brokers = ()) -> Iterator[Claim]:
+    """Yield what holds of a segment, and of its copies at its replicas and at these brokers."""
+    for part in (
+        acknowledged_records_stay_on_a_majority,
+        acknowledged_records_are_listed_below_the_edge,
+        a_sealed_segment_acknowledges_no_batch,
+        a_segment_keeps_its_replicas_until_it_is_sealed,
+        a_history_is_in_order,
+        the_primary_has_all_that_was_written,
+    ):
+        yield part, part(it)
+    for broker in (*it.first_replicas, *it.replicas, *brokers):
+        yield a_copy_lies_within_its_segment, a_copy_lies_within_its_segment(it, broker)
+
+
+# Frontends and messages. Once one of these holds, no step makes it false.
+
+
+def a_view_lists_what_the_log_has_listed(it: History, entry: Entry) -> Formula:
+    """[REP-1] Each segment of a view is as the log had it at some time."""
+    if entry.edge is None:
+        opened = a_head_is_as_it_was_opened(it, entry.start, entry.replicas)
+        return all_of(opened, equal(entry.moves, 0))
+    is_emptied = all_of(it.is_expired, equal(entry.start, it.edge))
+    return all_of(
+        it.is_sealed,
+        equal(entry.edge, it.edge),
+        any_of(equal(entry.start, it.start), is_emptied),
+        are_replicas(entry.replicas),
+        ascending(0, entry.moves, it.moves),
+        implies(equal(entry.moves, it.moves), all_equal(entry.replicas, it.replicas)),
+    )
+
+
+def a_head_is_as_it_was_opened(it: History, start: int, replicas: Brokers) -> Formula:
+    """[REP-14] A cached head, and each batch for it, has the first start and the first replicas."""
+    return all_of(it.is_opened, equal(start, it.start), all_equal(replicas, it.first_replicas))
+
+
+def a_roll_names_the_primary(it: History, start: int, primary: int) -> Formula:
+    """[ROL-1] An owed roll, and its fence, has the segment's start and its first primary."""
+    return all_of(it.is_opened, equal(start, it.start), equal(primary, it.first_replicas[0]))
+
+
+def a_fence_answers_the_end_of_a_closed_copy(it: History, broker: int, end: int) -> Formula:
+    """[ROL-33] The copy stays fenced, and keeps that end until the segment is sealed."""
+    copy = it.copy_at(broker)
+    return all_of(copy.is_fenced, any_of(it.is_sealed, equal(end, copy.end)))
+
+
+def a_seal_covers_all_that_can_be_acknowledged(it: History, length: int) -> Formula:
+    """[HEA-10] A seal is sent only for a closed segment, above what that has acknowledged."""
+    is_right = all_of(_is_closed(it), ascending(it.acknowledged, it.start + length, it.written))
+    return all_of(it.is_opened, any_of(it.is_sealed, is_right))
+
+
+def a_move_keeps_a_majority(it: History, replicas: Brokers, moves: int | None) -> Formula:
+    """[REP-15] While the log would accept a new replica set, two of it hold all records.
+
+    `moves` is the count that the command names; None if it names none.
+    """
+    is_current = moves is None or equal(moves, it.moves)
+    return all_of(
+        it.is_opened,
+        _is_closed(it),
+        are_replicas(replicas),
+        moves is None or ascending(moves, it.moves),
+        implies(all_of(is_current, _is_kept(it)), _majority_holds(it, replicas)),
+    )
+
+
+def only_an_opened_segment_is_deleted(it: History) -> Formula:
+    """[HEA-23] So the answer `no_such_segment` means that it has expired."""
+    return it.is_opened
+
+
+def only_expired_records_are_removed(it: History) -> Formula:
+    """[HEA-23] Brokers are told to delete a segment only if it has expired, or is sealed empty."""
+    return all_of(it.is_sealed, any_of(it.is_expired, equal(it.start, it.edge)))
+
+
+# The shape of states
+
+
+def a_copy_holds_what_the_primary_wrote(offset: int, serial: int, place: int) -> Formula:
+    """[ROL-32] A record has the offset of its place, and is the one that was written there."""
+    return all_of(equal(offset, place), equal(serial, place))
+
+
+def a_step_ends_in_a_state_of_the_assumed_shape(is_so: Formula) -> Formula:
+    """[RNG-2] All that the proof fixes when it draws a state is still true after the step."""
+    return is_so
+
+
+def are_replicas(brokers: Brokers) -> Formula:
+    """Return that these are three different brokers."""
+    return len(brokers) == REPLICAS and are_different(brokers)
+
+
+def are_different(numbers: tuple[int, ...]) -> Formula:
+    """Return that no two integers are equal."""
+    return all_of(*(negation(equal(*pair)) for pair in combinations(numbers, 2)))
+
+
+def _is_kept(it: History) -> Formula:
+    return all_of(it.is_opened, negation(it.is_expired))
+
+
+def _is_closed(it: History) -> Formula:
+    primary, *followers = (it.copy_at(each).is_fenced for each in it.first_replicas)
+    return any_of(primary, all_of(*followers))
+
+
+def _majority_holds(it: History, brokers: Brokers) -> Formula:
+    holders = (
+        all_of(copy.is_stored, equal(copy.start, it.start), ascending(it.acknowledged, copy.end))
+        for copy in map(it.copy_at, brokers)
+    )
+    pairs = (all_of(*pair) for pair in combinations(holders, 2))
+    return any_of(equal(it.acknowledged, it.start), *pairs)
+
+
+PARTS: tuple[Part, ...] = (
+    *THEOREM,
+    a_sealed_segment_acknowledges_no_batch,
+    a_segment_keeps_its_replicas_until_it_is_sealed,
+    a_history_is_in_order,
+    the_primary_has_all_that_was_written,
+    a_copy_lies_within_its_segment,
+    the_newest_segment_stays_listed,
+    the_log_lists_a_segment_as_it_is,
+    a_view_lists_what_the_log_has_listed,
+    a_head_is_as_it_was_opened,
+    a_roll_names_the_primary,
+    a_fence_answers_the_end_of_a_closed_copy,
+    a_seal_covers_all_that_can_be_acknowledged,
+    a_move_keeps_a_majority,
+    only_an_opened_segment_is_deleted,
+    only_expired_records_are_removed,
+    a_copy_holds_what_the_primary_wrote,
+    a_step_ends_in_a_state_of_the_assumed_shape,
+)

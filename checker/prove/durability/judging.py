@@ -1,0 +1,78 @@
+"""Asks Z3 whether what a path assumes implies what it claims."""
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable
+
+import z3
+
+from malachi_model.checker.prove.durability.formulas import Formula, all_of, negation, written
+from malachi_model.checker.prove.durability.scenes import FUNCTIONS
+from malachi_model.checker.prove.solving import NO_LIMIT, Hearer, UndecidedError
+
+_CACHE_IGNORES = ("Judge",)  # the key has this text and the version of Z3
+
+Valuation = Callable[[str], int]
+"""Returns the value of an SMT-LIB term in a counterexample; 0 or 1 for a formula."""
+
+
+def unknowns_in(texts: Iterable[str]) -> list[str]:
+    """Return the quoted names in some SMT-LIB terms."""
+    return sorted({name for text in texts for name in re.findall(r"\|[^|]*\|", text)})
+
+
+def _script(formulas: Collection[str]) -> str:
+    constants = (f"(declare-fun {name} () Int)" for name in unknowns_in(formulas))
+    return "\n".join((*FUNCTIONS, *constants, *(f"(assert {each})" for each in formulas)))
+
+
+class Judge:
+    """Remembers from which facts each claim has followed, as most paths share them."""
+
+    def __init__(self, timeout: float, hear: Hearer | None = None) -> None:
+        self._solver = z3.SimpleSolver()
+        self._solver.set("timeout", round(min(max(1, timeout * 1000), NO_LIMIT)))
+        self._hear = hear
+        self._parsed: dict[str, z3.BoolRef] = {}
+        self._cores: defaultdict[Formula, list[frozenset[str]]] = defaultdict(list)
+
+    def counterexample(self, facts: dict[str, None], claims: Iterable[Formula]) -> Valuation | None:
+        """Return values with which the facts hold and some claim does not, if there are any."""
+        left = [
+            claim
+            for claim in dict.fromkeys(claims)
+            if claim is not True and claim not in facts
+            if not any(core <= facts.keys() for core in self._cores[claim])
+        ]
+        if not left:
+            return None
+        doubt = written(negation(all_of(*left)))
+        given = {self._formula(each).get_id(): each for each in facts}
+        self._solver.push()
+        try:
+            self._solver.add(self._formula(doubt))
+            answer = self._solver.check(*map(self._formula, facts))
+            if self._hear is not None:
+                self._hear(_script((*facts, doubt)) + "\n(check-sat)", str(answer))
+            if answer == z3.unknown:
+                raise UndecidedError(f"the solver gave up: {self._solver.reason_unknown()}")
+            if answer == z3.sat:
+                return self._valuation(self._solver.model())
+            core = frozenset(given[each.get_id()] for each in self._solver.unsat_core())
+        finally:
+            self._solver.pop()
+        for claim in left:
+            self._cores[claim].append(core)
+        return None
+
+    def _formula(self, text: str) -> z3.BoolRef:
+        if text not in self._parsed:
+            self._parsed[text] = z3.parse_smt2_string(_script((text,)))[0]
+        return self._parsed[text]
+
+    def _valuation(self, model: z3.ModelRef) -> Valuation:
+        def value_of(text: str) -> int:
+            value = model.eval(self._formula(f"(= {text} {text})").arg(0), model_completion=True)
+            return int(z3.is_true(value)) if z3.is_bool(value) else int(value.as_long())
+
+        return value_of

@@ -1,0 +1,166 @@
+"""A lemma: some helpers of the reference only change counters, and forget heads and rolls.
+
+Each call of one would triple the paths of its caller. So one step runs them on any frontend, and
+proves the lemma. In the other steps they may then do all that the lemma allows, which includes
+what they really do.
+"""
+
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import fields
+from functools import partial
+from typing import Any, NamedTuple, cast
+
+from malachi_model import reference
+from malachi_model.checker.prove.durability.scenes import Scene, any_integer
+from malachi_model.checker.prove.paths import Draw, ExcludedError, current
+from malachi_model.checker.prove.stand_ins import LazyMap, LazyRanges
+from malachi_model.checker.world.behaviours.parts import RANGE
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Fencing, RangeId, SegmentId
+
+_CACHE_IGNORES = ("sys",)  # the loaded modules
+
+FREE = ("offsets", "sequences", "fencing", "durable", "closed", "unrecovered", "guessed")
+"""The fields of a frontend of which the invariant says nothing: they may have any values."""
+AFTER_A_SEAL = ("offsets", "guessed", "heads", "rolling")
+
+
+class Helper(NamedTuple):
+    """What the lemma says of one function."""
+
+    takes: tuple[str, ...]
+    """The kinds of its arguments, after the frontend."""
+    changes: tuple[str, ...]
+    """The fields that it may change: a free one to any value, another only to no entry."""
+    reads_view: bool = False
+
+
+HELPERS: Mapping[str, Helper] = {
+    "producing.raise_counter": Helper(("range", "integer"), ("offsets",)),
+    "producing.learn_end": Helper(("range", "integer"), ("offsets", "unrecovered", "guessed")),
+    "rolling.raise_sequence": Helper(("range", "integer"), ("sequences",)),
+    "rolling._continue_at": Helper(("range", "segment", "integer"), AFTER_A_SEAL),
+    "rolling._clear_roll": Helper(("range", "segment"), ("rolling",)),
+    "rolling._clear_fencing": Helper(("range", "segment"), ("fencing",)),
+    "healing._close_head": Helper(("segment",), AFTER_A_SEAL, reads_view=True),
+    "refreshing._drop_stale_head": Helper(("range", "head"), AFTER_A_SEAL, reads_view=True),
+    "repairs._marked": Helper(("range", "integer"), ("durable",)),
+    "repairs._closed": Helper(("segment", "integer"), ("closed",)),
+}
+
+
+class _AnyCounter(LazyMap[RangeId, int]):
+    """Any integer or none. With a default, that is any integer."""
+
+    def get(self, key: RangeId, default: int | None = None) -> int | None:
+        """Look a range up."""
+        is_any = default is not None and key == self.key
+        return any_integer(self.name) if is_any else super().get(key, default)
+
+
+class MaybeForgotten(LazyMap[RangeId, Any]):
+    """The entry of another map, or none."""
+
+    def __init__(self, name: str, source: Mapping[RangeId, Any]) -> None:
+        def make(draw: Draw) -> object:
+            is_kept = draw.pick(name, (True, False))
+            if is_kept and RANGE not in source:
+                raise ExcludedError("the other way has no entry either")
+            return source[RANGE] if is_kept else None
+
+        super().__init__(name, RANGE, make)
+        self.source = source
+
+
+def any_value(field: str, name: str) -> Any:  # noqa: ANN401 - of any field
+    """Return any value of a free field. It is drawn when somebody reads it."""
+    if field in {"unrecovered", "guessed"}:
+        marks = LazyRanges()
+        marks.name = name
+        return marks
+
+    def make(draw: Draw) -> Any:  # noqa: ANN401 - as above
+        if not draw.pick(f"it has {name}", (False, True)):
+            return None
+        number, segment_id = any_integer(name), SegmentId(RANGE, any_integer(f"{name}.seq"))
+        pairs = {"fencing": Fencing(segment_id, number), "closed": (segment_id, number)}
+        return pairs.get(field, number)
+
+    return (LazyMap if field in {"fencing", "closed"} else _AnyCounter)(name, RANGE, make)
+
+
+def is_of_the_range(value: Iterable[RangeId]) -> bool:
+    """Return whether a field of a frontend has no entry for another range."""
+    return isinstance(value, LazyMap | LazyRanges) or all(each == RANGE for each in value)
+
+
+def _function(name: str) -> Callable[..., Frontend]:
+    module, _, word = name.partition(".")
+    found: Callable[..., Frontend] = vars(sys.modules[f"{reference.__name__}.{module}"])[word]
+    return found
+
+
+def prove_lemma(scene: Scene, front: Frontend, head: Callable[[], object]) -> None:
+    """Run a helper on a frontend, and claim that it does no more than `HELPERS` says."""
+    name = scene.pick("the helper", *HELPERS)
+    helper = HELPERS[name]
+    unread = ("options", "journal", *(() if helper.reads_view else ("view",)))
+    front = replace(front, **dict.fromkeys(unread, cast("Any", object())))
+    made: Mapping[str, Callable[[], object]] = {
+        "range": lambda: RANGE,
+        "integer": lambda: any_integer("given"),
+        "segment": lambda: scene.segment_id("given"),
+        "head": head,
+    }
+    try:
+        after = _function(name)(front, *(made[kind]() for kind in helper.takes))
+        for each in fields(Frontend):
+            old, new = getattr(front, each.name), getattr(after, each.name)
+            is_allowed = each.name in helper.changes
+            scene.require(
+                new is old
+                or (is_allowed and (is_of_the_range(new) if each.name in FREE else not new))
+            )
+    finally:
+        scene.assumed.clear()  # in the middle of a call, the invariant need not hold
+
+
+def _stand_in(helper: Helper, front: Frontend, *given: Any) -> Frontend:  # noqa: ANN401 - see `Helper`
+    made = current().made
+    scene = cast("Scene", made["scene"])
+    made["calls"] = call = cast("int", made.get("calls", 0)) + 1
+    for kind, value in zip(helper.takes, given, strict=True):
+        segment_id = value.id if kind == "head" else value
+        if kind != "integer":
+            scene.require((value if kind == "range" else segment_id.range_id) == RANGE)
+    if helper.reads_view:
+        scene.judge_view(front.view)
+    changes: dict[str, Any] = {}
+    for name in helper.changes:
+        old, word = getattr(front, name), f"{name} {call}"
+        scene.require(is_of_the_range(old))
+        changes[name] = any_value(name, word) if name in FREE else MaybeForgotten(word, old)
+    return replace(front, **changes)
+
+
+@contextmanager
+def summarised() -> Iterator[None]:
+    """Let the helpers do all that the lemma allows, until the block ends."""
+    places = [
+        (vars(module), word, value, helper)
+        for name, helper in HELPERS.items()
+        for module_name, module in [*sys.modules.items()]
+        if module_name.startswith(f"{reference.__name__}.")
+        for word, value in vars(module).items()
+        if value is _function(name)
+    ]
+    for namespace, word, _, helper in places:
+        namespace[word] = partial(_stand_in, helper)
+    try:
+        yield
+    finally:
+        for namespace, word, function, _ in places:
+            namespace[word] = function

@@ -1,0 +1,242 @@
+"""Runs a step on all its paths, and judges what each path claims."""
+
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import closing, contextmanager, nullcontext
+from dataclasses import dataclass, field, replace
+from functools import partial
+from importlib import import_module
+from inspect import isfunction, isgeneratorfunction, unwrap
+from pkgutil import iter_modules
+from types import FunctionType
+from typing import Any
+
+from malachi_model import reference
+from malachi_model.checker.protocol.repairs import repaired
+from malachi_model.checker.protocol.rules import RAFT, Changes, Rules, exchanged
+from malachi_model.checker.prove.durability import cluster_steps, frontend_steps, lemma
+from malachi_model.checker.prove.durability.formulas import (
+    Formula,
+    all_of,
+    any_of,
+    formula_of,
+    text_of,
+    written,
+)
+from malachi_model.checker.prove.durability.invariant import Part
+from malachi_model.checker.prove.durability.judging import Judge, Valuation, unknowns_in
+from malachi_model.checker.prove.durability.scenes import Scene, Step, any_integer, history_of
+from malachi_model.checker.prove.durability.values import unknown_ids, unknown_records
+from malachi_model.checker.prove.integers import NotSymbolicError
+from malachi_model.checker.prove.paths import Explorer, Path
+from malachi_model.checker.prove.solving import Hearer, Solver, UndecidedError
+from malachi_model.checker.prove.stand_ins import measuring
+from malachi_model.checker.search.verdicts import watch
+from malachi_model.reference import commanding
+from malachi_model.reference.vnodes import View
+from malachi_model.spec.commands import Command
+from malachi_model.spec.premises import clause_cited
+from malachi_model.spec.replies import CommandReply
+
+_CACHE_IGNORES = ("time", "functions_of_reference", "watch")  # they measure, and decide nothing
+
+STEPS: Mapping[str, Step] = {**frontend_steps.STEPS, **cluster_steps.STEPS}
+Plain = dict[str, object]
+
+
+def command_at_any_time(view: View, request: Command) -> tuple[View, CommandReply]:
+    """[RNG-43] Apply a command in the log, whatever its clock shows."""
+    return commanding.raft_reply(view, request, any_integer("log.now"))
+
+
+def rules_with(repairs: Collection[str], defect: Changes | None = None) -> Rules:
+    """Return the rules of the mode `raft` with exactly these repairs, and a defect around them."""
+    return exchanged(repaired(replace(RAFT, command=command_at_any_time), repairs), defect or {})
+
+
+def functions_of_reference() -> dict[str, FunctionType]:
+    """Return the functions of the reference, by names such as `store.append`."""
+    found = {}
+    for name in sorted(each.name for each in iter_modules(reference.__path__)):
+        module = import_module(f"{reference.__name__}.{name}")
+        for word, value in vars(module).items():
+            function = unwrap(value) if callable(value) else value
+            if isfunction(function) and function.__module__ == module.__name__:
+                found[f"{name}.{word}"] = function
+    return found
+
+
+@contextmanager
+def _noting(ran: set[str]) -> Iterator[None]:
+    """Note which functions of the reference run. Generators cannot be watched, so none counts."""
+    functions = functions_of_reference().items()
+    undo = [watch(each, name, ran) for name, each in functions if not isgeneratorfunction(each)]
+    try:
+        yield
+    finally:
+        for restore in undo:
+            restore()
+
+
+@dataclass(slots=True)
+class _Judged:
+    """What came of one step."""
+
+    judge: Judge
+    paths: dict[Part, int] = field(default_factory=lambda: defaultdict(int))
+    """On how many each part of the invariant was claimed."""
+    refuted: dict[Part, Plain] = field(default_factory=dict)
+    is_taken: bool = False
+    """Whether some state that fulfils the invariant takes the step."""
+
+    def take(self, name: str, path: Path[tuple[Scene, Exception | None]]) -> None:
+        """Judge the claims of one path."""
+        scene, error = path.outcome
+        facts = _facts(path, scene)
+        if isinstance(error, NotSymbolicError | TypeError):
+            if self.judge.counterexample(facts, [False]):
+                raise UndecidedError(f"the reference cannot run on unknown values: {error}")
+            return
+        if error is not None:
+            scene.require(False)
+        if scene.claims and not self.is_taken:
+            self.is_taken = self.judge.counterexample(facts, [False]) is not None
+        for part in dict(scene.claims):
+            self.paths[part] += 1
+        while value_of := self.judge.counterexample(
+            facts, (claim for part, claim in scene.claims if part not in self.refuted)
+        ):
+            label = name if error is None else f"{name}, and raises {error!r}"
+            for part, claim in scene.claims:
+                if part not in self.refuted and not value_of(written(claim)):
+                    self.refuted[part] = _shown(label, path, [*facts, written(claim)], value_of)
+
+
+def _run(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
+    """Take a step. An error counts only if some state takes the path that raises it."""
+    try:
+        step(scene)
+    except (
+        NotSymbolicError,
+        *(TypeError, LookupError, ValueError, AttributeError, ArithmeticError, AssertionError),
+    ) as error:
+        return scene, error
+    return scene, None
+
+
+def _facts(path: Path[Any], scene: Scene) -> dict[str, None]:
+    assumed = (any_of(*(all_of(*map(formula_of, one)) for one in each)) for each in path.assumed)
+    facts: tuple[Formula, ...] = (
+        *scene.assumed,
+        *assumed,
+        *map(formula_of, (*path.domain, *path.condition)),
+    )
+    return dict.fromkeys(written(each) for each in facts if each is not True)
+
+
+def prove_step(
+    name: str,
+    rules: Rules,
+    segments: int,
+    timeout: float = 300.0,
+    hear: Hearer | None = None,
+    *,
+    stops_at_first: bool = False,
+) -> Plain:
+    """Return what came of one step, in the form of the command's JSON."""
+    explorer, judged = Explorer(Solver(timeout, hear)), _Judged(Judge(timeout, hear))
+    started, judging, count = time.process_time(), 0.0, 0
+    shapes, ran, unknown = set(), set[str](), None
+
+    def run() -> tuple[Scene, Exception | None]:
+        return _run(STEPS[name], Scene(explorer, rules, segments))
+
+    with (
+        _noting(ran),
+        measuring(),
+        unknown_ids(),
+        unknown_records(),
+        nullcontext() if name == frontend_steps.LEMMA else lemma.summarised(),
+        closing(explorer.paths(run)) as paths,
+    ):
+        try:
+            for path in paths:
+                count += 1
+                shapes.add(frozenset(path.picks.items()))
+                begun = time.process_time()
+                judged.take(name, path)
+                judging += time.process_time() - begun
+                if stops_at_first and judged.refuted:
+                    break
+        except UndecidedError as error:
+            unknown = str(error)
+    if unknown is None and not judged.is_taken:
+        unknown = "no state takes this step, so nothing is proved of it"
+    seconds = time.process_time() - started
+    law = partial(_law, judged, unknown, judging / max(1, sum(judged.paths.values())))
+    return {
+        "step": name,
+        "shapes": len(shapes),
+        "paths": count,
+        "seconds": round(seconds, 3),
+        "drawing": round(max(0.0, seconds - judging), 3),
+        "unknown": unknown,
+        "laws": [*map(law, judged.paths)],
+        "functions": sorted(ran),
+    }
+
+
+def _law(judged: _Judged, unknown: str | None, seconds_each: float, part: Part) -> Plain:
+    """Return what came of one part. The solver judges all at once, so its time is shared out."""
+    refuted = judged.refuted.get(part)
+    return {
+        "law": part.__name__,
+        "clause": clause_cited(part),
+        "verdict": "refuted" if refuted else "unknown" if unknown else "proved",
+        "paths": judged.paths[part],
+        "seconds": round(seconds_each * judged.paths[part], 3),
+        "unknown": None if refuted else unknown,
+        "refuted": refuted,
+    }
+
+
+def _shown(label: str, path: Path[Any], formulas: list[str], value_of: Valuation) -> Plain:
+    """Return a counterexample: the segments that it mentions, and the values that were drawn."""
+    scene: Scene = path.outcome[0]
+    values = {name.strip("|"): value_of(name) for name in unknowns_in(formulas)}
+    groups: dict[str, list[str]] = defaultdict(list)
+    for name, value in values.items():
+        group, _, word = name.partition(".")
+        groups[group if word else "values"].append(f"{word or name} = {value:,}")
+    seqs = sorted({value_of(text_of(each)) for each in scene.named.values()})
+    before = [
+        *(f"segment {seq:,}: {_in_words(seq, value_of)}" for seq in seqs),
+        *(f"{group}: {', '.join(said)}" for group, said in groups.items()),
+    ]
+    return {
+        "label": label,
+        "before": before,
+        "changes": scene.picked,
+        "after": [],
+        "excluded_by": [],
+        "picks": dict(path.picks),
+        "values": values,
+    }
+
+
+def _in_words(seq: int, value_of: Valuation) -> str:
+    it = history_of(seq)
+
+    def number(value: int) -> str:
+        return f"{value_of(text_of(value)):,}"
+
+    if not value_of(written(it.is_opened)):
+        return "never opened"
+    said = [
+        f"opened at {number(it.start)} on brokers {' '.join(map(number, it.first_replicas))}",
+        f"written up to {number(it.written)}, acknowledged up to {number(it.acknowledged)}",
+        *([f"sealed at {number(it.edge)}"] if value_of(written(it.is_sealed)) else []),
+        *(["expired"] if value_of(written(it.is_expired)) else []),
+    ]
+    return ", ".join(said)

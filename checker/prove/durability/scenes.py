@@ -1,0 +1,457 @@
+"""One step's part of a state: it is drawn under the invariant, and judged by it afterwards.
+
+Each method that draws a value assumes what the invariant says of it. Each `judge_` method claims
+the same of a value that a step has made, and also that the value is one that could be drawn.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import fields
+from functools import lru_cache
+from typing import Any, TypeVar, cast
+
+from malachi_model.checker.protocol.rules import Rules
+from malachi_model.checker.prove.durability import invariant
+from malachi_model.checker.prove.durability.formulas import (
+    Formula,
+    all_of,
+    ascending,
+    choice,
+    either,
+    equal,
+    implies,
+    negation,
+    same,
+    term,
+    text_of,
+)
+from malachi_model.checker.prove.durability.invariant import (
+    NO_COPY,
+    REPLICAS,
+    Claim,
+    Copy,
+    Entry,
+    History,
+    Part,
+)
+from malachi_model.checker.prove.durability.values import (
+    AnyBroker,
+    AnyMetadata,
+    Stored,
+    entry_of,
+    first_offset,
+    number_of,
+    numbers_of,
+    runs_of,
+    written,
+)
+from malachi_model.checker.prove.integers import Number, unknown
+from malachi_model.checker.prove.paths import Draw
+from malachi_model.checker.prove.stand_ins import measured
+from malachi_model.checker.world.behaviours.model import first_view
+from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.repairs import MovedSegment
+from malachi_model.reference.store import Latch, Log
+from malachi_model.reference.vnodes import DEFAULT_VNODE, View, metadata_of
+from malachi_model.spec.commands import (
+    Command,
+    DeleteSegment,
+    RegisterSegment,
+    ReplaceSegmentReplicas,
+    SealSegment,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
+from malachi_model.spec.vocabulary import Broker, Dispatch, Roll, Segment, SegmentId, State
+
+Value = TypeVar("Value")
+Listed = tuple[SegmentId, Segment]
+
+FIRST_VIEW = first_view()
+EMPTY = metadata_of(FIRST_VIEW, TOPIC)
+"""One topic with one range, and no segment."""
+FLAGS = ("is_opened", "is_sealed", "is_expired", "is_listed")
+INTEGERS = ("start", "written", "acknowledged", "edge", "moves")
+FUNCTIONS = (
+    *(f"(declare-fun {name} (Int) Bool)" for name in FLAGS),
+    *(f"(declare-fun {name} (Int) Int)" for name in INTEGERS),
+    *(f"(declare-fun {name} (Int Int) Int)" for name in ("first_replica", "replica")),
+    *(f"(declare-fun {name} (Int Int) Int)" for name in ("copy_start", "copy_end")),
+    *(f"(declare-fun {name} (Int Int) Bool)" for name in ("is_stored", "is_fenced")),
+)
+"""The state before a step, as functions of a segment's sequence, and of a place or a broker."""
+
+
+def history_of(seq: int) -> History:
+    """Return the history of a segment before the step."""
+    at = text_of(seq)
+
+    def copy_at(broker: int) -> Copy:
+        both = f"{at} {text_of(broker)}"
+        start, end = term(f"(copy_start {both})"), term(f"(copy_end {both})")
+        return Copy(f"(is_stored {both})", start, end, f"(is_fenced {both})")
+
+    found: dict[str, Any] = {name: f"({name} {at})" for name in FLAGS}
+    found |= {name: term(f"({name} {at})") for name in INTEGERS}
+    for name in ("first_replica", "replica"):
+        found[f"{name}s"] = tuple(term(f"({name} {at} {place})") for place in range(REPLICAS))
+    return History(seq, copy_at=copy_at, **found)
+
+
+def any_integer(name: str) -> Any:  # noqa: ANN401 - an offset, a size, a count or a time
+    """Return an integer of which nothing is assumed."""
+    return unknown(name)
+
+
+def listing(segments: Iterable[Listed]) -> View:
+    """Return a view that lists these segments."""
+    metadata = AnyMetadata(EMPTY.topics, EMPTY.ranges, Map(segments))
+    return replace(FIRST_VIEW, vnodes=Map({DEFAULT_VNODE: metadata}))
+
+
+def _spelled(value: object) -> object:
+    """Return a value with unknowns as one that can be hashed; `_unspelled` is the inverse."""
+    if type(value) is Number:
+        return (Number, value.parts, value.rest)
+    return (type(value), *map(_spelled, value)) if isinstance(value, tuple) else value
+
+
+def _unspelled(value: Any) -> Any:  # noqa: ANN401 - whatever was spelled
+    if not isinstance(value, tuple):
+        return value
+    kind, *parts = value
+    if kind is Number:
+        return Number(*parts)
+    return tuple(map(_unspelled, parts)) if kind is tuple else kind(*map(_unspelled, parts))
+
+
+@lru_cache(maxsize=1 << 12)
+def _applied(part: Part, spelled: object) -> Formula:
+    seq, *given = _unspelled(spelled)
+    return part(history_of(seq), *given)
+
+
+@lru_cache(maxsize=1 << 10)
+def _brokers(name: str, count: int) -> tuple[tuple[Broker, ...], Formula]:
+    brokers = tuple(cast("Broker", AnyBroker(name, unknown(f"{name}.{n}"))) for n in range(count))
+    return brokers, invariant.are_different(numbers_of(brokers))
+
+
+class Scene:
+    """What one path of a step assumes and claims."""
+
+    def __init__(self, draw: Draw, rules: Rules, segments: int) -> None:
+        self.draw, self.rules = draw, rules
+        draw.made["scene"] = self
+        self.segments = segments
+        """The most that the log lists at one time."""
+        self.assumed: list[Formula] = []
+        self.claims: list[Claim] = []
+        self.named: dict[str, int] = {}
+        """The sequences of the segments that were drawn, for a counterexample."""
+        self._picks: list[tuple[str, object]] = []
+        self._seen: list[Listed] = []
+        self._views: list[Metadata] = []
+
+    @property
+    def picked(self) -> list[str]:
+        """The options that were picked, in words, for a counterexample."""
+        return [f"{name}: {_in_words(option)}" for name, option in self._picks]
+
+    def pick(self, name: str, *options: Value) -> Value:
+        """Return one of some options; each is explored."""
+        option = self.draw.pick(name, options)
+        self._picks.append((name, option))
+        return option
+
+    def may(self, name: str) -> bool:
+        """Return False and True; both are explored."""
+        return self.pick(name, False, True)
+
+    def assume(self, part: Part, segment_id: SegmentId, *given: object) -> None:
+        """Assume a part of the invariant, of a segment before the step."""
+        self.assumed.append(_applied(part, _spelled((segment_id.seq, *given))))
+
+    def claim(self, part: Part, segment_id: SegmentId, *given: object) -> None:
+        """Claim a part of the invariant, of a segment that the step does not change."""
+        self.require(segment_id.range_id == RANGE)
+        self.claims.append((part, _applied(part, _spelled((segment_id.seq, *given)))))
+
+    def conclude(self, part: Part, *given: object) -> None:
+        """Claim a part of the invariant, of exactly these values."""
+        self.claims.append((part, part(*given)))
+
+    def require(self, *formulas: Formula) -> None:
+        """Claim that the step's result has the shape that states are drawn in."""
+        self.conclude(invariant.a_step_ends_in_a_state_of_the_assumed_shape, all_of(*formulas))
+
+    # Segments, views and messages
+
+    def segment_id(self, name: str) -> SegmentId:
+        """Draw any id."""
+        self.named[name] = unknown(f"{name}.seq")
+        return SegmentId(RANGE, any_integer(f"{name}.seq"))
+
+    def brokers(self, name: str, count: int = REPLICAS) -> tuple[Broker, ...]:
+        """Draw so many different brokers."""
+        brokers, are_different = _brokers(name, count)
+        self.assumed.append(are_different)
+        return brokers
+
+    def know(self, segment_id: SegmentId, brokers: Iterable[Broker] = ()) -> History:
+        """Return a segment's history, and assume the invariant of it and of these copies."""
+        it = history_of(segment_id.seq)
+        self.assumed += _known(_spelled((segment_id.seq, *numbers_of(brokers))))
+        return it
+
+    def segment(self, name: str, *, is_active: bool) -> Segment:
+        """Draw a segment with any numbers, as the log or a view might list it."""
+        return _segment(name, self.brokers(f"{name}.replica"), is_active=is_active)
+
+    def entries(self, name: str) -> list[Listed]:
+        """Draw what a listing has, by ascending id: at most the last segment is active."""
+        count = self.pick(f"{name} lists", *range(self.segments + 1))
+        has_head = count > 0 and self.may(f"{name} has an active segment")
+        found: list[Listed] = []
+        for place in range(count):
+            segment_id = self.segment_id(f"{name}.{place}")
+            for earlier, _ in found:
+                self.draw.assume(lambda: earlier.seq < segment_id.seq)  # noqa: B023 - called at once
+            is_active = has_head and place == count - 1
+            found.append((segment_id, self.segment(f"{name}.{place}", is_active=is_active)))
+        return found
+
+    def seen(self, segment_id: SegmentId, segment: Segment) -> Listed:
+        """Assume that a view lists a segment so."""
+        self.assume(invariant.a_view_lists_what_the_log_has_listed, segment_id, entry_of(segment))
+        self._seen.append((segment_id, segment))
+        return segment_id, segment
+
+    def view(self, name: str) -> View:
+        """Draw any view that the invariant allows, however old."""
+        view = listing([self.seen(*each) for each in self.entries(name)])
+        self._views.append(view.vnodes[DEFAULT_VNODE])
+        return view
+
+    def judge_shape(self, view: View) -> list[Listed]:
+        """Claim that a view is of the shape that `entries` draws, and return what it lists."""
+        self.require(view.ring == FIRST_VIEW.ring, [*view.vnodes] == [DEFAULT_VNODE])
+        metadata = metadata_of(view, TOPIC)
+        rest = (each.name for each in fields(Metadata) if each.name != "segments")
+        self.require(*(getattr(metadata, name) == getattr(EMPTY, name) for name in rest))
+        listed = [*metadata.segments.items()]
+        for segment_id, segment in listed:
+            is_active = segment.state is State.ACTIVE
+            self.require(
+                segment_id.range_id == segment.range_id == RANGE,
+                segment.opened_at is not None,
+                len(segment.replica_set) == REPLICAS,
+                *(
+                    (each is None) == is_active
+                    for each in (segment.length, segment.byte_size, segment.sealed_at)
+                ),
+            )
+            if is_active:
+                self.require(not isinstance(segment, MovedSegment))
+                self.require(*(ascending(other.seq, segment_id.seq) for other, _ in listed))
+        return listed
+
+    def lone_segment(self) -> tuple[Metadata, SegmentId, Segment]:
+        """Draw one segment of a view, active or sealed, and a listing that has no other."""
+        segment = self.segment("segment", is_active=self.may("the view has it active"))
+        listed = self.seen(self.segment_id("segment"), segment)
+        return metadata_of(listing([listed]), TOPIC), *listed
+
+    def judge_view(self, view: View) -> None:
+        """Claim that a frontend may hold a view."""
+        if view.ring == FIRST_VIEW.ring and [*view.vnodes] == [DEFAULT_VNODE]:
+            held = view.vnodes[DEFAULT_VNODE]
+            if any(held is each for each in self._views):
+                return
+        listed = self.judge_shape(view)
+        for segment_id, segment in listed:
+            part = invariant.a_view_lists_what_the_log_has_listed
+            if any(segment_id is i and segment is s for i, s in self._seen):
+                self.claims.append((part, True))
+            else:
+                self.claim(part, segment_id, entry_of(segment))
+        self.require(len(listed) <= self.segments)
+
+    def roll(self, name: str) -> Roll:
+        """Draw an owed roll, or its fence."""
+        segment_id, (primary,) = self.segment_id(name), self.brokers(f"{name}.primary", 1)
+        start = any_integer(f"{name}.start")
+        self.assume(invariant.a_roll_names_the_primary, segment_id, start, number_of(primary))
+        return Roll(RANGE, segment_id, primary, start)
+
+    def judge_roll(self, roll: Roll) -> None:
+        """Claim that a roll may be owed, and its fence sent."""
+        self.require(roll.range_id == RANGE)
+        given = roll.start_offset, number_of(roll.primary)
+        self.claim(invariant.a_roll_names_the_primary, roll.segment_id, *given)
+
+    def batch(self, serial: int = 0) -> Any:  # noqa: ANN401 - it stands for a tuple of records
+        """Draw one record or more."""
+        return Stored(written(serial, self.draw.integer("batch.count", 1), None))
+
+    def dispatch(self, records: Any) -> Dispatch:  # noqa: ANN401 - as above
+        """Draw a batch on its way, planned at any offsets."""
+        segment_id, replicas = self.segment_id("batch"), self.brokers("batch.replica")
+        base, first, last = (any_integer(f"batch.{each}") for each in ("base", "first", "last"))
+        self.assume(invariant.a_head_is_as_it_was_opened, segment_id, base, numbers_of(replicas))
+        count: Any = measured(records)
+        return Dispatch(RANGE, replicas[0], segment_id, replicas, base, records, first, last, count)
+
+    def judge_dispatch(self, sent: Dispatch, records: object) -> None:
+        """Claim that a batch of exactly these records may be sent."""
+        replicas, count = numbers_of(sent.replica_set), measured(records)
+        self.claim(
+            invariant.a_head_is_as_it_was_opened, sent.segment_id, sent.base_offset, replicas
+        )
+        self.require(sent.range_id == RANGE, equal(number_of(sent.primary), replicas[0]))
+        self.require(equal(sent.count, count), equal(measured(sent.records), count))
+        place = 0
+        for run in runs_of(sent.records):
+            self.require(equal(run.serial, place))
+            place += run.count
+
+    def judge_command(self, command: Command) -> None:
+        """Claim that a command may be sent, and so may land at any later time."""
+        if isinstance(command, RegisterSegment):
+            self.require(command.range_id == command.segment_id.range_id == RANGE)
+            self.require(invariant.are_replicas(numbers_of(command.replica_set)))
+        elif isinstance(command, SealSegment | SetSegmentReplicas | DeleteSegment):
+            part, *given = premise_of(command)
+            self.claim(part, command.segment_id, *given)
+        else:
+            self.require(False)
+        if isinstance(command, ReplaceSegmentReplicas):
+            self.require(self.counts_moves, len(command.expected) == REPLICAS)
+        elif isinstance(command, SetSegmentReplicas):
+            self.require(not self.counts_moves)
+        elif isinstance(command, SealSegment):
+            self.require(command.byte_size is not None, command.sealed_at is not None)
+
+    @property
+    def counts_moves(self) -> bool:
+        """Whether a new replica set names the one that it replaces."""
+        return "expected-replicas" in self.rules.repairs
+
+    # Copies
+
+    def copy(self, it: History, broker: Broker, name: str) -> Log | None:
+        """Draw what a broker keeps of a segment."""
+        held, kind = it.copy_at(number_of(broker)), self.pick(name, "none", "open", "fenced")
+        self.assumed.append(invariant.a_copy_lies_within_its_segment(it, number_of(broker)))
+        if kind == "none":
+            self.assumed.append(negation(held.is_stored))
+            return None
+        start, count = any_integer(f"{name}.start"), self.draw.integer(f"{name}.count", 0)
+        self.assumed += [held.is_stored, same(held.is_fenced, kind == "fenced")]
+        self.assumed += [equal(held.start, start), equal(held.end, start + count)]
+        latch = Latch(start + count, any_integer(f"{name}.bytes")) if kind == "fenced" else None
+        return Log(start, cast("Any", Stored(written(start, count, start))), latch)
+
+    def with_copies(self, it: History, logs: Mapping[Broker, Log | None]) -> History:
+        """Return a history in which some brokers keep other copies, and judge their shape."""
+        changed = [(number_of(broker), self._judged_copy(log)) for broker, log in logs.items()]
+
+        def copy_at(broker: int) -> Copy:
+            found = it.copy_at(broker)
+            for number, new in changed:
+                is_it = equal(broker, number)
+                found = Copy(
+                    either(is_it, new.is_stored, found.is_stored),
+                    choice(is_it, new.start, found.start),
+                    choice(is_it, new.end, found.end),
+                    either(is_it, new.is_fenced, found.is_fenced),
+                )
+            return found
+
+        return replace(it, copy_at=copy_at)
+
+    def _judged_copy(self, log: Log | None) -> Copy:
+        if log is None:
+            return NO_COPY
+        end: int = log.start
+        for run in runs_of(log.records):
+            offset, part = first_offset(run), invariant.a_copy_holds_what_the_primary_wrote
+            is_so = offset is not None and part(offset, run.serial, end)
+            self.claims.append((part, implies(ascending(1, run.count), is_so)))
+            end += run.count
+        self.require(log.latch is None or equal(log.latch.end, end))
+        return Copy(is_stored=True, start=log.start, end=end, is_fenced=log.latch is not None)
+
+    # Changes
+
+    def judge_change(self, old: History, new: History) -> None:
+        """Claim the invariant of a changed segment, and of every frontend and message beside it.
+
+        Those are any number, so one of each kind with any values stands for them all. What holds
+        of two segments mentions no copy, so only the steps of the log have to judge that.
+        """
+        brokers = tuple(unknown(f"other.broker.{place}") for place in range(REPLICAS))
+        self.assumed += (formula for _, formula in invariant.of_segment(old, brokers))
+        self.assumed += (invariant.a_copy_lies_within_its_segment(old, b) for b in new.replicas)
+        self.claims += invariant.of_segment(new, brokers[:1])
+        for part, *given in self._others(brokers):
+            self.claims.append((part, implies(part(old, *given), part(new, *given))))
+
+    def _others(self, brokers: tuple[int, ...]) -> Iterator[tuple[Any, ...]]:
+        """Yield each part of the invariant that is about a frontend or a message."""
+        start, end, moves = (unknown(f"other.{each}") for each in ("start", "end", "moves"))
+        yield invariant.a_view_lists_what_the_log_has_listed, Entry(start, None, brokers, moves)
+        yield invariant.a_view_lists_what_the_log_has_listed, Entry(start, end, brokers, moves)
+        yield invariant.a_head_is_as_it_was_opened, start, brokers
+        yield invariant.a_roll_names_the_primary, start, brokers[0]
+        yield invariant.a_fence_answers_the_end_of_a_closed_copy, brokers[0], end
+        yield invariant.a_seal_covers_all_that_can_be_acknowledged, unknown("other.length")
+        yield invariant.a_move_keeps_a_majority, brokers, moves if self.counts_moves else None
+        yield (invariant.only_an_opened_segment_is_deleted,)
+        yield (invariant.only_expired_records_are_removed,)
+
+
+Step = Callable[[Scene], None]
+
+
+def premise_of(command: SealSegment | SetSegmentReplicas | DeleteSegment) -> tuple[Any, ...]:
+    """Return the part of the invariant that is about a command, and then its arguments."""
+    if isinstance(command, SealSegment):
+        return invariant.a_seal_covers_all_that_can_be_acknowledged, command.length
+    if isinstance(command, DeleteSegment):
+        return (invariant.only_an_opened_segment_is_deleted,)
+    moves = command.moves if isinstance(command, ReplaceSegmentReplicas) else None
+    return invariant.a_move_keeps_a_majority, numbers_of(command.replica_set), moves
+
+
+@lru_cache(maxsize=1 << 8)
+def _known(spelled: object) -> tuple[Formula, ...]:
+    seq, *brokers = _unspelled(spelled)
+    return tuple(formula for _, formula in invariant.of_segment(history_of(seq), tuple(brokers)))
+
+
+def _segment(name: str, replicas: tuple[Broker, ...], *, is_active: bool) -> Segment:
+    start, opened = any_integer(f"{name}.start"), any_integer(f"{name}.opened_at")
+    if is_active:
+        return Segment(RANGE, replicas, start, opened_at=opened)
+    length, size = any_integer(f"{name}.length"), any_integer(f"{name}.bytes")
+    sealed, moves = any_integer(f"{name}.sealed_at"), any_integer(f"{name}.moves")
+    return MovedSegment(RANGE, replicas, start, State.SEALED, length, size, opened, sealed, moves)
+
+
+def _in_words(option: object) -> str:
+    match option:
+        case bool():
+            return "yes" if option else "no"
+        case None | ():
+            return "none"
+        case AnyBroker():
+            return str(option.number)
+        case SegmentId():
+            return str(option.seq)
+        case tuple():
+            return _in_words(option[0])
+        case _:
+            kind = option if isinstance(option, type) else type(option)
+            return str(option) if kind in {str, int} else kind.__name__

@@ -1,0 +1,242 @@
+"""Values on which the reference runs while brokers, ids and the records of a log are unknown."""
+
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any, cast
+
+from malachi_model.checker.prove.durability.invariant import Entry
+from malachi_model.checker.prove.integers import NotSymbolicError, unknown
+from malachi_model.checker.prove.paths import current
+from malachi_model.checker.prove.stand_ins import Blob, Counted, Run
+from malachi_model.reference import producing, store
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.repairs import MovedSegment
+from malachi_model.spec.vocabulary import Broker, Count, Offset, Record, Segment, SegmentId
+
+_CACHE_IGNORES = ("hash", "id", "vars")  # they place keys, tell listings apart, and reach modules
+
+
+class AnyBroker:
+    """A broker whose name is an unknown number. Two of one group are known to differ."""
+
+    __slots__ = ("group", "number")
+
+    def __init__(self, group: str, number: int) -> None:
+        self.group, self.number = group, number
+
+    def __eq__(self, other: object) -> bool:
+        if isinstance(other, AnyBroker) and other.group == self.group:
+            return other is self
+        return isinstance(other, AnyBroker | str) and self.number == number_of(other)
+
+    def __lt__(self, other: object) -> bool:
+        return self.number < number_of(other)
+
+    def __gt__(self, other: object) -> bool:
+        return self.number > number_of(other)
+
+    def __hash__(self) -> int:
+        return 0
+
+
+def number_of(broker: object) -> int:
+    """Return the number of a broker: 2 for b2."""
+    if isinstance(broker, AnyBroker):
+        return broker.number
+    if isinstance(broker, str) and re.fullmatch(r"b\d+", broker):
+        return int(broker[1:])
+    raise NotSymbolicError(f"{broker!r} is used as a broker")
+
+
+def numbers_of(brokers: Iterable[Broker]) -> tuple[int, ...]:
+    """Return the numbers of some brokers."""
+    return tuple(map(number_of, brokers))
+
+
+def entry_of(segment: Segment) -> Entry:
+    """Return a listed segment as the invariant takes it."""
+    edge = None if segment.length is None else segment.start_offset + segment.length
+    moves = segment.moves if isinstance(segment, MovedSegment) else 0
+    return Entry(segment.start_offset, edge, numbers_of(segment.replica_set), moves)
+
+
+class AnyMetadata(Metadata):
+    """A listing that may or may not equal another of its size: both ways are explored.
+
+    That covers the real answer, and takes two paths where a comparison by fields takes dozens.
+    """
+
+    __slots__ = ()
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Metadata) or len(other.segments) != len(self.segments):
+            return False
+        if other is self or not self.segments:
+            return (other.topics, other.ranges) == (self.topics, self.ranges)
+        pair = (self, other)  # kept, so that no other value gets one of these two identities
+        name = f"equal {sorted(map(id, pair))}"
+        return current().once(name, lambda draw: (draw.pick("equal", (False, True)), pair))[0]
+
+    __hash__ = None  # type: ignore[assignment] # it has unknowns
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Written(Run):
+    """Records in a row, which the primary wrote from the offset `serial` on.
+
+    The serial is their identity: the reference does not know of it, and so cannot change it.
+    """
+
+    serial: int = 0
+
+    __eq__ = object.__eq__
+    __hash__ = object.__hash__
+
+
+def written(serial: int, count: int, offset: int | None) -> Written:
+    """Return so many records of any size."""
+    size = Blob(unknown(f"bytes of {count} records from {serial}"))
+    return Written(None, size, offset=cast("Offset", offset), count=Count(count), serial=serial)
+
+
+def first_offset(run: Record) -> int | None:
+    """Return the offset of the first record of a run."""
+    offset: object = run.offset
+    return offset.first if isinstance(offset, _Consecutive) else run.offset
+
+
+class _Consecutive:
+    """The offsets or the places of the run that a loop is at.
+
+    A comparison that would divide the run shortens it, and the loop goes on with the rest.
+    """
+
+    def __init__(self, run: Written, first: int, loop: list[Written]) -> None:
+        self.run, self.first = run, first
+        self.loop = loop
+        """It holds the run that the loop is at."""
+
+    def __add__(self, more: int) -> "_Consecutive":
+        return _Consecutive(self.run, self.first + more, self.loop)
+
+    __radd__ = __add__
+
+    def __sub__(self, less: int) -> "_Consecutive":
+        return self + -less
+
+    def __lt__(self, bound: int) -> bool:
+        if self.first >= bound:
+            return False
+        if self.first + self.run.count > bound:
+            if self.run not in self.loop:
+                raise NotSymbolicError("offsets are compared outside the loop over their records")
+            object.__setattr__(self.run, "count", bound - self.first)
+        return True
+
+    def __le__(self, bound: int) -> bool:
+        return self < bound + 1
+
+    def __ge__(self, bound: int) -> bool:
+        return not self < bound
+
+    def __gt__(self, bound: int) -> bool:
+        return not self < bound + 1
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, int) and self >= other and self <= other
+
+    __hash__ = None  # type: ignore[assignment] # it has unknowns
+
+
+class Stored(Counted):
+    """The records of a log, as runs of unknown length. Slices and loops split the runs."""
+
+    def __init__(self, *runs: Written) -> None:
+        self.runs = runs
+        self.size = sum(each.count for each in runs)
+
+    def __bool__(self) -> bool:
+        return self.size > 0
+
+    def __add__(self, other: "Stored | tuple[Written, ...]") -> "Stored":
+        return Stored(*self.runs, *runs_of(other))
+
+    def __radd__(self, other: tuple[Written, ...]) -> "Stored":
+        return Stored(*other, *self.runs)
+
+    def __iter__(self) -> Iterator[Written]:
+        return (run for _, run in self.enumerated(0))
+
+    def enumerated(self, place: int) -> Iterator[tuple[_Consecutive, Written]]:
+        """Yield each run with the places of its records."""
+        loop: list[Written] = []
+        for run in self.runs:
+            done = 0
+            while done < run.count:
+                loop[:] = [piece := _part(run, done, run.count)]
+                if piece.offset is not None:
+                    object.__setattr__(piece, "offset", _Consecutive(piece, piece.offset, loop))
+                yield _Consecutive(piece, place + done, loop), piece
+                loop.clear()
+                done += piece.count
+            place += run.count
+
+    def __getitem__(self, part: slice) -> "Stored":
+        if not isinstance(part, slice) or part.step is not None:
+            raise NotSymbolicError("a log is indexed by something other than a plain slice")
+        low, high = self._place(part.start, 0), self._place(part.stop, self.size)
+        runs = []
+        for run in self.runs:
+            first, last = max(low, 0), min(high, run.count)
+            runs += [_part(run, first, last)] if first < last else []
+            low, high = low - run.count, high - run.count
+        return Stored(*runs)
+
+    def _place(self, index: int | None, default: int) -> int:
+        if index is None:
+            return default
+        return index if index >= 0 else index + self.size
+
+
+def runs_of(records: object) -> tuple[Written, ...]:
+    """Return the runs that make up the records of a log or of a batch."""
+    return records.runs if isinstance(records, Stored) else tuple(cast("list[Written]", records))
+
+
+def _part(run: Written, low: int, high: int) -> Written:
+    offset = first_offset(run)
+    return written(run.serial + low, high - low, None if offset is None else offset + low)
+
+
+def _tuple(values: Iterable[object] = ()) -> object:
+    found = tuple(values)
+    return Stored(*runs_of(found)) if found and isinstance(found[0], Written) else found
+
+
+def _enumerate(values: Iterable[object], start: int = 0) -> object:
+    return values.enumerated(start) if isinstance(values, Stored) else enumerate(values, start)
+
+
+@contextmanager
+def unknown_records() -> Iterator[None]:
+    """Let `tuple` and `enumerate` know that a run is many records, where records are handled."""
+    for module in (producing, store):
+        vars(module).update(tuple=_tuple, enumerate=_enumerate)
+    try:
+        yield
+    finally:
+        for module in (producing, store):
+            del vars(module)["tuple"], vars(module)["enumerate"]
+
+
+@contextmanager
+def unknown_ids() -> Iterator[None]:
+    """Hash segment ids by their range alone, so that maps compare their unknown sequences."""
+    kind: Any = SegmentId
+    kind.__hash__ = lambda segment_id: hash(segment_id[0])
+    try:
+        yield
+    finally:
+        del kind.__hash__

@@ -1,0 +1,115 @@
+"""The obligations that tie the proof in the mode `authoritative` to three real copies.
+
+Its world keeps two logs of a segment: the primary's, and one for what a majority holds. Here the
+reference's own quorum and its own failover run on three copies, and are judged by the same
+invariants, with the longer follower as the majority.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any, cast
+
+from malachi_model.checker.protocol.rules import Rules
+from malachi_model.checker.prove.durability.values import Stored, unknown_records, written
+from malachi_model.checker.prove.paths import Draw
+from malachi_model.checker.prove.proving import Obligation, Taken, claim
+from malachi_model.checker.prove.stand_ins import measured, run_of
+from malachi_model.checker.prove.states import listing
+from malachi_model.checker.world.behaviours.parts import (
+    BROKERS,
+    RANGE,
+    TOPIC,
+    Copies,
+    listing_of,
+    segment_of,
+    stored_in,
+)
+from malachi_model.reference.coordinating import FenceAnswer
+from malachi_model.reference.producing import RECORD_OVERHEAD
+from malachi_model.reference.store import Latch, Log
+from malachi_model.reference.vnodes import metadata_of
+from malachi_model.spec.laws import producing, supporting
+from malachi_model.spec.maps import Map
+from malachi_model.spec.replies import Appended
+from malachi_model.spec.truth import Acknowledged
+from malachi_model.spec.vocabulary import Broker, ByteSize, Millis, Offset, Segment
+
+PRIMARY, *FOLLOWERS = BROKERS
+SEGMENT = segment_of(0)
+
+
+def _copies(draw: Draw, start: Offset) -> Map[Broker, Log]:
+    """Draw three copies, each fenced or not. No follower is ahead of the primary."""
+    logs, most = {}, draw.integer(f"{PRIMARY}.count", 0)
+    for broker in BROKERS:
+        count = most if broker == PRIMARY else draw.integer(f"{broker}.count", 0)
+        draw.assume(lambda: count <= most)  # noqa: B023 - called at once
+        latch = Latch(Offset(start + count), ByteSize(draw.integer(f"{broker}.bytes", 0)))
+        is_fenced = draw.pick(f"{broker} is fenced", (False, True))
+        records: Any = Stored(written(start, count, start))
+        logs[broker] = Log(start, records, latch if is_fenced else None)
+    return Map(logs)
+
+
+def _as_two(copies: Map[Broker, Log]) -> Copies:
+    """Return the primary's log and the longer follower's, with their records counted."""
+    longer = max((copies[each] for each in FOLLOWERS), key=lambda log: log.end)
+    return Copies(
+        *(replace(log, records=_counted(log.records)) for log in (copies[PRIMARY], longer))
+    )
+
+
+def _counted(records: object) -> tuple[Any, ...]:
+    count = measured(records)
+    return (run_of(count, RECORD_OVERHEAD * count, RECORD_OVERHEAD),)
+
+
+def quorum(rules: Rules) -> Obligation:
+    """Return that what `append_with_quorum` acknowledges is at the primary and an open follower."""
+
+    def stage(draw: Draw) -> Iterable[Taken]:
+        start = Offset(draw.integer("start", 0))
+        before, count = _copies(draw, start), draw.integer("batch.count", 1)
+        batch: Any = Stored(written(0, count, None))
+        reached = frozenset(b for b in FOLLOWERS if draw.pick(f"it reaches {b}", (False, True)))
+        with unknown_records():
+            after, reply = rules.append_with_quorum(before, BROKERS, start, batch, reached)
+        if isinstance(reply, Appended):
+            # What a fenced copy takes does not count: a failover may have heard of its end.
+            counting = after.update({b: log for b, log in before.items() if log.fenced})
+            placed = Acknowledged(
+                SEGMENT, Offset(reply.last - count + 1), reply.last, _counted(batch)
+            )
+            law, two = (
+                supporting.an_answered_batch_lies_in_every_copy_that_counts,
+                _as_two(counting),
+            )
+            parts = {"s0": two, "f1.1": placed}
+            claims = (claim(law, placed, stored_in(two)),)
+            yield Taken("a batch is acknowledged", {"s0": _as_two(before)}, parts, claims)
+
+    return stage
+
+
+def failover(rules: Rules) -> Obligation:
+    """Return that the fences and the plan of a failover seal above what a majority holds."""
+
+    def stage(draw: Draw) -> Iterable[Taken]:
+        start, now = Offset(draw.integer("start", 0)), Millis(draw.integer("now"))
+        copies, last = _copies(draw, start), Offset(start + draw.integer("acknowledged.place", 0))
+        draw.assume(lambda: any(last < copies[each].end for each in FOLLOWERS))
+        view = before = listing([Segment(RANGE, BROKERS, start, opened_at=Millis(0))])
+        failed = draw.pick("the failed copy is at", BROKERS)
+        asked = [b for b in BROKERS if b != failed and draw.pick(f"{b} answers", (True, False))]
+        answers = [FenceAnswer(each, *rules.fence(copies[each])[1:]) for each in asked]
+        metadata, heard = metadata_of(view, TOPIC), {SEGMENT: answers}
+        for command in rules.failover_plan(metadata, BROKERS, heard, now, ((SEGMENT, failed),)):
+            view, _ = rules.command(view, command)
+        batch = Acknowledged(SEGMENT, last, last, cast("Any", (run_of(1, RECORD_OVERHEAD, 0),)))
+        parts = {"control": before, "s0": _as_two(copies), "f1.1": batch}
+        claims = (
+            claim(producing.acknowledged_records_lie_below_the_edge, listing_of(view), batch),
+        )
+        yield Taken("a failover seals s0", parts, parts | {"control": view}, claims)
+
+    return stage
