@@ -20,6 +20,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.invariants.projection import seen_by
 from malachi_model.checker.protocol.rules import REFERENCE
+from malachi_model.checker.prove.closure import SHAPE
 from malachi_model.checker.prove.obligations import CUT, law_names, obligations
 from malachi_model.checker.prove.paths import Draw
 from malachi_model.checker.prove.proving import (
@@ -67,7 +68,7 @@ def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str
 
     assert code == Exit.OK
     assert report["verdict"] == "proved"
-    assert {law["law"] for step in report["steps"] for law in step["laws"]} == set(law_names())
+    assert {law["law"] for step in report["steps"] for law in step["laws"]} == {*law_names(), SHAPE}
     assert (json.loads(again.stdout), again.stderr) == (report, b"")
     assert "a_requested_roll_is_owed  ROL-15 proved" in table
     drawing = sum(step["drawing"] for step in report["steps"])

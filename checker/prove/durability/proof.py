@@ -39,7 +39,7 @@ from malachi_model.spec.commands import Command
 from malachi_model.spec.premises import clause_cited
 from malachi_model.spec.replies import CommandReply
 
-_CACHE_IGNORES = ("time", "functions_of_reference", "watch")  # they measure, and decide nothing
+_CACHE_IGNORES = ("_noting", "time")  # they measure, and decide nothing
 
 STEPS: Mapping[str, Step] = {**frontend_steps.STEPS, **cluster_steps.STEPS}
 Plain = dict[str, object]
