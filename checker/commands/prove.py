@@ -362,7 +362,7 @@ def prove(
     protocol, and names the holes.
 
     Otherwise it proves the invariants of the mode authoritative: those named as LAW, or all. Each
-    proof takes about a minute on two cores the first time, and seconds as long as nothing changed.
+    proof takes about 40 seconds on two cores the first time, and is kept until the code changes.
 
     If a step can break an invariant, you see a state with numbers in which it does. What the solver
     cannot decide is reported as unknown. So is a LAW whose proof assumes one that is not proved.
@@ -548,7 +548,7 @@ def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> li
     results = {name: found for name in names if proofs and (found := proofs.kept(name))}
     left = [name for name in names if name not in results]
     if left:
-        complain(f"{counted(len(left), 'step')} to prove, which takes about a minute; {KEPT}")
+        complain(f"{counted(len(left), 'step')} to prove, which takes up to a minute; {KEPT}")
         remove_oldest()
     reasons: list[object] = []
     with progress_line() as show:

@@ -76,7 +76,8 @@ def _is_frontend(old: Frontend, new: Frontend) -> bool:
 
 
 def _is_view(view: View) -> bool:
-    if isinstance(view.vnodes, LazyMap):
+    held: object = view.vnodes
+    if isinstance(held, LazyMap):
         return view.ring == FIRST_VIEW.ring
     metadata, empty = (metadata_of(each, TOPIC) for each in (view, FIRST_VIEW))
     return (

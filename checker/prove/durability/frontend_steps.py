@@ -1,17 +1,19 @@
 """The calls of a frontend. None changes the log or a copy: it only sends messages.
 
 A command is judged when it is sent. Its reply is any that the log can give, with any view that the
-invariant allows, or there is none. `cluster_steps` proves that the real replies are among these.
+invariant allows, or there is none. `cluster_steps.land` proves that the real replies are among
+these, and `reply_brings_a_view` that the real views are.
 """
 
 from collections.abc import Callable, Mapping
 from dataclasses import fields
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from malachi_model.checker.prove.durability import invariant
 from malachi_model.checker.prove.durability.cluster_steps import (
     PLANS,
+    SegmentCommand,
     any_seal,
     premise_in,
     promise_of,
@@ -25,19 +27,27 @@ from malachi_model.checker.prove.durability.lemma import (
     is_of_the_range,
     prove_lemma,
 )
-from malachi_model.checker.prove.durability.scenes import FIRST_VIEW, Scene, Step, any_integer
+from malachi_model.checker.prove.durability.scenes import (
+    FIRST_VIEW,
+    Scene,
+    Step,
+    any_integer,
+    listing,
+)
 from malachi_model.checker.prove.durability.values import number_of, numbers_of
 from malachi_model.checker.prove.paths import ExcludedError
-from malachi_model.checker.prove.stand_ins import late, measured, owed
+from malachi_model.checker.prove.stand_ins import LazyMap, late, measured, owed
 from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
 from malachi_model.reference import calling, coordinating, vnodes
 from malachi_model.reference.calling import PendingRead
+from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.vnodes import DEFAULT_VNODE, View, metadata_of
 from malachi_model.spec.commands import (
     Command,
     DeleteSegment,
     RegisterSegment,
+    ReplaceSegmentReplicas,
     SealSegment,
     SetSegmentReplicas,
 )
@@ -54,9 +64,24 @@ from malachi_model.spec.replies import (
     Unexpected,
 )
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Dispatch, Head, Roll, SegmentId
+from malachi_model.spec.vocabulary import Dispatch, Head, Roll, SegmentId, VnodeId
 
 TIMEOUT = Failed("timeout")
+
+
+class _Brought(LazyMap[VnodeId, Metadata]):
+    """The vnodes of any view that the invariant allows, and that differs from the one held."""
+
+    def __init__(self, scene: Scene, name: str, held: View) -> None:
+        super().__init__(
+            f"{name}.view", DEFAULT_VNODE, lambda _: metadata_of(scene.view(name), TOPIC)
+        )
+        self.held: object = held.vnodes
+
+    def __eq__(self, other: object) -> bool:
+        return other is not self.held and super().__eq__(other)
+
+    __hash__ = LazyMap.__hash__
 
 
 class Caller:
@@ -109,8 +134,11 @@ class Caller:
             return held, reply
         if promise := promise_of(command, reply):
             scene.assume(promise[0], command.segment_id, *promise[1:])
-        log = late(f"{name}.view", DEFAULT_VNODE, lambda _: metadata_of(scene.view(name), TOPIC))
-        return scene.rules.bring(replace(FIRST_VIEW, vnodes=log), held, command, reply), reply
+        if not isinstance(cast("object", held.vnodes), LazyMap):
+            scene.require(len(scene.judge_shape(held)) <= scene.segments)
+        if scene.may(f"{name} leaves the view as it is"):
+            return held, reply
+        return replace(FIRST_VIEW, vnodes=cast("Any", _Brought(scene, name, held))), reply
 
     def judge(self, after: Frontend) -> None:
         """Claim that the frontend after a call is one that can be drawn."""
@@ -135,6 +163,33 @@ class Caller:
             scene.judge_roll(roll)
 
 
+def _any_commands(scene: Scene, name: str) -> tuple[SegmentCommand, ...]:
+    segment_id, replicas = scene.segment_id(name), scene.brokers(f"{name}.replica")
+    move = SetSegmentReplicas(segment_id, replicas)
+    if scene.counts_moves:
+        named = scene.brokers(f"{name}.expected"), any_integer(f"{name}.moves")
+        move = ReplaceSegmentReplicas(segment_id, replicas, *named)
+    register = RegisterSegment(RANGE, segment_id, replicas, any_integer(f"{name}.start"))
+    return register, any_seal(segment_id), move, DeleteSegment(segment_id)
+
+
+def reply_brings_a_view(scene: Scene) -> None:
+    """A reply leaves the caller's view as it is, or brings another that the invariant allows.
+
+    Within a produce, the caller's view may be one that the log never had.
+    """
+    held = listing(scene.entries("view")) if scene.may("it is made up") else scene.view("view")
+    command = scene.pick("the command", *_any_commands(scene, "command"))
+    reply = scene.pick("the reply", *replies_to(command))
+    if promise := promise_of(command, reply):
+        scene.assume(promise[0], command.segment_id, *promise[1:])
+    log = late("log", DEFAULT_VNODE, lambda _: metadata_of(scene.view("log"), TOPIC))
+    came = scene.rules.bring(replace(FIRST_VIEW, vnodes=log), held, command, reply)
+    if came is not held:
+        scene.require(came != held)
+        scene.judge_view(came)
+
+
 # Producing
 
 
@@ -155,7 +210,8 @@ def produce_waits(scene: Scene) -> None:
     def replicate(sent: Dispatch) -> ReplicateReply:
         scene.judge_dispatch(sent, batch)
         end = any_integer("answer.offset")
-        answers.append(scene.pick("the primary answers", Appended(end), Sealed(end), TIMEOUT))
+        ways: tuple[ReplicateReply, ...] = (Appended(end), Sealed(end), TIMEOUT)
+        answers.append(scene.pick("the primary answers", *ways))
         return answers[-1]
 
     after, reply = scene.rules.produce(caller.front, TOPIC, batch, replicate, caller.tell)
@@ -274,14 +330,7 @@ def segment_expires(scene: Scene) -> None:
 
 def read_is_installed(scene: Scene) -> None:
     """A frontend installs a read of any age, or one that its vnode did not answer."""
-    caller, segment_id = Caller(scene), SegmentId(RANGE, any_integer("journaled.seq"))
-    replicas = scene.brokers("journaled.replica")
-    commands: tuple[Command, ...] = (
-        RegisterSegment(RANGE, segment_id, replicas, any_integer("journaled.start")),
-        any_seal(segment_id),
-        SetSegmentReplicas(segment_id, replicas),
-        DeleteSegment(segment_id),
-    )
+    caller, commands = Caller(scene), _any_commands(scene, "journaled")
     journal = scene.pick("its journal has", (), *((each,) for each in commands))
     since = journal if journal and scene.may("that is newer than the read") else ()
     read = PendingRead(
@@ -319,6 +368,7 @@ STEPS: Mapping[str, Step] = {
     "a read is installed": read_is_installed,
     "a produce waits": produce_waits,
     "a produce is planned": produce_is_planned,
+    "a reply brings a view": reply_brings_a_view,
     LEMMA: helper_is_called,
     "a fence is recorded": partial(answer_is_recorded, is_owed=True),
     "a seal is recorded": partial(answer_is_recorded, is_owed=False),

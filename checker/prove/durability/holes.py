@@ -14,14 +14,7 @@ class Need(NamedTuple):
 
 
 NEEDED: Mapping[str, Need] = {
-    "fetch-topic": Need(
-        "refused-command",
-        (
-            *("a produce is planned", "a produce waits", "a fence is recorded"),
-            *("a seal is recorded", "a seal is sent", "a move is sent", "a failover is sent"),
-            "a segment expires",
-        ),
-    ),
+    "fetch-topic": Need("refused-command", ("a reply brings a view",)),
     "no-replay": Need("stale-replay", ("a read is installed",)),
     "keep-edge": Need("expired-range", ("a deletion lands", "a registration lands")),
     "fixed-head": Need("moved-head", ("a move of an active segment lands",)),

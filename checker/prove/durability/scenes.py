@@ -46,7 +46,7 @@ from malachi_model.checker.prove.durability.values import (
 )
 from malachi_model.checker.prove.integers import Number, unknown
 from malachi_model.checker.prove.paths import Draw
-from malachi_model.checker.prove.stand_ins import measured
+from malachi_model.checker.prove.stand_ins import LazyMap, measured
 from malachi_model.checker.world.behaviours.model import first_view
 from malachi_model.checker.world.behaviours.parts import RANGE, TOPIC
 from malachi_model.reference.controlplane import Metadata
@@ -265,6 +265,8 @@ class Scene:
 
     def judge_view(self, view: View) -> None:
         """Claim that a frontend may hold a view."""
+        if view.ring == FIRST_VIEW.ring and isinstance(cast("object", view.vnodes), LazyMap):
+            return  # it is drawn by `view` when somebody reads it
         if view.ring == FIRST_VIEW.ring and [*view.vnodes] == [DEFAULT_VNODE]:
             held = view.vnodes[DEFAULT_VNODE]
             if any(held is each for each in self._views):

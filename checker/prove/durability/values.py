@@ -183,7 +183,7 @@ class Stored(Counted):
                 done += piece.count
             place += run.count
 
-    def __getitem__(self, part: slice) -> "Stored":
+    def __getitem__(self, part: slice | int) -> "Stored":
         if not isinstance(part, slice) or part.step is not None:
             raise NotSymbolicError("a log is indexed by something other than a plain slice")
         low, high = self._place(part.start, 0), self._place(part.stop, self.size)
