@@ -26,6 +26,7 @@ RETRIES = 2
 """How often a call is made again if its process is killed. Dask has a like limit for workers."""
 ENDS = frozenset({"finished", "error", "cancelled"})
 """The states of a future that is done. One that is `lost` is computed again."""
+GONE = "the scheduler is gone"
 CONNECT_SECONDS = 10
 SECONDS_BETWEEN_LOOKS = 1
 """How often the scheduler is asked whether it has workers."""
@@ -116,7 +117,7 @@ class Scheduler:
         try:
             threads = sum(self._client.nthreads().values())
         except Exception as error:  # noqa: BLE001 - Dask raises a bare Exception for a closed client
-            return f"the scheduler is gone ({_one_line(error)})"
+            return f"{GONE} ({_one_line(error)})"
         self.threads = self.threads or threads
         if threads:
             self._staffed = monotonic()
@@ -143,18 +144,12 @@ class Scheduler:
         A task that gets no answer is left out, and a line says why. An error in `work` is raised as
         a CommandError. `tell` hears what the calls last said of their progress.
         """
-        import_module("cloudpickle").register_pickle_by_value(worker)
-        run = worker.run
-        waiting = {
-            at: self._client.submit(
-                lambda *given: run(*given),  # noqa: PLW0108 - Dask would pickle `run` by its name
-                *(self._sources, pickle.dumps((work, task)), self._topic),
-                key=f"malachi_model-{uuid4().hex}",
-                priority=-at,
-                retries=RETRIES,
-            )
-            for at, task in enumerate(tasks)
-        }
+        calls = [pickle.dumps((work, task)) for task in tasks]
+        try:
+            waiting = {at: self._submitted(call, -at) for at, call in enumerate(calls)}
+        except Exception as error:  # noqa: BLE001 - see `_look`
+            self._say(f"work is missing: {GONE} ({_one_line(error)})")
+            return
         try:
             for at in self._ended(waiting, tell):
                 with suppress(TimeoutError):  # the answer died with its worker: Dask makes it again
@@ -165,6 +160,18 @@ class Scheduler:
             self._progress = ""
             with suppress(Exception):  # the scheduler may be gone
                 self._client.cancel(list(waiting.values()))
+
+    def _submitted(self, call: bytes, priority: int) -> Any:  # noqa: ANN401 - Dask has few types
+        """Return the future of a call."""
+        import_module("cloudpickle").register_pickle_by_value(worker)
+        run = worker.run
+        return self._client.submit(
+            lambda *given: run(*given),  # noqa: PLW0108 - Dask would pickle `run` by its name
+            *(self._sources, call, self._topic),
+            key=f"malachi_model-{uuid4().hex}",
+            priority=priority,
+            retries=RETRIES,
+        )
 
     def _ended(self, waiting: dict[int, Any], tell: Show | None) -> Iterator[int]:
         """Yield the index of each future that is done, until none is waited for."""
@@ -189,7 +196,7 @@ class Scheduler:
             if isinstance(error, TimeoutError) and future.status != "error":
                 raise
             is_gone = future.cancelled()
-            said = "the scheduler is gone" if is_gone else f"{task}: {_one_line(error)}"
+            said = GONE if is_gone else f"{task}: {_one_line(error)}"
             self._say(f"work is missing: {said}")
             return []
         if outcome is None:

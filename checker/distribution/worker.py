@@ -54,7 +54,7 @@ def _outcome(process: Any, call: bytes, worker: Any, topic: str) -> bytes | None
     with suppress(BrokenPipeError, EOFError, pickle.UnpicklingError):
         with open(process.stdin.fileno(), "wb", closefd=False) as stream:
             stream.write(call)
-        while task.state != "cancelled":
+        while task.state != "cancelled" and worker.status.name not in {"closing", "closed"}:
             message = pickle.load(process.stdout)  # noqa: S301 - written by our own child
             if isinstance(message, bytes):
                 return message
