@@ -49,8 +49,8 @@ class Part(NamedTuple):
 
 
 def parts_of(acts: int, total: int) -> list[Part]:
-    """Return so many parts of an open search that has a budget of so many acts."""
-    return [Part(number, total, max(1, acts - 2)) for number in range(1, total + 1)]
+    """Return so many parts of an open search, which all but the last of its acts decide."""
+    return [Part(number, total, acts - 1) for number in range(1, total + 1)]
 
 
 def joined(reports: Sequence[Report], *, is_missing: bool) -> Report:
