@@ -89,7 +89,7 @@ def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str]) -> None:
     assert "Assumed: what a majority holds, the primary holds too (ROL-32)" in said
     assert "Without it: followers that hold a batch count" in said
     assert "3. f1 hears that f1.1 ends at 0" in said
-    assert said.splitlines()[-1] == "1 assumption, 1 that a law rests on"
+    assert said.splitlines()[-1] == "1 assumption, 1 that an invariant rests on"
 
 
 def test_copies_that_refuse_a_batch_are_told_as_refusing_it(

@@ -148,7 +148,7 @@ def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys):
     assert "Harm, position" in said
     assert "F64" in said
     assert "committed_offsets" in case.read_text("utf-8")
-    assert ("finds no law broken" in said) == (run(["run", str(case)]) == Exit.OK)
+    assert ("finds no invariant broken" in said) == (run(["run", str(case)]) == Exit.OK)
 
 
 def test_a_broker_that_closes_a_hole_does_not_depart():

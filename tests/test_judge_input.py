@@ -68,7 +68,7 @@ def judge(tmp_path, capsys):
 @pytest.mark.parametrize(
     ("change", "code", "said"),
     [
-        (lambda log: log, 0, "17 of 17 laws"),
+        (lambda log: log, 0, "17 of 17 invariants"),
         (lambda log: log.decode().replace("\n", "\r\n\r\n").encode("utf-16"), 0, "17 of 17"),
         (lambda log: log.replace(b'\n{"e', b'\n[info] got %{a: 1}\n12:00 {"e'), 0, "is no event"),
         (lambda log: log[:-200], 2, "cut off in the middle"),

@@ -188,7 +188,7 @@ def test_what_a_header_promises_and_the_log_lacks_is_no_pass():
     seam = without([header, *events[:20], FOOTER, header, *events[40:], FOOTER], "n")
 
     assert unread.exit(["read"]) == log(*OPENED, kinds=KINDS).exit() == Exit.UNDETERMINED
-    assert "No event puts these laws to the test: read" in unread.lines()
+    assert "No event puts these invariants to the test: read" in unread.lines()
     assert {judged(each).exit() for each in (mute, others + thin, seam)} == {Exit.UNDETERMINED}
 
 

@@ -144,12 +144,12 @@ def test_the_command_says_why_a_law_stays(capsys: pytest.CaptureFixture[str]) ->
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--only", "a_law_of_nobody"], "there is no law 'a_law_of_nobody'"),
+        (["--only", "a_law_of_nobody"], "there is no invariant 'a_law_of_nobody'"),
         (
             ["--only", "--strength"],
             "--only, --look and --negated stand without --strength and --out",
         ),
-        (["--look", "D09"], "--look looks at every law: leave out D09"),
+        (["--look", "D09"], "--look looks at every invariant: leave out D09"),
     ],
 )
 def test_a_wrong_call_is_one_line(

@@ -130,12 +130,12 @@ def test_a_lost_message_is_drawn_as_lost_and_the_law_stands_at_the_end() -> None
     lost = Event("loses", "f1", "store", "a < b")
     scene = Scene(("f1", "store"), ((lost,),))
 
-    root = ET.fromstring(sequence_svg(scene, "Lost", ["Breaks a law"]))  # noqa: S314 - our own
+    root = ET.fromstring(sequence_svg(scene, "Lost", ["Breaks an invariant"]))  # noqa: S314 - our own
     kept = ET.fromstring(  # noqa: S314 - our own
         sequence_svg(replace(scene, events=((replace(lost, kind="says"),),)), "Kept", [])
     )
 
-    assert root.findtext(f"{SVG}desc") == "f1 to store: a < b (lost). Breaks a law"
+    assert root.findtext(f"{SVG}desc") == "f1 to store: a < b (lost). Breaks an invariant"
     assert [e.get("class") for e in root.iter(f"{SVG}line")].count("loses") == 1
-    assert "Breaks a law" in [text.text for text in root.iter(f"{SVG}text")]
+    assert "Breaks an invariant" in [text.text for text in root.iter(f"{SVG}text")]
     assert [e.get("class") for e in kept.iter(f"{SVG}line")].count("loses") == 0

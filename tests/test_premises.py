@@ -71,9 +71,13 @@ def test_a_law_that_is_broken_where_it_does_not_speak_is_a_fault_of_its_premise(
     law = Law("low", "T-1", "Low.", ("right",), lambda right: right < 1, lambda right: right > 5)
     step_law = StepLaw("s", "T-1", "S.", frozenset(), lambda *_: False, lambda *_: False)
 
-    with pytest.raises(ModelError, match="the law low is broken where its premise is not met"):
+    with pytest.raises(
+        ModelError, match="the invariant low is broken where its precondition is not met"
+    ):
         search(counters(laws=(law,)))
-    with pytest.raises(ModelError, match="the law s is broken where its premise is not met"):
+    with pytest.raises(
+        ModelError, match="the invariant s is broken where its precondition is not met"
+    ):
         search(counters(step_laws=(step_law,)))
 
 
@@ -173,7 +177,7 @@ def test_the_command_turns_the_laws_round_that_are_named(
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["a_law_of_nobody"], "there is no law 'a_law_of_nobody'"),
+        (["a_law_of_nobody"], "there is no invariant 'a_law_of_nobody'"),
         (["--only"], "--only, --look and --negated stand alone: give one of them"),
         (["--strength"], "--only, --look and --negated stand without --strength and --out"),
     ],

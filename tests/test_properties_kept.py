@@ -33,7 +33,7 @@ def test_a_property_that_loses_its_checks_is_named(kept: tuple[Kept, ...]) -> No
 
     assert list(replace(first, by={}).holes()) == ["S1: nothing checks it"]
     assert list(replace(progress, by={"pinned": ("a test",)}).holes()) == [
-        "P10: no law and no goal looks at a run, and only tests pin it"
+        "P10: no invariant and no goal looks at a run, and only tests pin it"
     ]
 
 

@@ -316,12 +316,12 @@ def judged(holds: Callable[..., bool]) -> dict[str, dict[str, Any]]:
     progress = ProgressGoal("p", "T-1", "It comes.", "possible", ("left",), holds)
     owed = replace(progress, reached=lambda _left: True, owed=holds)
     return {
-        "the law l": {"laws": (Law("l", "T-1", "It holds.", ("left",), holds),)},
+        "the invariant l": {"laws": (Law("l", "T-1", "It holds.", ("left",), holds),)},
         "the goal g": {"goals": (Goal("g", ("left",), holds),)},
         "the progress goal p": {"progress": (progress,)},
         "what is owed of p": {"progress": (owed,)},
         "the accepting states": {"accepting": Accepting("T-1", "It rests.", ("left",), holds)},
-        "the step law k, asked of swap,": {
+        "the step invariant k, asked of swap,": {
             "step_laws": (StepLaw("k", "T-1", "It holds.", frozenset({"swap"}), holds),)
         },
     }
@@ -350,7 +350,7 @@ def test_a_judge_that_answers_by_something_else_is_told() -> None:
     turns = count()
     law = Law("l", "T-1", "It holds.", ("left",), lambda _left: next(turns) % 2 == 0)
 
-    assert ("answers differently", "the law l") in complaints(counters(laws=(law,)))
+    assert ("answers differently", "the invariant l") in complaints(counters(laws=(law,)))
 
 
 def failing_rule(_left: int) -> list[Outcome]:
@@ -369,8 +369,8 @@ def test_a_step_law_that_looks_at_an_undeclared_part_is_told() -> None:
     found = audit(counters(step_laws=(StepLaw("k", "T-1", "It holds.", frozenset(), holds),)))
 
     assert [each.kind for each in found] == ["undeclared read"]
-    assert found[0].who == "the step law k, asked of left up,"
-    assert found[0].text == "the step law k, asked of left up, reads right, undeclared"
+    assert found[0].who == "the step invariant k, asked of left up,"
+    assert found[0].text == "the step invariant k, asked of left up, reads right, undeclared"
 
 
 def test_a_name_that_the_model_does_not_have_ends_the_audit() -> None:

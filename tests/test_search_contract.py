@@ -61,9 +61,9 @@ COMES = ProgressGoal("p", "T-1", "It comes.", "possible", ("left",), always)
 LAW = Law("l", "T-1", "It holds.", ("left",), always)
 STEP_LAW = StepLaw("l", "T-1", "It holds.", frozenset({"swap"}), never)
 BROKEN: dict[str, tuple[Model, str]] = {
-    "a rule that a step law misspells": (
+    "a rule that a step invariant misspells": (
         counters(step_laws=(replace(STEP_LAW, rule_names=frozenset({"swap", "typo"})),)),
-        "the step law l judges the rule 'typo', which is not there; the rules are swap, up",
+        "the step invariant l judges the rule 'typo', which is not there; the rules are swap, up",
     ),
     "a dead rule": (
         counters(expected_dead=frozenset({"typo"})),
@@ -73,19 +73,19 @@ BROKEN: dict[str, tuple[Model, str]] = {
         counters(fair=frozenset({"swap", "typo"})),
         "counters: no step and no rule is called 'typo', yet it is fair",
     ),
-    "two laws": (counters(laws=(LAW, LAW)), "counters: two of its laws are called 'l'"),
-    "two step laws": (
+    "two laws": (counters(laws=(LAW, LAW)), "counters: two of its invariants are called 'l'"),
+    "two step invariants": (
         counters(step_laws=(STEP_LAW, STEP_LAW)),
-        "counters: two of its laws are called 'l'",
+        "counters: two of its invariants are called 'l'",
     ),
-    "a law and a step law": (
+    "an invariant and a step invariant": (
         counters(laws=(LAW,), step_laws=(STEP_LAW,)),
-        "counters: two of its laws are called 'l'",
+        "counters: two of its invariants are called 'l'",
     ),
     "two goals": (counters(goals=(GOAL, GOAL)), "counters: two of its goals are called 'g'"),
     "two progress goals": (
         counters(progress=(COMES, COMES)),
-        "counters: two of its laws are called 'p'",
+        "counters: two of its invariants are called 'p'",
     ),
     "two steps": (
         counters(steps=counters().steps[:1] * 2),
@@ -103,9 +103,9 @@ BROKEN: dict[str, tuple[Model, str]] = {
         counters(steps=(Step("s", "r", (), ("middle",), still),)),
         "step s: the model has no part 'middle'",
     ),
-    "a part that a law reads": (
+    "a part that an invariant reads": (
         counters(laws=(replace(LAW, reads=("middle",)),)),
-        "law l: the model has no part 'middle'",
+        "invariant l: the model has no part 'middle'",
     ),
     "a part that a goal reads": (
         counters(goals=(replace(GOAL, reads=("middle",)),)),
@@ -143,7 +143,7 @@ def test_a_model_with_a_wrong_name_is_refused_and_told_by_the_audit(what: str) -
 
 @pytest.mark.parametrize("entry", list(ENTRIES))
 def test_every_way_into_a_model_looks_at_its_names_first(entry: str) -> None:
-    model, text = BROKEN["a rule that a step law misspells"]
+    model, text = BROKEN["a rule that a step invariant misspells"]
 
     with pytest.raises(ModelError, match=text):
         ENTRIES[entry](model)
@@ -154,7 +154,7 @@ def test_the_audit_tells_every_wrong_name_at_once() -> None:
 
     found = audit(counters(laws=laws, expected_dead=frozenset({"typo"})))
 
-    assert [each.who for each in found] == ["law l", "law m", "counters"]
+    assert [each.who for each in found] == ["invariant l", "invariant m", "counters"]
 
 
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name)
@@ -225,11 +225,15 @@ RAW: dict[str, tuple[Model, str, str]] = {
         "the initial state",
         "the value of right .*LookupError: no comparison",
     ),
-    "a law": (counters(laws=(replace(LAW, holds=leaving),)), "the law l", "raises SystemExit: 3"),
+    "an invariant": (
+        counters(laws=(replace(LAW, holds=leaving),)),
+        "the invariant l",
+        "raises SystemExit: 3",
+    ),
     "a rule": (with_rule(leaving), "step s", "raises SystemExit: 3"),  # type: ignore[arg-type] # on purpose
-    "a step law": (
+    "a step invariant": (
         counters(step_laws=(replace(STEP_LAW, holds=leaving),)),
-        "the step law l",
+        "the step invariant l",
         "raises SystemExit on swap: 3",
     ),
     "a goal": (counters(goals=(replace(GOAL, reached=leaving),)), "the goal g", "SystemExit: 3"),

@@ -164,7 +164,7 @@ def test_a_model_that_breaks_its_contract_is_refused_by_the_name_of_the_step(
 def test_a_law_that_raises_is_named() -> None:
     law = Law("odd", "T-3", "Odd.", ("left",), lambda left: bool(1 // left))
 
-    with pytest.raises(ModelError, match="the law odd raises ZeroDivisionError"):
+    with pytest.raises(ModelError, match="the invariant odd raises ZeroDivisionError"):
         search(counters(laws=(law,)))
 
 

@@ -106,7 +106,7 @@ def no_third(_step: Step, before: Parts, _after: Parts) -> bool:
         trio(laws=(Law("ordered", "T-1", "Ordered.", ("a", "b"), ordered),)),
         trio(step_laws=(StepLaw("no_third", "T-2", "No third.", frozenset(), no_third),)),
     ],
-    ids=["fencecore", "law", "step law"],
+    ids=["fencecore", "law", "step invariant"],
 )
 def test_a_law_that_breaks_anywhere_is_found_with_a_trace_as_short(model: Model) -> None:
     whole = search(model, options=WHOLE)

@@ -283,7 +283,7 @@ def begun(case: CallCase, *, keeps_states: bool = True) -> "Run":
     """Return a new run of a case. Raises MalformedError if it names an unknown invariant."""
     names = judging_invariants()
     if case.breaks is not None and case.breaks.law not in names:
-        raise MalformedError(unknown("law of calls named", case.breaks.law, names))
+        raise MalformedError(unknown("invariant of calls named", case.breaks.law, names))
     return Run(case, keeps_states=keeps_states)
 
 

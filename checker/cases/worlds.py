@@ -142,7 +142,7 @@ def refuse_unfit(name: str, own: str, scope: str) -> None:
         raise MalformedError(f"{name} is searched in the scope {own!r}, and does not fit {scope!r}")
 
 
-NO_LAW = LawReport("no_law_is_broken", "", "No law is broken.", "holds")
+NO_LAW = LawReport("no_law_is_broken", "", "No invariant is broken.", "holds")
 """The placeholder report for a run that breaks no invariant."""
 
 
@@ -171,12 +171,12 @@ def known(case: WorldCase, model: Model) -> None:
             raise StepError(number, unknown(f"step of {model.name} called", taken.step, steps))
     laws = [law.name for law in lasting(model)]
     if case.breaks is not None and case.breaks.law not in laws:
-        raise MalformedError(unknown(f"law of {model.name} called", case.breaks.law, laws))
+        raise MalformedError(unknown(f"invariant of {model.name} called", case.breaks.law, laws))
     if case.breaks is not None and case.breaks.loop is not None:
         goals = [goal.name for goal in model.progress if goal.kind == "inevitable"]
         if case.breaks.law not in goals:
             raise MalformedError(
-                f"breaks.loop is of what has to come about, and {case.breaks.law} is a law of what"
+                f"breaks.loop is of what has to come about, and {case.breaks.law} is about what"
                 " is there"
             )
 
@@ -282,7 +282,7 @@ class Run:
         """Yield each state invariant that does not hold in a state."""
         for law in self.model.laws:
             values = (state[name] for name in law.reads)
-            if not call(f"the law {law.name}", law.holds, *values):
+            if not call(f"the invariant {law.name}", law.holds, *values):
                 yield self.breach(law)
 
     def broken_by(self, step: Step, before: Parts, after: Parts) -> Iterator[Broken]:

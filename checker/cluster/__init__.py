@@ -1,8 +1,8 @@
-"""Simulates the one cluster under a seed, with any implementations as its frontends.
+"""Simulates a cluster from a random seed, with any implementations as its frontends.
 
 A seed becomes a `schedule` of actions, and `actions` turns each into acts of `checker.system`.
 `simulation` delays their messages and draws their faults; `frontends` makes and judges each call.
 `runs` plays a schedule to its end. A `campaign` plays many seeds, steered by `coverage`, and
-shrinks what fails. `stories`, `saving`, `recording` and `clients` write a run for people, as a
-case, as an event log and as a client history.
+shrinks the failing runs. `stories`, `saving`, `recording` and `clients` write a run as readable
+text, as a case, as an event log and as a client history.
 """

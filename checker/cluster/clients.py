@@ -1,4 +1,4 @@
-"""Writes what the clients of a run saw: a client history, and how well each request was served."""
+"""Derives from a run its client history, and how well each request was served."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ from malachi_model.spec.vocabulary import Page, Record, TopicName
 
 @dataclass(slots=True)
 class Producing:
-    """A produce of which some records have no answer yet."""
+    """A produce request that is still waiting for the answers to some of its records."""
 
     number: int
     records: tuple[Record, ...]
@@ -41,15 +41,15 @@ def shown(records: Iterable[Record]) -> list[dict[str, str | None]]:
 
 
 class Clients:
-    """What the clients of a run saw."""
+    """Builds a run's client history, and the outcome of each client request."""
 
     def __init__(self, run: Run) -> None:
         self.history: list[dict[str, Any]] = []
         """The events of malachi-history/1."""
         self.served: dict[tuple[int, str], Served] = {}
-        """By the seed of an action and a request of it, how the request ended."""
+        """The outcome of each request, by the seed of its action and its description."""
         self.notes: dict[int, list[Note]] = {}
-        """How produces ended, by the number of the run's steps before that."""
+        """Notes on the outcomes of produces, by the number of the run's steps before each."""
         self._producing: dict[bytes, Producing] = {}
         self._name = ""
         for each in run.seen:
@@ -94,7 +94,7 @@ class Clients:
         self.history.append({outcome: number, "time": self._time, **fields})
 
     def _serve(self, request: str, outcome: str, *rank: float) -> None:
-        """Note how a request ended. Only those of the schedule are compared between runs."""
+        """Record a request's outcome for comparison between runs, if it is a scheduled request."""
         if self._action:
             request = f"{request} at {self._name}"
             self.served[self._action, request] = Served(self._time, request, outcome, rank)

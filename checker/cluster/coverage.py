@@ -1,7 +1,7 @@
-"""Which branches, clauses and pairs of clauses of the reference a run reaches.
+"""Measures which branches, clauses and pairs of clauses of the reference a run reaches.
 
-While coverage is taken, the functions of the reference run with a probe in each branch. A tracer
-would see the same, and make every other function of the cluster several times slower.
+During measurement, the functions of the reference run with a probe in each branch. A tracer would
+see the same, but make every other function of the cluster several times slower.
 """
 
 import ast
@@ -23,21 +23,21 @@ PROBE = "_coverage_probe"
 
 
 class Branch(NamedTuple):
-    """The beginning of a function, or one way out of an `if` or a `match`."""
+    """A point of coverage: the entry of a function, or one branch of an `if` or a `match`."""
 
     file: str
     line: int
     function: str
     way: str
     clauses: tuple[str, ...]
-    """Those that the function cites, for its beginning; those that a comment in it cites else."""
+    """The clauses that the docstring cites, for a function's entry; else the branch's comment."""
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line} {self.function}: {self.way}"
 
 
 def search_in(node: ast.AST) -> ast.If | None:
-    """The `if` of a loop that does nothing but end at the first entry that fits."""
+    """Return the `if` of a loop that only searches for its first match, or None."""
     match node:
         case ast.For(body=[ast.If(body=[*_, ast.Return() | ast.Break()], orelse=[]) as found]):
             return found
@@ -46,7 +46,7 @@ def search_in(node: ast.AST) -> ast.If | None:
 
 
 def put_probes(function: ast.FunctionDef, file: str, lines: list[str], found: list[Branch]) -> None:
-    """Let each branch of a function begin with a probe, and list it."""
+    """Insert a probe at the start of each branch of a function, and add the branch to `found`."""
 
     def probe(line: int, way: str, cited: str = "") -> ast.expr:
         found.append(Branch(file, line, function.name, way, tuple(CLAUSE.findall(cited))))
@@ -74,7 +74,7 @@ def put_probes(function: ast.FunctionDef, file: str, lines: list[str], found: li
 
 @cache
 def instrumented() -> tuple[list[Branch], dict[FunctionType, CodeType]]:
-    """Every branch, and for each function its code with probes."""
+    """Return all branches of the reference, and each function's code with probes inserted."""
     branches: list[Branch] = []
     codes: dict[FunctionType, CodeType] = {}
     for chapter in CHAPTERS:
@@ -91,28 +91,30 @@ def instrumented() -> tuple[list[Branch], dict[FunctionType, CodeType]]:
 
 
 class Coverage:
-    """What all runs so far have reached."""
+    """The branches, clauses and pairs of clauses of the reference that all runs have reached."""
 
     def __init__(self) -> None:
         self.branches = instrumented()[0]
         self.reached: set[int] = set()
         self.pairs = 0
-        """In how many ways a clause of a call that can change a frontend was followed by a clause
-        of that frontend's next call."""
+        """The number of distinct clause pairs seen in consecutive calls of one frontend.
+
+        The first clause of a pair belongs to a call that can change the frontend.
+        """
         cited = sorted({one for branch in self.branches for one in branch.clauses})
         self._bits = {clause: 1 << at for at, clause in enumerate(cited)}
-        """A set of clauses is an integer with these bits."""
+        """The bit of each clause, so that a set of clauses is one integer."""
         self._hit: set[int] = set()
         self._paths: dict[frozenset[int], int] = {}
-        """By the branches of a call, its clauses."""
+        """Maps the set of branches that a call took to the bit set of its clauses."""
         self._last: dict[str, int] = {}
         self._after_call: dict[int, int] = {}
-        """By the clauses of a call, all that have followed it."""
+        """Maps a call's clauses to all clauses seen in the next call, both as bit sets."""
         self._after_clause = dict.fromkeys(self._bits.values(), 0)
 
     @contextmanager
     def taken(self) -> Iterator[None]:
-        """Count what the reference does meanwhile."""
+        """Measure the reference's coverage while the `with` block runs."""
         codes = instrumented()[1]
         plain = {function: function.__code__ for function in codes}
         self._last.clear()
@@ -127,13 +129,13 @@ class Coverage:
             self.calling()
 
     def calling(self) -> None:
-        """Begin a call. What was reached before it belongs to stores and coordinators."""
+        """Mark the start of a call. Branches hit before it belong to stores and coordinators."""
         if self._hit:
             self.reached |= self._hit
             self._hit.clear()
 
     def called(self, node: str, *, is_query: bool) -> None:
-        """End a call."""
+        """Mark the end of a frontend's call, and record its branches and clause pairs."""
         path = frozenset(self._hit)
         self._hit.clear()
         if (clauses := self._paths.get(path)) is None:
@@ -169,11 +171,11 @@ class Coverage:
 
     @property
     def missed_clauses(self) -> list[str]:
-        """The clauses that only such branches cite."""
+        """The clauses that are cited only by branches that were never reached."""
         left = {one for branch in self.missed for one in branch.clauses} - self.clauses
         return sorted(left, key=lambda one: (one[:3], int(one[4:])))
 
     @property
     def score(self) -> int:
-        """A number that grows with all that is new; most with a branch."""
+        """A number that grows with any new coverage, and most with a new branch."""
         return 100 * len(self.reached) + 10 * len(self._paths) + self.pairs // 10

@@ -14,11 +14,11 @@ from malachi_model.checker.system.events import ABORTED
 from malachi_model.spec.premises import clause_cited, in_words, is_tempting
 
 NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
-"""What a deep scope has an event for, and the cluster has not."""
+"""The events that occur in deep scopes, but never in the simulated cluster."""
 
 
 def why_not_in_cluster(name: str) -> str | None:
-    """Return why `cluster` is not judged by an invariant; None if it is."""
+    """Return why `cluster` does not check an invariant, or None if it does."""
     invariant = all_invariants()[name]
     if name in harm.INVARIANTS:
         return None
@@ -30,9 +30,10 @@ def why_not_in_cluster(name: str) -> str | None:
 
 
 def judge_events(run: Run, members: Sequence[Member]) -> None:
-    """Judge a run without a departure and without harm. Its first violation becomes its harm.
+    """Check the invariants on a run with no mismatch or harm, and add the first violation.
 
-    The table describes the documented rules, so only the invariants of harm judge repaired ones.
+    The table of invariants describes the documented rules, so runs with repairs are skipped: only
+    the invariants of harm judge those.
     """
     if not (run.departure or run.harm or run.schedule.shape.repairs):
         references = [f"f{at}" for at, each in enumerate(members, 1) if not each.own]

@@ -1,4 +1,4 @@
-"""The implementations behind the frontends of a cluster: in this process, or behind protocol 1."""
+"""The implementations that can run a cluster's frontends: in this process, or over protocol 1."""
 
 from collections.abc import Collection, Mapping
 from functools import cache
@@ -40,40 +40,40 @@ BROKERS = tuple(Broker(f"b{number}") for number in range(1, 5))
 
 
 class Crashed(NamedTuple):
-    """What a call answers that raised."""
+    """The reply that represents a call which raised an exception."""
 
     text: str
 
 
 class Made(NamedTuple):
-    """What came of a call."""
+    """The result of a call on an implementation: the reply, and the state that it shows."""
 
     reply: Any
     front: Frontend | None
-    """The state after it, where all of that is shown."""
+    """The frontend after the call, if the implementation shows all of its state."""
     state: State | None = None
     """The state as far as an adapter shows it."""
 
 
 class Member(Protocol):
-    """An implementation. It may stand behind several frontends."""
+    """An implementation of a frontend. One implementation may serve several frontends."""
 
     name: str
     ops: Collection[str]
-    """The calls that it has."""
+    """The calls that the implementation supports."""
     own: Collection[str]
-    """The calls in which it is not the reference itself."""
+    """The calls for which the implementation does not simply run the reference."""
     comparison: StateComparison
     blank: Frontend
-    """A frontend that hashes and places as it does."""
+    """An empty frontend that hashes keys and places replicas as the implementation does."""
     takes_logs: bool
     is_local: bool
-    """Whether it runs in this process, on the very value that it is given."""
+    """Whether the implementation runs in this process, directly on the `Frontend` it is given."""
     repairs: Repairs
     """The repairs with which its own calls are judged."""
 
     def begin(self) -> None:
-        """Forget the last run."""
+        """Reset the implementation for a new run."""
 
     def call(
         self,
@@ -84,14 +84,14 @@ class Member(Protocol):
         effects: Environment,
         log: LoggedView | None,
     ) -> Made:
-        """Make a call. `log` leads to the view among the arguments."""
+        """Make a call. If given, `log` holds the commands that build the view in the arguments."""
 
     def bench(self) -> Bench:
-        """The same implementation for conformance tests."""
+        """Return a bench that runs conformance tests on this implementation."""
 
 
 class Local:
-    """The reference, or a faulty broker."""
+    """An implementation in this process: the reference, or a faulty variant of it."""
 
     def __init__(self, faulty: FaultyBroker | None = None, repairs: Collection[str] = ()) -> None:
         plain = operations_of(repaired(RAFT, repairs))
@@ -117,7 +117,7 @@ class Local:
         effects: Environment,
         log: LoggedView | None,
     ) -> Made:
-        """Run the function."""
+        """Run the call's function. If a faulty broker raises, the reply is `Crashed`."""
         del node, log
         try:
             front, reply = self._operations[op].run(front, args, effects)
@@ -128,14 +128,17 @@ class Local:
         return Made(reply, front)
 
     def bench(self) -> Bench:
-        """The same functions behind protocol 1."""
+        """Return a bench that serves these functions over protocol 1, for conformance tests."""
         operations = OPERATIONS if self._faulty is None else self._faulty.operations()
         adapter = reference_adapter(operations, repairs=self._names)
         return Bench(lambda: InProcess(adapter), Limits())
 
 
 class Remote:
-    """An adapter. Its methods raise ChannelError where it breaks the protocol or goes away."""
+    """An implementation that is reached through an adapter over protocol 1.
+
+    Its methods raise ChannelError if the adapter breaks the protocol or goes away.
+    """
 
     def __init__(self, bench: Bench, repairs: Collection[str] = ()) -> None:
         welcome = bench.welcome()
@@ -157,11 +160,11 @@ class Remote:
         self.blank = replace(BLANK, options=replace(BLANK.options, **hashing)) if hashing else BLANK
 
     def begin(self) -> None:
-        """Forget the last run."""
+        """Reset the implementation for a new run."""
         self._exchange(messages.reset(0), {"ready"})
 
     def bench(self) -> Bench:
-        """The adapter."""
+        """Return the bench that runs conformance tests on the adapter."""
         return self._bench
 
     def call(

@@ -1,4 +1,4 @@
-"""A run as an event log in the format malachi-events/1."""
+"""Writes a simulated run as an event log in the format malachi-events/1."""
 
 from collections import Counter
 from collections.abc import Collection, Iterator
@@ -36,11 +36,11 @@ class Unlogged:
         self._counts: Counter[tuple[object, str | None]] = Counter()
 
     def count(self, life: object, name: str) -> None:
-        """An event is left out."""
+        """Count one event that the log leaves out."""
         self._counts[life, COUNTED.get(name)] += 1
 
     def field(self, life: object) -> Line:
-        """What the next event says of them."""
+        """Return the `unlogged` field for the next event of a frontend's incarnation."""
         counts = {each: self._counts[life, each] for each in self._kinds}
         return {"unlogged": counts} if counts else {}
 
@@ -48,9 +48,9 @@ class Unlogged:
 def log_of(
     run: Run, kinds: Collection[str] = KINDS, skew: int = 0, *, has_stamps: bool = True
 ) -> Iterator[Line]:
-    """The header, the events of some kinds, and the footer.
+    """Yield the lines of a run's event log: header, events of the given kinds, and footer.
 
-    Each node's clock is off by up to `skew`, and the lines stand in the order of what clocks show.
+    Each node's clock is off by up to `skew`, and the lines are ordered by these skewed times.
     """
     names, hashing = {name for kind in kinds for name in KINDS[kind]}, run.blank.options
     yield {
@@ -89,7 +89,7 @@ def log_of(
 
 
 def placing_options(run: Run) -> Iterator[tuple[int, Line]]:
-    """For each produce that places a segment, by identity: the options that it was given."""
+    """Yield the `id` of each produce step that places a segment, with the frontend's options."""
     given: dict[str, dict[str, Any]] = {}
     for step in (each for each in run.steps if isinstance(each, Called)):
         held = given.get(step.node)
@@ -111,7 +111,7 @@ def placing_options(run: Run) -> Iterator[tuple[int, Line]]:
 
 
 def name_of(step: Step) -> tuple[str, str]:
-    """The name of a step's event, and its node."""
+    """Return the event name and the node of a step; both empty if the step has no event."""
     if isinstance(step, Called):
         return step.op, step.node
     if isinstance(step, Stored):
@@ -120,7 +120,7 @@ def name_of(step: Step) -> tuple[str, str]:
 
 
 def fields_of(step: Step) -> Line:
-    """What the event of a step says."""
+    """Return the fields of a step's event, apart from its name, node, time and number."""
     if isinstance(step, Called):
         return fields_of_call(step)
     if isinstance(step, Entry):
@@ -139,7 +139,7 @@ def fields_of(step: Step) -> Line:
 
 
 def fields_of_call(step: Called) -> Line:
-    """What the event of a call says, but for its stamps."""
+    """Return the fields of a call's event, apart from the states before and after."""
     args = write_args(ARGUMENTS[step.op], step.args)
     found: Line = {"incarnation": step.incarnation, "args": args, "reply": written_reply(step)}
     if step.read is not None:
@@ -156,20 +156,20 @@ def fields_of_call(step: Called) -> Line:
 
 
 def view_brought(one: Exchanged) -> View | None:
-    """The view that came with the answer to a command."""
+    """Return the view that came with the answer to a command, or None."""
     came = one.answer.view if isinstance(one.answer, CommandAnswer) else None
     return came.view if isinstance(came, Installed) else None
 
 
 def effect_of(one: Exchanged) -> Line:
-    """An effect with its answer."""
+    """Encode an effect and its answer for an event log."""
     reply = one.answer.reply if isinstance(one.answer, CommandAnswer) else one.answer
     term: Line = written_effect(environment.KINDS[type(one.effect)], one.effect, reply)
     return term if one.entry is None else term | {"index": one.entry}
 
 
 def stamps_of(step: Called, event: Line) -> Line:
-    """The stamps of a call, where its frontend shows its state."""
+    """Return the `before` and `after` fields of a call's event, if the frontend shows its state."""
     if step.before is None or step.after is None:
         return {}
     brought = [
@@ -187,7 +187,7 @@ def stamps_of(step: Called, event: Line) -> Line:
 
 
 def with_hashes(term: Any, position: PositionFun) -> Any:  # noqa: ANN401 # any value of JSON
-    """A term whose records say where their keys fall, for an implementation with its own hash."""
+    """Return a term with a hash and size added to each record, for a custom hash function."""
     if isinstance(term, list):
         return [with_hashes(each, position) for each in term]
     if not isinstance(term, dict):

@@ -70,7 +70,7 @@ def create_topics(cluster: Simulation) -> None:
 
 
 def open_frontends(cluster: Simulation) -> None:
-    """Open each frontend on the control plane as it is."""
+    """Open each frontend on the current state of the control plane."""
     cluster.facts.clear()
     for name in cluster.setup.frontends:
         cluster.turn_to(name)
@@ -80,7 +80,7 @@ def open_frontends(cluster: Simulation) -> None:
 
 
 def begin(actions: Actions, action: Action) -> None:
-    """Begin an action. Each of its acts draws faults from dice of its own."""
+    """Begin an action. Each of its acts draws faults from its own random generator."""
     cluster = actions.cluster
     dice = Dice(action.seed, action.faults, cluster.run.schedule.settings.fault_rate)
     lines = ACTIONS[action.name](actions, cluster.setup.frontends[action.frontend], dice)
@@ -120,9 +120,9 @@ def come_to_rest(actions: Actions) -> None:
 
 
 def catch_up(actions: Actions) -> None:
-    """Let things settle once more if some frontend's view is not what the control plane lists.
+    """Let the cluster settle once more if a frontend's view differs from the control plane.
 
-    A refresh replays the journal, so it may take a second one to hold just what was read.
+    A refresh replays the journal, so a second refresh may be needed to match what was read.
     """
     cluster = actions.cluster
     fronts = cluster.parts[: len(cluster.setup.frontends)]
@@ -131,7 +131,7 @@ def catch_up(actions: Actions) -> None:
 
 
 def audit(actions: Actions) -> None:
-    """Let each frontend take a record for each range, and serve every record."""
+    """Run the final check: each frontend writes a record to each range, and serves all records."""
     cluster = actions.cluster
     setup, blocks, first = cluster.setup, actions.listed.ranges, cluster.setup.frontends[0]
     positions = {

@@ -1,4 +1,4 @@
-"""A run as a case (malachi-case/1), which needs neither the seed nor this release to be played."""
+"""Saves a run as a case (malachi-case/1), which can be played without the seed or this release."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -42,7 +42,7 @@ def _heading(run: Run, about: str, clause: str) -> Heading:
 
 
 def case_of_departure(run: Run, member: Member) -> CallCase | None:
-    """Return the fewest steps on which `conform run` sees the mismatch; None if it sees none."""
+    """Return a shrunk case on which `conform run` sees a run's mismatch, or None if it cannot."""
     assert run.departure is not None, "a run of holes has a case of its own"
     found, bench = run.departure, member.bench()
     *earlier, last = run.events[: run.events_until_departure]
@@ -67,7 +67,10 @@ def case_of_departure(run: Run, member: Member) -> CallCase | None:
 
 
 def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
-    """Yield an event as one frontend has it: of another's call, only what it did around them."""
+    """Yield the events that reproduce an event for a case with only the frontend `node`.
+
+    Another frontend's call is reduced to its commands and appends.
+    """
     if not isinstance(event, Event):
         yield event._replace(frontend="")
     elif event.frontend == node:
@@ -83,7 +86,7 @@ def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
 
 
 def case_of_hole(run: Run) -> tuple[CallCase, Broken | None]:
-    """Return a whole run with each replica apart, and what `malachi-model run` finds broken."""
+    """Return a run as a case with separate replicas, and the invariant that it breaks, if any."""
     played = (Played([it.event], it.after.plane) for it in run.events if it.event.call not in IDLE)
     case = _case(
         run, _heading(run, run.harm[0].text, run.harm[0].clause), played, has_replicas=True

@@ -1,4 +1,4 @@
-"""`malachi-model check`: search worlds, and judge every law on every state of them."""
+"""`malachi-model check`: searches scopes, and checks every invariant in every state."""
 
 from pathlib import Path
 from typing import Any
@@ -178,7 +178,7 @@ def check(
 
 
 def refuse_for_symbolic(asked: dict[str, object], given: dict[str, Any]) -> None:
-    """Refuse options that a search with unknown integers does not have."""
+    """Raise a usage error for options that cannot be combined with `--data symbolic`."""
     names = ("spill", "checkpoint", "symmetry", "reduction", "resume")
     for option, value in {**asked, **{f"--{name}": given[name] for name in names}}.items():
         if value:

@@ -80,7 +80,7 @@ VERDICTS = {
 
 
 def options_for(model: Model, expected_states: int | None, given: dict[str, Any]) -> Options:
-    """Answer the options of one search."""
+    """Build the search options for one model from the command-line options."""
     if given["symmetry"] and not model.symmetries:
         raise CommandError(f"{model.name} declares no symmetries: search it without --symmetry")
     if given["resume"] and given["checkpoint"] is None:
@@ -93,7 +93,7 @@ def options_for(model: Model, expected_states: int | None, given: dict[str, Any]
 
 
 def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scope, ...]:
-    """The scopes that were asked for, each once, or those of a level."""
+    """Return the named scopes without duplicates, or all scopes of a level if none is named."""
     if not names:
         return tuple(scope for scope in SCOPES if scope.is_searched_at(level))
     chosen: dict[str, Scope] = {}
@@ -108,7 +108,10 @@ def scopes_named(names: Sequence[str], level: Level = Level.QUICK) -> tuple[Scop
 def with_repairs(
     repairs: Collection[str], scopes: Sequence[Scope], *, are_named: bool
 ) -> tuple[Scope, ...]:
-    """Return the same scopes with repairs; of a level, those of the cluster."""
+    """Return the scopes with the given repairs applied.
+
+    If the scopes come from a level and were not named, only the scripted ones are kept.
+    """
     names = []
     for scope in scopes:
         if are_named or (is_scripted(scope.name) and _is_for(repairs, scope)):
@@ -120,12 +123,12 @@ def with_repairs(
 
 
 def _is_for(repairs: Collection[str], scope: Scope) -> bool:
-    """Whether a scope of a level is searched with some repairs: not if it has others already."""
+    """Return whether a scope has no repairs of its own beyond the requested ones."""
     return parsed(scope.name).repairs <= {*repairs}
 
 
 def leaving_out(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-    """The same scopes, which some invariants do not judge."""
+    """Return the scopes with the named invariants removed from their checks."""
     from malachi_model.checker.invariants.bindings import all_invariants  # noqa: PLC0415 - slow to import
     from malachi_model.checker.world.seeding import built_without, names_of  # noqa: PLC0415 - slow to import
 
@@ -153,18 +156,18 @@ def job_of(scope: Scope) -> Job:
 
 @dataclass(slots=True)
 class Run:
-    """Searches, one after the other, and what they came to so far."""
+    """One run of `check`: its settings, its searches and their results so far."""
 
     form: Format
     given: dict[str, Any]
-    """The options of a search."""
+    """The search options from the command line."""
     max_states: int | None
     max_seconds: float | None
     folder: Path | None = None
-    """Where counterexamples are written."""
+    """The folder to which counterexamples are written, if any."""
     is_audited: bool = False
     most_traces: int = 1
-    """How many shortest counterexamples are shown at most."""
+    """The maximum number of shortest counterexamples to show."""
     is_verbose: bool = False
     """Whether each invariant, goal and bound of every scope is shown."""
     is_recording: bool = False
@@ -172,14 +175,14 @@ class Run:
     has_records: bool = False
     """Whether defects and findings are searched too."""
     is_brief: bool = False
-    """Whether they are left out once an invariant is broken, when they tell people nothing."""
+    """Whether to skip defects and findings once an invariant is broken; they add nothing then."""
     searches: Searches = field(default_factory=Searches)
     is_named: bool = False
-    """Whether somebody named the scopes, and so wants to know more of each."""
+    """Whether the user named the scopes, in which case each is reported in more detail."""
     seen: dict[str, Seen] = field(default_factory=dict)
     expected: "Expected | None" = None
     ahead: dict[str, Report] = field(default_factory=dict)
-    """What was searched side by side, by scope."""
+    """The reports of the scopes that were already searched in parallel, by scope name."""
     reports: list[tuple[Scope, Report]] = field(default_factory=list)
     exits: list[Exit] = field(default_factory=list)
 
@@ -190,12 +193,12 @@ class Run:
 
     @property
     def invariants(self) -> int:
-        """How many invariants applied in any scope."""
+        """The number of invariants that applied in at least one scope."""
         return len({name for _, report in self.reports for name in applied(report)})
 
     @property
     def word(self) -> str:
-        """The same for people: `changed` where only the record is not met."""
+        """The verdict for display: `changed` if the only failure is a mismatch with the record."""
         is_broken = any(report.trace for _, report in self.reports) or any(
             each.complaints for each in self.seen.values()
         )
@@ -203,7 +206,7 @@ class Run:
 
     @property
     def is_ordinary(self) -> bool:
-        """Whether no option changes how a scope is searched, so that a stored report will do."""
+        """Whether a cached report can be used: no option changes how a scope is searched."""
         asked = [value for name, value in self.given.items() if name != "workers"]
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
 
@@ -231,7 +234,7 @@ class Run:
             yield from watched(answers, len(jobs))
 
     def go_through(self, scopes: Sequence[Scope]) -> None:
-        """Search the scopes, and then defects and findings, until something says to stop."""
+        """Search the scopes, the defects and the findings, until done or told to stop."""
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
             expected = self.look_ahead(self.side_by_side(scopes))
             if REQUEST.is_made:  # what has finished is reported
@@ -245,7 +248,7 @@ class Run:
                 self.locate(*min(moved, key=lambda each: each[1].states))
 
     def ask_for_evidence(self, scopes: Sequence[Scope]) -> None:
-        """Keep the run from passing if it has no scope, or one in which nothing was judged."""
+        """Keep the run from passing if it has no scope, or a scope in which nothing was checked."""
         if not scopes:
             complain("no scope is selected: `malachi-model scopes` lists them")
             self.exits.append(Exit.NOTHING)
@@ -262,7 +265,7 @@ class Run:
         self.seen[scope.name] = replace(self.seen[scope.name], difference=found)
 
     def look_ahead(self, scopes: Sequence[Scope]) -> "Expected | None":
-        """Search some scopes side by side, the largest first, and then defects and findings."""
+        """Search scopes in parallel, the largest first, and then defects and findings."""
         if not scopes and not self.has_records:
             return None
         from malachi_model.checker.pages.recorded import expected_of  # noqa: PLC0415 - slow to import
@@ -282,7 +285,7 @@ class Run:
         return expected_of(records, ends) if is_reached else None
 
     def go(self, scope: Scope) -> bool:
-        """Search one scope, and say whether to go on."""
+        """Search one scope, and return whether the run should continue."""
         if REQUEST.is_made and scope.name not in self.ahead:
             complain(f"interrupted before {scope.name}")
             self.exits.append(Exit.UNFINISHED)
@@ -328,17 +331,17 @@ class Run:
         return True
 
     def is_told(self, _scope: Scope) -> bool:
-        """Whether a search is told as soon as it ends."""
+        """Return whether a scope's result is printed as soon as its search ends."""
         return self.is_named
 
     def exit_of(self, scope: Scope, report: Report) -> Exit:
-        """What one search means for the exit code."""
+        """Return the exit code for the search of one scope."""
         if report.verdict == "broken" or problem_of(scope, report) is not None:
             return Exit.BROKEN
         return Exit.UNFINISHED if report.verdict == "unfinished" else Exit.OK
 
     def keep(self, scope: Scope, report: Report) -> None:
-        """Write the counterexamples of one scope, if a folder is named."""
+        """Write the counterexamples of one scope to the output folder, if there is one."""
         if self.folder is None or report.trace is None:
             return
         from malachi_model.checker.cases.kinds import World  # noqa: PLC0415 - slow to import
@@ -369,7 +372,7 @@ class Run:
         return self.searches.cached(job) or self.searches.searched(job, how)
 
     def searched(self, scope: Scope, show: Show | None) -> Report:
-        """The report of one scope, looked at as closely as was asked for."""
+        """Search one scope, with any requested audit and extra traces, and return its report."""
         complaints = audit(scope.build()) if self.is_audited else None
         report = self.report_of(scope, show)
         self.exits.append(Exit.BROKEN if complaints else Exit.OK)
@@ -380,11 +383,11 @@ class Run:
         return weighed(scope, report)
 
     def details(self, scope: Scope, report: Report) -> Iterator[str]:
-        """One search, whole."""
+        """Yield the detailed text report of one scope."""
         return details(scope, report, self.seen[scope.name], is_verbose=self.is_verbose)
 
     def finish(self, skipped: Sequence[Scope]) -> None:
-        """Write what comes after the last search."""
+        """Print the final report after the last search."""
         if self.form == "json":
             content = {
                 "scopes": [
@@ -401,17 +404,17 @@ class Run:
                 say(line)
 
     def added(self) -> dict[str, object]:
-        """What else stands in the JSON report."""
+        """Return the additional fields of the JSON report."""
         return {} if self.expected is None else self.expected.as_json()
 
     @property
     def known(self) -> list[str]:
-        """The known findings that occurred in any scope."""
+        """The names of the known findings that occurred in any scope."""
         names = {name for _, report in self.reports for name in report.but_for}
         return sorted(names, key=lambda name: (len(name), name))
 
     def answer(self) -> Iterator[str]:
-        """What is broken or has changed, and then every scope."""
+        """Yield the lines on what is broken or has changed, and then those on every scope."""
         yield from headlines(self.reports, self.expected)
         if self.verdict == "holds":
             but = f", but for the known findings {', '.join(self.known)}" if self.known else ""
@@ -427,7 +430,7 @@ class Run:
             yield from table(self.reports)
 
     def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
-        """What is wrong, then a line for each scope; with `-v` all of each; and the totals."""
+        """Yield the text report: the failures, a line per scope (details with `-v`), the totals."""
         if os.environ.get("GITHUB_ACTIONS") == "true":
             # Imported for a CI alone: what it needs takes a quarter of a second.
             from malachi_model.checker.commands.ci import annotations  # noqa: PLC0415 - see above
@@ -453,13 +456,16 @@ class Run:
 
 
 class SymbolicRun(Run):
-    """Searches for every number of records and bytes."""
+    """A run of `check --data symbolic`, which covers every number of records and bytes."""
 
     refused: Mapping[str, str] = MappingProxyType({})
-    """Why scopes are not searched so, by name."""
+    """For each scope that cannot be searched symbolically, the reason."""
 
     def offered(self, scopes: Sequence[Scope], *, are_named: bool) -> tuple[Scope, ...]:
-        """Those that can be searched so, as they are shown; one that was named has to be."""
+        """Return the scopes that can be searched symbolically, adapted for display.
+
+        Raises CommandError if the user named one that cannot.
+        """
         from malachi_model.checker.prove.unknown_batches import shown  # noqa: PLC0415 - slow to import
 
         self.refused = {each.name: why for each in scopes if (why := refusal(each)) is not None}
@@ -469,11 +475,11 @@ class SymbolicRun(Run):
 
     @property
     def is_ordinary(self) -> bool:
-        """No stored report will do."""
+        """Always False: a symbolic search never uses a cached report."""
         return False
 
     def searched(self, scope: Scope, show: Show | None) -> Report:
-        """The report of one scope."""
+        """Search one scope symbolically and return its report."""
         from malachi_model.checker.prove.symbolic_search import search_all_integers  # noqa: PLC0415 - as above
 
         limits = Limits(self.max_states, self.max_seconds, progress_to(show, scope.name))
@@ -482,25 +488,25 @@ class SymbolicRun(Run):
         return weighed(scope, found.report)
 
     def is_told(self, _scope: Scope) -> bool:
-        """Each search is told as soon as it ends."""
+        """Return True: each result is printed as soon as its search ends."""
         return True
 
     def exit_of(self, _scope: Scope, report: Report) -> Exit:
-        """What one search means for the exit code: no size is on record."""
+        """Return the exit code for one search; there is no recorded size to compare."""
         return {"holds": Exit.OK, "unfinished": Exit.UNFINISHED}.get(report.verdict, Exit.BROKEN)
 
     def details(self, scope: Scope, report: Report) -> Iterator[str]:
-        """One search, with each invariant where that is asked for."""
+        """Yield the text report of one scope, with each invariant if details were requested."""
         is_whole = self.is_verbose or self.is_named
         return symbolic_lines(scope, report, self.seen[scope.name], is_whole=is_whole)
 
     def added(self) -> dict[str, object]:
-        """What else stands in the JSON report."""
+        """Return the additional fields of the JSON report."""
         refused = [{"name": name, "reason": why} for name, why in self.refused.items()]
         return {"data": "symbolic", "refused": refused}
 
     def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
-        """What was not searched, and the totals."""
+        """Yield lines on the scopes that were not searched, and the totals."""
         yield from (f"{scope.name}: not searched" for scope in skipped)
         for why in dict.fromkeys(self.refused.values()):
             names = ", ".join(name for name, each in self.refused.items() if each == why)
@@ -516,7 +522,7 @@ def progress_to(show: Show | None, name: str) -> ProgressFun | None:
 
 
 def progress_text(name: str, progress: Progress) -> str:
-    """One line that says how far a search has come."""
+    """Return the progress line for a running search."""
     speed = progress.states / progress.seconds if progress.seconds > 0 else 0
     return (
         f"{name}: layer {progress.layer}, {progress.states:,} states, {speed:,.0f} states/s, "

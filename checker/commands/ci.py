@@ -1,4 +1,4 @@
-"""What a check came to, for a CI: a JUnit file, a page in Markdown, and annotations."""
+"""Reports the result of `check` to CI: a JUnit file, a Markdown summary and annotations."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -32,7 +32,7 @@ def publish(
     junit_file: Path | None,
     markdown_file: Path | None,
 ) -> None:
-    """Write the files that are asked for."""
+    """Write the JUnit file and the Markdown summary, each if it was requested."""
     if junit_file is not None:
         write_file(junit_file, junit(searched, expected))
     if markdown_file is not None:
@@ -42,7 +42,10 @@ def publish(
 
 
 def junit(searched: Searched, expected: Expected | None) -> str:
-    """A suite for each scope with a test for each invariant, and suites of faults and findings."""
+    """Return JUnit XML with a suite per scope and a test per invariant.
+
+    Defects and findings get suites of their own.
+    """
     xml = JUnitXml()
     for scope, report in searched:
         suite = TestSuite(scope.name)
@@ -86,7 +89,7 @@ def _case(name: str, group: str, problems: list[str]) -> TestCase:
 
 
 def page(searched: Searched, expected: Expected | None, verdict: str) -> Iterator[str]:
-    """A summary in Markdown."""
+    """Yield the lines of the Markdown summary of a check."""
     states = sum(report.states for _, report in searched)
     yield f"## Invariants: {verdict}"
     yield ""
@@ -112,7 +115,7 @@ def page(searched: Searched, expected: Expected | None, verdict: str) -> Iterato
 
 
 def annotations(searched: Searched) -> Iterator[str]:
-    """Commands by which GitHub marks each broken invariant at the function that should keep it."""
+    """Yield a GitHub annotation for each broken invariant, at the code of its clause."""
     for broken in broken_laws(searched):
         law = broken.law
         place = next(iter(keeping(law.clause)), None) or place_of_law(law.name)

@@ -565,7 +565,7 @@ def details_of(failure: dict[str, Any], command: str) -> Iterator[str]:
     if failure.get("case"):
         yield f"  Saved for `{PROGRAM} {command}`: {failure['case']}"
         if failure.get("law", "") is None:
-            yield "  `run` finds no law broken in it: it takes the client history to see this harm."
+            yield "  `run` finds no invariant broken in it: only the history shows this harm."
     elif "case" in failure:
         yield "  Not saved: `conform run` has one log for each segment, and does not see it there."
     yield f"  See it again: {failure['again']}"

@@ -95,7 +95,7 @@ def compare(
 
 
 def save(result: Result, folder: Path) -> None:
-    """Write the cases of each difference, in the place of those of an earlier comparison."""
+    """Write the cases of each difference, replacing those of an earlier comparison."""
     for stale in folder.glob("difference-*.toml"):
         if SAVED.fullmatch(stale.name):
             stale.unlink()

@@ -1,4 +1,4 @@
-"""`malachi-model defects`: small changes of the model, each of which an invariant has to notice."""
+"""`malachi-model defects`: seeded bugs in the model, each of which an invariant must catch."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -93,7 +93,7 @@ def defects(  # noqa: C901 - one case for each option
             said = "--only, --look and --negated stand without --strength and --out"
             raise click.UsageError(said)
         if is_looking and names:
-            raise click.UsageError(f"--look looks at every law: leave out {names[0]}")
+            raise click.UsageError(f"--look looks at every invariant: leave out {names[0]}")
         if is_looking:
             return look()
         return show_only(names, form) if is_only else show_negated(names, form)
@@ -125,7 +125,7 @@ def defects(  # noqa: C901 - one case for each option
 
 
 def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
-    """Search the scopes with clients for each fault, until an invariant of harm breaks."""
+    """Search the scopes with clients for each defect, until an invariant of harm breaks."""
     chosen = named("defect", names, DEFECTS, defect_named)
     found = dict(side_by_side(harm_of, chosen, cores()))
     caught: list[Caught] = []
@@ -155,27 +155,27 @@ def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
 
 @dataclass(frozen=True, slots=True)
 class Compared:
-    """What the search and the prover make of one defect."""
+    """The results of the search and of the prover for one defect."""
 
     caught: Caught
     refutation: Refutation | None
-    """Where the prover refutes it."""
+    """The step and invariant at which the prover catches the defect, if it does."""
 
     @property
     def strength(self) -> Strength:
-        """Who catches it."""
+        """Which of the search and the prover catch the defect: both, only one, or neither."""
         if self.caught.caught_by is None:
             return "neither" if self.refutation is None else "prover only"
         return "search only" if self.refutation is None else "both"
 
     @property
     def is_weaker(self) -> bool:
-        """Whether the prover does not refute what it is known to refute."""
+        """Whether the prover misses a defect that it is recorded to catch."""
         return self.caught.record.name in KNOWN and self.refutation is None
 
     @property
     def words(self) -> str:
-        """By what the prover refutes it, or why it does not."""
+        """A phrase that says where the prover catches the defect, or why it does not."""
         if self.refutation is not None:
             return f"{self.refutation.law} at {self.refutation.step}"
         if self.is_weaker:
@@ -184,7 +184,7 @@ class Compared:
         return "it changes nothing that is proved"
 
     def as_json(self) -> dict[str, object]:
-        """The same, for machines."""
+        """Return the comparison as a JSON object."""
         found = self.refutation
         step, law = (None, None) if found is None else (found.step, found.law)
         name = self.caught.record.name
@@ -192,7 +192,7 @@ class Compared:
 
 
 def write_compared(compared: Sequence[Compared]) -> None:
-    """A row for each, and how many there are of each kind."""
+    """Print a row for each defect, then how many the search and the prover each catch."""
     width = max((len(each.caught.record.title) for each in compared), default=0)
     for each in compared:
         say(f"{each.caught.record.name} {each.caught.record.title:<{width}}  {each.strength}")

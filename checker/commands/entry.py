@@ -1,4 +1,4 @@
-"""The entry of `malachi-model`: quick to import, so that even an early Ctrl-C ends cleanly."""
+"""The entry point of `malachi-model`; it imports quickly, so even an early Ctrl-C ends cleanly."""
 
 import gc
 import os
@@ -10,7 +10,7 @@ SYSTEMS = "this program runs on Linux and macOS: on Windows, use WSL or build it
 
 
 def main() -> None:
-    """Run the command line, and leave with its exit code."""
+    """Run the command line, and exit with its exit code."""
     if not hasattr(os, "fork"):
         sys.stderr.write(f"malachi-model: {SYSTEMS}\n")
         sys.exit(USAGE)

@@ -1,4 +1,4 @@
-"""`malachi-model explain`: an invariant, a fault or a finding, from its sentence to its story."""
+"""`malachi-model explain`: describes an invariant, defect or finding, with its counterexample."""
 
 from io import StringIO
 from typing import Literal
@@ -58,7 +58,10 @@ def explain(name: str, form: Form) -> int:
 
 
 def nothing_named(name: str, about: tuple[str, ...]) -> CommandError:
-    """An error for what cannot be explained; of a clause or a property it names the invariants."""
+    """Return the error for a name that cannot be explained.
+
+    For a clause or a property, the message lists its invariants.
+    """
     wanted = name.upper()
     if about:
         names = ", ".join(about)
@@ -78,7 +81,7 @@ def nothing_named(name: str, about: tuple[str, ...]) -> CommandError:
 
 
 def write_text(found: Explanation, told: Told) -> None:
-    """All of it, with tables that are drawn where somebody is watching."""
+    """Print an explanation: with drawn tables on a terminal, otherwise as plain text."""
     if not is_watched():
         say("\n".join(plain(found, told)))
         return

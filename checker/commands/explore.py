@@ -37,9 +37,9 @@ from malachi_model.checker.world.scopes import repaired_scope
 
 Item = TypeVar("Item")
 OPEN = "open-rolled"
-"""Explored with repairs where nothing is named."""
+"""The scope that is opened if repairs are requested but no subject is named."""
 PORT = 8737
-"""Tried first, so that a link also opens on a colleague's machine."""
+"""The default port. It is fixed so that a link also opens on a colleague's machine."""
 
 
 @click.command()
@@ -93,7 +93,7 @@ def explore(
 
 
 def link_to(what: str) -> Link:
-    """The link to a file, or to whatever else is named."""
+    """Return the explorer link for a command-line argument: a file, a name or a link."""
     path = Path(what)
     is_file = os.path.isfile(what)  # noqa: PTH113 - a link is too long a name for Path
     if what == "-" or (is_file and is_log(path)):
@@ -110,7 +110,10 @@ def link_to(what: str) -> Link:
 
 
 def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
-    """Return a link to the same scope with repairs. A recorded run gets them beside its own."""
+    """Return a link to the same scope with repairs.
+
+    For a recorded run, the repaired rules are shown next to the run's own.
+    """
     subject = None if link.log else subject_of(link.open or link.scope, link.case)
     if subject is None or not is_scripted(subject.scope):
         raise CommandError(
@@ -123,7 +126,7 @@ def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
 
 
 def is_log(path: Path) -> bool:
-    """Whether a header or an event is among the first lines of a file, before another format."""
+    """Return whether a file is an event log, judging by its first lines."""
     with suppress(UnreadableError):
         for _, line in islice(read_lines(path), 10_000):
             if OF_A_LOG.match(line):
@@ -134,7 +137,7 @@ def is_log(path: Path) -> bool:
 
 
 def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
-    """Judge an event log, and answer the link to its excerpt."""
+    """Judge an event log, and return the link to its excerpt."""
     # Loading the judge would slow the start of everything else.
     from malachi_model.checker.conform.parallel import rarely_collecting  # noqa: PLC0415
     from malachi_model.checker.judge.logs.lines import events_of  # noqa: PLC0415
@@ -156,7 +159,7 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
 
 
 def counting(events: Iterable[Item], show: Callable[[str], None] | None) -> Iterator[Item]:
-    """The same events, and for a long log a line that counts them."""
+    """Yield the events unchanged, and show a progress line for a long log."""
     for done, event in enumerate(events, 1):
         if show is not None and done % 10_000 == 0:
             show(f"reading the log: {done:,} events")
@@ -164,7 +167,7 @@ def counting(events: Iterable[Item], show: Callable[[str], None] | None) -> Iter
 
 
 def listening(port: int | None) -> Server:
-    """A server on that port; where none is named, on the usual one or a free one."""
+    """Return a server on the given port; without one, on the default port or a free one."""
     if port is None:
         with suppress(OSError):
             return Server(PORT)
@@ -175,7 +178,7 @@ def listening(port: int | None) -> Server:
 
 
 def serve(link: str, port: int | None, *, is_opened: bool) -> Exit:
-    """Serve the page until somebody interrupts."""
+    """Serve the explorer's page until the user interrupts."""
     with listening(port) as server, suppress(KeyboardInterrupt):
         address = server.address_of(link)
         say(f"{address}\nCtrl-C stops the explorer. Without a browser, add --terminal.")

@@ -1,4 +1,4 @@
-"""`malachi-model findings` and `assumptions`: where the protocol breaks, and what it rests on."""
+"""`malachi-model findings` and `assumptions`: where the protocol breaks, and what it relies on."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
@@ -170,7 +170,7 @@ def write_tests(statuses: Sequence[Status], folder: Path) -> Exit:
 
 
 def causes_json(chosen: Sequence[Finding]) -> dict[str, object]:
-    """The causes of some findings, and the assumptions that the others of them break."""
+    """Return the JSON fields for the holes and the violated assumptions of some findings."""
     names = {each.name for each in chosen}
     holes = [each for each in HOLES if names.intersection(each.variants)]
     return {
@@ -192,7 +192,7 @@ def status_json(status: Status) -> dict[str, object]:
 
 
 def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
-    """Try each remedy in each of its worlds, on two cores, until somebody interrupts."""
+    """Check each finding's remedy in each of its scopes, on two cores, until interrupted."""
     tasks = [(finding, scope) for finding in chosen for scope in worlds_of(finding)]
     found, untried = on_two_cores(_tried, tasks, lambda task: f"{task[0].name} in {task[1]}")
     tried = [(tasks[index][0], closed) for index, closed in found.items()]
@@ -216,7 +216,7 @@ def _tried(task: tuple[Finding, str]) -> Closed | None:
 
 
 def remedy_lines(tried: Sequence[tuple[Finding, Closed]]) -> Iterator[str]:
-    """A line for each remedy and each world, and what a remedy costs."""
+    """Yield a line for each remedy in each scope, and the cost of each remedy."""
     told: set[str] = set()
     yield "These rules are tried alone, and conflict. Adopt the repairs: malachi-model spec repairs"
     for finding, closed in tried:
@@ -236,7 +236,7 @@ def remedy_lines(tried: Sequence[tuple[Finding, Closed]]) -> Iterator[str]:
 
 
 def remedy_json(finding: Finding, closed: Closed) -> dict[str, object]:
-    """What came of a remedy in one world."""
+    """Return the result of one remedy in one scope as a JSON object."""
     remedy = finding.remedy
     return {
         "name": finding.name,
@@ -250,7 +250,7 @@ def remedy_json(finding: Finding, closed: Closed) -> dict[str, object]:
 
 
 def show_places(form: Format) -> Exit:
-    """Tell where findings were looked for: each place, and how far nothing else was found."""
+    """Print the areas in which findings were sought, and the scopes that showed no others."""
     if form == "json":
         write_json("places", {"places": [place_json(place) for place in PLACES]})
         return Exit.OK
@@ -260,13 +260,13 @@ def show_places(form: Format) -> Exit:
         say("")
     say(
         f"{counted(len(PLACES), 'place')}. `malachi-model check NAME` searches a world that is"
-        " named whole, counts its states, and judges its laws again."
+        " named whole, counts its states, and judges its invariants again."
     )
     return Exit.OK
 
 
 def place_lines(place: Searched) -> Iterator[str]:
-    """One place, line by line."""
+    """Yield the lines for one area in which findings were sought."""
     yield f"{place.name}: {place.sentence}"
     for finding in (each for each in FINDINGS if each.name in place.findings):
         yield f"  found      {finding.name} {finding.title}: {finding.meaning}"
@@ -282,7 +282,7 @@ def place_lines(place: Searched) -> Iterator[str]:
 
 
 def place_json(place: Searched) -> dict[str, object]:
-    """One place, for programs."""
+    """Return one area in which findings were sought as a JSON object."""
     return {
         "name": place.name,
         "sentence": place.sentence,
@@ -302,14 +302,14 @@ def place_json(place: Searched) -> dict[str, object]:
 
 
 def scope_of(sound: Sound) -> Scope:
-    """The scope in which nothing else was found."""
+    """Return the scope that was searched without showing any further finding."""
     scope = scope_named(sound.scope)
     assert scope is not None, f"{sound.scope} is a scope"
     return scope
 
 
 def states_of(sound: Sound) -> int:
-    """How large a world is."""
+    """Return the number of states of a scope that showed no further finding."""
     if sound.states is not None:
         return sound.states
     size = scope_of(sound).size
@@ -358,5 +358,5 @@ def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int
     else:
         write_text(searched.caught, is_told=bool(names))
         fallen = len(searched.caught) - len(searched.missed)
-        say(f"{counted(len(searched.caught), 'assumption')}, {fallen} that a law rests on")
+        say(f"{counted(len(searched.caught), 'assumption')}, {fallen} that an invariant rests on")
     return searched.exit

@@ -1,4 +1,4 @@
-"""`malachi-model judge`: the event log of a running cluster, held to the specification."""
+"""`malachi-model judge`: checks the event log of a running cluster against the specification."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -23,7 +23,7 @@ from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import shortened
 
 AT_THE_END = frozenset({"open", "empty", "end"})
-"""Flaws behind which the report usually follows at once."""
+"""The kinds of log flaws that need no early warning, because the report usually follows at once."""
 
 
 @click.command()
@@ -42,7 +42,7 @@ AT_THE_END = frozenset({"open", "empty", "end"})
     multiple=True,
     type=click.Choice(list(LAWS)),
     metavar="LAW",
-    help="For exit code 0 only this law has to be judged whole; may be repeated.",
+    help="For exit code 0 only this invariant has to be judged whole; may be repeated.",
 )
 @click.option(
     "--allow-harm", is_flag=True, help="Do not fail on lost records where no event is impossible."
@@ -100,19 +100,19 @@ def judge(
 
 
 def announce(word: str, found: Violation, *, is_all: bool) -> None:
-    """Tell at once what does not end the judge: a pipe may stay open for months."""
+    """Print a violation immediately if judging continues; a pipe may stay open for months."""
     if is_all or word == "harm":
         click.echo(printable(shortened(f"{found.place}: {word}: {found.text}")), err=True)
 
 
 def warn(sort: str, text: str) -> None:
-    """Tell at once of damage, which on an open pipe would look like a healthy cluster."""
+    """Warn at once about a damaged log, which on an open pipe would look like a healthy cluster."""
     if sort not in AT_THE_END:
         click.echo(printable(shortened(text)), err=True)
 
 
 def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:
-    """What is wrong in a client history."""
+    """Return the anomalies in a client history file; an empty list if no file is given."""
     if path is None:
         return []
     try:
@@ -135,7 +135,7 @@ def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:
 
 
 def told(path: Path | None, traced: list[Traced], total: int, *, is_judged: bool) -> Iterator[str]:
-    """The anomalies with their causes."""
+    """Yield the lines that describe each anomaly and its cause."""
     for anomaly, cause, text in traced:
         yield f"{path}:{anomaly.line}: {anomaly.kind}: {anomaly.text}"
         yield f"  cause: {cause or 'unknown'}: {text}"
@@ -146,6 +146,6 @@ def told(path: Path | None, traced: list[Traced], total: int, *, is_judged: bool
 
 
 def content_of(one: Traced) -> dict[str, object]:
-    """An anomaly with its cause, for programs."""
+    """Return an anomaly and its cause as a JSON object."""
     said = {"kind": one.anomaly.kind, "line": one.anomaly.line, "text": one.anomaly.text}
     return {**said, "cause": one.cause and one.cause._asdict(), "how": one.text}

@@ -14,11 +14,11 @@ from malachi_model.checker.exits import PROGRAM, CommandError, Exit, explained, 
 from malachi_model.checker.output import complain, settle
 
 STRIPS_DOCSTRINGS = 2
-"""The level at which Python drops docstrings, with which the laws say what they are."""
+"""The optimisation level at which Python strips docstrings, which invariants need."""
 
 
 def say_version(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
-    """Print the version that is installed, or say that the source runs as it lies there."""
+    """Print the installed version, or `(not installed)` when running from plain source."""
     if not is_asked or context.resilient_parsing:
         return
     from importlib.metadata import PackageNotFoundError, version  # noqa: PLC0415 - slow, and rare
@@ -44,7 +44,7 @@ PLACES = MappingProxyType(
         "spec": "malachi_model.checker.commands.spec:spec_command",
     }
 )
-"""Where a command stands, if not in the module of its name and under that name."""
+"""The import path of each command whose module or function is not named after it."""
 
 GROUPS = MappingProxyType(
     {
@@ -81,7 +81,7 @@ GROUPS = MappingProxyType(
         },
     }
 )
-"""Every command with what it does, by what people come for."""
+"""Every command with its one-line description, grouped by purpose for the help text."""
 
 COMMANDS = MappingProxyType(
     {
@@ -90,9 +90,9 @@ COMMANDS = MappingProxyType(
         for name in group
     }
 )
-"""Every command, and where it stands."""
+"""The import path of every command, by name."""
 OF_MODELS = frozenset({"check", "prove", "simulate", "defects", "findings", "assumptions"})
-"""The commands whose verdict people take for one on the checkout that they stand in."""
+"""The commands whose verdict users would assume to be about the current checkout."""
 
 
 @click.group(
@@ -129,7 +129,7 @@ cli.ending = (
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run one command. Whatever goes wrong is one line on standard error and an exit code."""
+    """Run one command and return its exit code; any error is one line on standard error."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")
@@ -145,9 +145,9 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def outcome(arguments: Sequence[str]) -> Exit:
-    """Run one command, and answer its exit code."""
+    """Run one command and return its exit code."""
     if sys.flags.optimize >= STRIPS_DOCSTRINGS:
-        complain("PYTHONOPTIMIZE=2 strips the sentences of the laws: unset it")
+        complain("PYTHONOPTIMIZE=2 strips the sentences of the invariants: unset it")
         return Exit.USAGE
     try:
         with cli.make_context(PROGRAM, list(arguments)) as context:

@@ -1,6 +1,7 @@
-"""The page of the manual that lists every command and option, made from the program itself.
+"""Generates the manual page that lists every command and option, from the program itself.
 
-`python -m malachi_model.checker.commands.manual` prints it, and `docs/commands.md` holds that.
+`python -m malachi_model.checker.commands.manual` prints it, and `docs/commands.md` holds the
+output.
 """
 
 import inspect
@@ -13,7 +14,7 @@ from malachi_model.checker.commands.main import GROUPS, cli
 
 WORDS = re.compile(r"`[^`]*`|[^`]+")
 LIMITS = re.compile(r"\s*\[([^\]]*)\]$")
-"""What click adds to the text of an option: `[default: 3; 1<=x<=8]`."""
+"""Matches the suffix that click adds to an option's help: `[default: 3; 1<=x<=8]`."""
 
 INTRODUCTION = (
     "# Commands\n\n"
@@ -24,7 +25,7 @@ INTRODUCTION = (
 
 
 def page() -> str:
-    """The whole page."""
+    """Return the manual page as Markdown."""
     return "\n".join(_lines())
 
 
@@ -56,7 +57,7 @@ def _command(command: click.Command, context: click.Context) -> Iterator[str]:
 
 
 def _option(parameter: click.Parameter, context: click.Context) -> Iterator[str]:
-    """The row of an option; none for an argument, and for `--help`, which all have."""
+    """Yield the table row of an option; nothing for an argument or for `--help`."""
     record = parameter.get_help_record(context)
     if record is None or "--help" in parameter.opts or isinstance(parameter, click.Argument):
         return
@@ -67,7 +68,7 @@ def _option(parameter: click.Parameter, context: click.Context) -> Iterator[str]
 
 
 def _limits(said: str) -> str:
-    """A default and a range, as a sentence that ends the row."""
+    """Reword click's note on an option's default and range, for the end of a table row."""
     found = []
     for each in said.split("; "):
         at_least = re.fullmatch(r"x>=(\S+)", each)
@@ -82,7 +83,7 @@ def _limits(said: str) -> str:
 
 
 def _escaped(text: str) -> str:
-    """Text in which only what stands between backticks is marked."""
+    """Escape the Markdown characters in a string, except between backticks."""
     return "".join(
         each if each.startswith("`") else re.sub(r"([*_<\[\]])", r"\\\1", each)
         for each in WORDS.findall(text)

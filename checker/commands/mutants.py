@@ -1,4 +1,4 @@
-"""`malachi-model mutants`: generic wrong changes of the reference, and whether anybody notices."""
+"""`malachi-model mutants`: mutation testing of the reference against invariants and tests."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -93,12 +93,12 @@ def mutants(
 def opened(
     plan: Plan, path: Path | None, show: Callable[[str], None] | None, *, resume: bool
 ) -> Run:
-    """A run of what was asked for, where it can be run at all."""
+    """Return the mutation run for a plan, with its journal, after validating the plan."""
     return Run(plan, found(plan), Journal(path, sources(ROOT), resume=resume), show)
 
 
 def found(plan: Plan) -> tuple[Mutant, ...]:
-    """Every mutant there is, where there are tests to judge them and those named are known."""
+    """Return all mutants; raise an error if the tests are missing or a name is unknown."""
     judging_files(ROOT)
     mutants = mutants_of(ROOT / "reference")
     for name in plan.names:
@@ -109,12 +109,12 @@ def found(plan: Plan) -> tuple[Mutant, ...]:
 
 
 def named(plan: Plan) -> list[Mutant]:
-    """Those that were asked for."""
+    """Return the mutants that the plan selects by name."""
     return [mutant for mutant in found(plan) if is_named(mutant, plan.names)]
 
 
 def finished(run: Run) -> bool:
-    """Whether the run came to its end, and was not interrupted."""
+    """Execute a mutation run, and return whether it finished without an interrupt."""
     try:
         run.go()
     except KeyboardInterrupt:
@@ -123,7 +123,7 @@ def finished(run: Run) -> bool:
 
 
 def exit_of(result: Result) -> Exit:
-    """What a run means for the exit code."""
+    """Return the exit code for the result of a mutation run."""
     if result.problems():
         return Exit.BROKEN
     if result.untried:
@@ -134,12 +134,12 @@ def exit_of(result: Result) -> Exit:
 
 
 def is_conclusive(result: Result) -> bool:
-    """Return whether a mutant was killed, or else each one survived as it is listed to."""
+    """Return whether any mutant was killed, or all survived and are listed as survivors."""
     return bool(result.of("killed")) or not (result.of("raised") or result.unlisted())
 
 
 def write_text(result: Result) -> None:
-    """Survivors first, then a row for each module, then the totals."""
+    """Print the surviving mutants, then a row for each module, then the totals."""
     reasons = result.reasons()
     for mutant in result.of("survived"):
         say(f"{mutant.name}  reference/{mutant.page.name}.py:{mutant.line}")
@@ -163,7 +163,7 @@ def write_text(result: Result) -> None:
 
 
 def row(title: str, result: Result, module: str | None) -> str:
-    """One line of the table."""
+    """Return the table row with the mutant counts of one module, or of all."""
     counts = [len(result.of(each, module)) for each in ("killed", "survived", "raised")]
     share = result.share(module)
     said = "-" if share is None else f"{share:.1%}"

@@ -1,4 +1,4 @@
-"""What several commands share: groups, and the options of a search."""
+"""Command groups and options that several commands share."""
 
 import re
 from collections import Counter
@@ -29,7 +29,7 @@ def number(
     most: int | None = None,
     metavar: str | None = None,
 ) -> Callable[[Callable[..., Any]], Any]:
-    """An option that takes a whole number."""
+    """Return a click option that takes an integer within bounds."""
     given: dict[str, Any] = {} if default is None else {"default": default, "show_default": True}
     return click.option(
         *names, type=click.IntRange(least, most), help=said, metavar=metavar, **given
@@ -37,7 +37,7 @@ def number(
 
 
 def formats(*forms: str, said: str) -> Callable[[Callable[..., Any]], Any]:
-    """The option that chooses the form of the output; the first one is the default."""
+    """Return the `--format` option; the first of the given formats is the default."""
     kinds = click.Choice(forms)
     return click.option(
         "--format", "form", type=kinds, default=forms[0], show_default=True, help=said
@@ -53,7 +53,7 @@ MOST_BYTES = float(1 << 60)
 
 
 def size(text: str) -> int:
-    """The number of bytes that `800M` or `1.5G` says."""
+    """Parse a size such as `800M` or `1.5G` into bytes."""
     found = SIZE.fullmatch(text)
     if found is None:
         raise click.BadParameter(f"{text!r} is no size; write it as 800M or 1.5G")
@@ -64,7 +64,10 @@ def size(text: str) -> int:
 
 
 def directory(text: str) -> Path:
-    """A folder in which files can be made: some say that they may be written, and take none."""
+    """Parse the path of a folder, and check that a file can really be created in it.
+
+    Some folders have write permission and still accept no files.
+    """
     folder = Path(text)
     click.Path(exists=True, file_okay=False).convert(text, None, None)
     try:
@@ -76,7 +79,7 @@ def directory(text: str) -> Path:
 
 
 def seconds(text: str) -> float:
-    """A time in seconds, more than none; `nan` is no number of them."""
+    """Parse a positive number of seconds; `nan` is rejected."""
     with suppress(ValueError):
         if float(text) > 0:
             return float(text)
@@ -115,7 +118,7 @@ OPTIONS = (
 
 
 def search_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Give a command the options of a search; it takes them as `given`."""
+    """Add the search options to a command, which receives them as `given`."""
     for option in reversed(OPTIONS):
         command = option(command)
     return command
@@ -156,7 +159,7 @@ def sharing_options(parts: str) -> Callable[[Callable[..., Any]], Any]:
 
 
 def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Give a command `--repaired` and `--repairs`. It takes the names of repairs as `repairs`."""
+    """Add `--repaired` and `--repairs` to a command, which receives the names as `repairs`."""
 
     @wraps(command)
     def with_repairs(*, is_repaired: bool, repairs: str | None, **given: Any) -> Any:  # noqa: ANN401 - of any command
@@ -191,10 +194,10 @@ def repairs_named(names: str | None, *, is_repaired: bool) -> tuple[str, ...]:
 
 
 class Once(click.Group):
-    """A group whose commands take each setting once: of two, nobody knows which was meant."""
+    """A click group whose commands reject an option that is given twice, as that is ambiguous."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Show the help where no command is named, which is bad usage."""
+        """Parse the arguments; without a command, print the help and exit with a usage error."""
         if not args and not ctx.resilient_parsing:
             click.echo(ctx.get_help(), err=True)
             ctx.exit(Exit.USAGE)
@@ -203,7 +206,7 @@ class Once(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """The command that is asked for, by its name, and its arguments."""
+        """Return the requested command's name, object and arguments; reject repeated options."""
         name, command, arguments = super().resolve_command(ctx, args)
         if command is not None:
             context = click.Context(command, ctx, name, **command.context_settings)
@@ -212,7 +215,7 @@ class Once(click.Group):
 
 
 def refuse_twice(command: click.Command, context: click.Context, arguments: list[str]) -> None:
-    """Raise UsageError where a setting with a value is given twice, and may be only once."""
+    """Raise UsageError if a single-valued option is given more than once."""
     try:
         _, _, order = command.make_parser(context).parse_args(list(arguments))
     except click.UsageError:
@@ -226,20 +229,20 @@ def refuse_twice(command: click.Command, context: click.Context, arguments: list
 
 
 class OnDemand(Once):
-    """A group that knows its commands by the module and the name that each stands under.
+    """A click group that imports each command only when it is used.
 
-    They are imported when somebody asks for them: no one waits for those of others.
+    So no command waits for the imports of the others.
     """
 
     places: Mapping[str, str]
-    """For each name its module and function, in the order in which help lists them."""
+    """The module and function of each command, in the order in which the help lists them."""
     groups: Mapping[str, Mapping[str, str]]
-    """The same commands under the titles that help gives them, each with a sentence."""
+    """The commands under their headings in the help, each with a one-line description."""
     ending: str
-    """What help ends with."""
+    """The closing text of the help."""
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the commands under their titles, and import none of them."""
+        """Write the list of commands under their headings, without importing any of them."""
         del ctx
         width = max(map(len, self.places))
         for title, commands in self.groups.items():
@@ -247,18 +250,18 @@ class OnDemand(Once):
                 formatter.write_dl([(f"{name:<{width}}", said) for name, said in commands.items()])
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the end."""
+        """Write the closing text of the help."""
         del ctx
         formatter.write_paragraph()
         formatter.write_text(self.ending)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """The names, in their order."""
+        """Return the names of the commands, in the order of the help."""
         del ctx
         return list(self.places)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """The command of that name, if there is one."""
+        """Import and return the named command, or return None if there is none."""
         del ctx
         if cmd_name not in self.places:
             return None

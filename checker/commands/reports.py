@@ -1,4 +1,4 @@
-"""What a search found, as text and as JSON: what is broken comes first."""
+"""Formats the results of searches as text and as JSON, with failures first."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def size_problem(scope: Scope, report: Report) -> str | None:
-    """What is wrong with the size of a world that was searched whole."""
+    """Describe how a fully searched scope differs from its recorded size, or return None."""
     if scope.size is None or report.is_reduced:
         return None
     if report.trace is not None or report.stopped_by is not None:
@@ -52,12 +52,12 @@ def problem_of(scope: Scope, report: Report) -> str | None:
 
 
 def applied(report: Report) -> set[str]:
-    """Return the invariants that judged something: not those whose precondition never held."""
+    """Return the names of the invariants whose precondition held in at least one case."""
     return {law.name for law in report.laws if law.met != 0 and law.cases != 0}
 
 
 def why_undetermined(report: Report) -> str | None:
-    """Return why a search in which nothing is broken shows nothing, if that is so."""
+    """Return why a search without violations still proves nothing, or None if it does."""
     if report.verdict != "holds":
         return None
     if report.states == 1:
@@ -71,9 +71,10 @@ def verdict_of(report: Report) -> str:
 
 
 def weighed(scope: Scope, report: Report) -> Report:
-    """The report, where goals and dead rules fail only a scope whose size is pinned.
+    """Return the report, ignoring missed goals and dead rules if no size is recorded.
 
-    Another size of a world may be too small for them: they are shown, and say nothing of a law.
+    A scope with other bounds may be too small for them. They are still shown, but say nothing about
+    an invariant.
     """
     fails = any(law.verdict == "broken" for law in report.laws)
     if scope.size is not None or fails or report.verdict != "broken":
@@ -82,7 +83,7 @@ def weighed(scope: Scope, report: Report) -> Report:
 
 
 def law_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Each law with its verdict, each goal, and what else makes the search fail."""
+    """Yield a line for each invariant, each goal, and anything else that fails the search."""
     for law in report.laws:
         word = with_findings(law.verdict, law.but_for)
         yield (f"{word:<10} [{law.clause}] {law.name}{in_cases(law)}{when_met(scope, law)}")
@@ -97,17 +98,17 @@ def law_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def with_findings(verdict: str, findings: Sequence[str]) -> str:
-    """A verdict that names the known findings which occurred: `holds but for F6`."""
+    """Return a verdict with the known findings that occurred: `holds but for F6`."""
     return f"holds but for {', '.join(findings)}" if findings and verdict == "holds" else verdict
 
 
 def in_cases(law: LawReport) -> str:
-    """How many cases a law judged, in words."""
+    """Return a phrase with the number of cases in which an invariant was checked."""
     return "" if law.cases is None else f": {counted(law.cases, 'case')}"
 
 
 def when_met(scope: Scope, law: LawReport) -> str:
-    """How many of them fulfil its premise, in words; where none does, why."""
+    """Return a phrase on how often an invariant's precondition held, or why it never did."""
     if law.met is None:
         return ""
     if law.met == 0:
@@ -122,14 +123,14 @@ def when_met(scope: Scope, law: LawReport) -> str:
 
 
 def in_states(goal: GoalReport) -> str:
-    """In how many states a goal is reached, in words."""
+    """Return a phrase with the number of states in which a goal is reached."""
     if not goal.states:
         return ""
     return f": in {'' if goal.is_all else 'at least '}{counted(goal.states, 'state')}"
 
 
 def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """How many laws hold and goals are reached, and in full what is otherwise."""
+    """Yield the counts of invariants held and goals reached, then a line for each other."""
     held = sum(law.verdict == "holds" for law in report.laws)
     reached = sum(goal.reached for goal in report.goals)
     hit = [bound.name for bound in report.bounds if bound.felt == "hit"]
@@ -144,13 +145,13 @@ def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def bound_lines(report: Report) -> Iterator[str]:
-    """Each bound, and whether some state would go on but for it."""
+    """Yield a line for each bound, which says whether the bound cut off any step."""
     for bound in report.bounds:
         yield f"{bound.felt:<10} the bound {bound.name}: {bound.text}"
 
 
 def as_json(scope: Scope, report: Report) -> dict[str, object]:
-    """One scope of the JSON report."""
+    """Return the JSON report of one scope."""
     problem = problem_of(scope, report)
     content: dict[str, object] = {
         "name": scope.name,
@@ -182,7 +183,7 @@ def as_json(scope: Scope, report: Report) -> dict[str, object]:
 
 
 def law_json(scope: Scope, law: LawReport) -> dict[str, object]:
-    """One law of the JSON report."""
+    """Return the JSON report entry for one invariant."""
     content: dict[str, object] = {"name": law.name, "clause": law.clause, "verdict": law.verdict}
     if law.but_for:
         content["but_for"] = list(law.but_for)
@@ -195,7 +196,7 @@ def law_json(scope: Scope, law: LawReport) -> dict[str, object]:
 
 
 def goal_json(goal: GoalReport) -> dict[str, object]:
-    """One goal of the JSON report."""
+    """Return the JSON report entry for one goal."""
     content: dict[str, object] = {"name": goal.name, "reached": goal.reached}
     if goal.states is not None:
         content |= {"states": goal.states, "is_all": goal.is_all}
@@ -204,21 +205,21 @@ def goal_json(goal: GoalReport) -> dict[str, object]:
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """What a closer look at one scope came to."""
+    """The results of optional extra analyses of one scope, in addition to its report."""
 
     complaints: tuple[Complaint, ...] | None = None
-    """What the audit finds; none where nobody asked for it."""
+    """The problems that the audit found; None if no audit was requested."""
     traces: tuple[Trace, ...] = ()
-    """The shortest counterexamples, where more than one was asked for."""
+    """The shortest counterexamples, if more than one was requested."""
     symbolic: "Result | None" = None
-    """What a search with unknown integers says beside its report."""
+    """The additional results of a symbolic search."""
     difference: tuple[str, ...] = ()
-    """Its first new and its first lost state, where its size is not the recorded one."""
+    """The scope's first new and first lost state, if its size differs from the recorded one."""
     parts: tuple[tuple[int, ...], int] | None = None
     """If it was split: the numbers of the parts that were searched, and how many parts it has."""
 
     def as_json(self, scope: Scope) -> dict[str, object]:
-        """What it adds to the JSON of the scope."""
+        """Return the fields that these analyses add to the scope's JSON report."""
         added: dict[str, object] = {}
         if self.complaints is not None:
             added["complaints"] = [each._asdict() for each in self.complaints]
@@ -235,7 +236,7 @@ class Seen:
         return added
 
     def lines(self, scope: Scope, command: str) -> Iterator[str]:
-        """What it adds to the text."""
+        """Yield the lines that these analyses add to the scope's text report."""
         yield from (f"  {line}" for line in self.difference)
         if self.parts is not None:
             said = f"{len(self.parts[0]):,} of its {self.parts[1]:,} parts searched"
@@ -250,28 +251,28 @@ class Seen:
 
 
 WIDTH = 110
-"""Where lines of names end, in characters."""
+"""The line width for lists of names, in characters."""
 MOST = 6
-"""How many broken laws, and how many names of a kind, are shown beside the first."""
+"""The most broken invariants, or names of one kind, that are listed after the first."""
 ROOM = 24
-"""How many changes a run may have to be shown with all of them."""
+"""The most state changes that a counterexample may have and still be shown with all of them."""
 
 Searched = Sequence[tuple[Scope, Report]]
 
 
 @dataclass(frozen=True, slots=True)
 class Broken:
-    """A law that fell, and the scope in which the fewest steps lead there."""
+    """A broken invariant, and the scope with its shortest counterexample."""
 
     law: LawReport
     scope: Scope
     trace: Trace
     scopes: tuple[str, ...]
-    """All scopes in which it fell."""
+    """All scopes in which the invariant is broken."""
 
 
 def broken_laws(searched: Searched) -> tuple[Broken, ...]:
-    """The laws that fell, the most harmful first, and then those with the shortest way there."""
+    """Return the broken invariants, sorted by harm and then by counterexample length."""
     found: dict[str, list[tuple[int, int, Scope, Trace]]] = {}
     for index, (scope, report) in enumerate(searched):
         if report.trace is not None:
@@ -285,13 +286,16 @@ def broken_laws(searched: Searched) -> tuple[Broken, ...]:
 
 
 def _rank(broken: Broken) -> tuple[bool, int, int]:
-    """Invariants of harm come first: they show what the others only make possible."""
+    """Return the sort key of a broken invariant.
+
+    Invariants of harm come first: they show the damage that the others only make possible.
+    """
     module = getattr(laws_read().get(broken.law.name), "__module__", "")
     return not module.endswith(".laws.harm"), harm_of(broken.law.clause), len(broken.trace.moves)
 
 
 def headlines(searched: Searched, expected: "Expected | None") -> Iterator[str]:
-    """What is wrong, within one screen; nothing where nothing is."""
+    """Yield a summary of all failures that fits on one screen; nothing if there are none."""
     laws = broken_laws(searched)
     if laws:
         yield from _first(laws[0], len(searched))
@@ -321,7 +325,7 @@ def headlines(searched: Searched, expected: "Expected | None") -> Iterator[str]:
 
 
 def changes_of(scope: Scope, report: Report) -> Iterator[str]:
-    """What is not as recorded in a scope in which no law fell."""
+    """Yield each difference from the record in a scope that has no broken invariant."""
     if report.trace is not None:
         return
     problem = problem_of(scope, report)
@@ -382,7 +386,7 @@ def _limited(lines: Sequence[str]) -> Iterator[str]:
 
 
 def table(searched: Searched) -> Iterator[str]:
-    """A line for each scope."""
+    """Yield a table row for each searched scope."""
     width = max((len(scope.name) for scope, _ in searched), default=0)
     for scope, report in searched:
         size = f"{report.states:>11,} states, depth {report.depth:>2}"
@@ -394,18 +398,18 @@ def table(searched: Searched) -> Iterator[str]:
 
 
 def time_of(report: Report) -> str:
-    """How long a search took, or that none was needed."""
+    """Format the duration of a search, or return `cached`."""
     return "cached" if report.is_cached else f"{report.seconds:.1f} s"
 
 
 def word_of(scope: Scope, report: Report) -> str:
-    """One word for what a search came to: `changed` where laws hold, but not its record."""
+    """Return a search's verdict, or `changed` if it only differs from the record."""
     is_changed = any(changes_of(scope, report))
     return "changed" if is_changed else with_findings(verdict_of(report), report.but_for)
 
 
 def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> Iterator[str]:
-    """One search, whole: the counterexample first, then each invariant, goal and bound."""
+    """Yield the full report of a search: its counterexample, invariants, goals and bounds."""
     problem = problem_of(scope, report)
     mode = f", mode {scope.mode}" if scope.mode else ""
     yield (
@@ -435,7 +439,10 @@ def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> It
 
 
 def known_of(law: str) -> Iterator[str]:
-    """The findings that break a law: a size that nobody recorded may show one of them again."""
+    """Yield a hint that names the known findings which break an invariant.
+
+    A scope of unrecorded size may have hit one of them again.
+    """
     from malachi_model.checker.world.findings import FINDINGS  # noqa: PLC0415 - slow to import
 
     names = [each.name for each in FINDINGS if each.law == law]
@@ -447,7 +454,7 @@ def known_of(law: str) -> Iterator[str]:
 
 
 def symbolic_lines(scope: Scope, report: Report, seen: Seen, *, is_whole: bool) -> Iterator[str]:
-    """One search with unknown integers."""
+    """Yield the text report of one symbolic search."""
     result = seen.symbolic
     assert result is not None, f"{scope.name} was searched with unknown integers"
     let_pass = f", but for any of {', '.join(known)}" if (known := findings_in(scope.name)) else ""

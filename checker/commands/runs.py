@@ -1,4 +1,4 @@
-"""`malachi-model run` and `replay`: runs that are written down, and recorded calls of a broker."""
+"""`malachi-model run` and `replay`: play case files, and check recorded calls of a broker."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -22,7 +22,7 @@ from malachi_model.checker.wording import counted, shortened
 
 SUFFIX = ".toml"
 SHOWN = 20
-"""How many departures of a case the text report shows."""
+"""The most mismatches of a case that the text report shows."""
 
 EXITS = {"as expected": Exit.OK, "undecided": Exit.UNDETERMINED}
 
@@ -58,7 +58,7 @@ def run_command(paths: tuple[str, ...], is_told: bool, folder: Path | None, form
 
 
 class Run:
-    """Cases, one after the other, and what came of them."""
+    """Runs cases one after the other and collects their results."""
 
     def __init__(self, folder: Path | None) -> None:
         self.folder = folder
@@ -67,7 +67,7 @@ class Run:
         self.empty: list[str] = []
 
     def go(self, path: Path) -> None:
-        """Run one case; what cannot be run is one line on standard error."""
+        """Run one case; if it cannot be run, print one line on standard error."""
         try:
             case = load(path)
             try:
@@ -84,14 +84,14 @@ class Run:
 
     @property
     def exit(self) -> Exit:
-        """What it means for the exit code."""
+        """The exit code for all cases together."""
         exits = [EXITS.get(result.verdict, Exit.BROKEN) for _, result in self.results]
         exits += [Exit.USAGE] * len(self.unreadable) + [Exit.NOTHING] * len(self.empty)
         return worst(exits)
 
     @property
     def told(self) -> str:
-        """How many cases ran, and how many files could not be read, where there are any."""
+        """A phrase with the number of cases run, and of unreadable files if there are any."""
         cases, files = counted(len(self.results), "case"), counted(len(self.unreadable), "file")
         if self.results:
             cases += f" ({amount_of([result for _, result in self.results])})"
@@ -101,13 +101,13 @@ class Run:
 
     @property
     def verdict(self) -> str:
-        """In words."""
+        """The overall verdict as a word, such as `as expected` or `differs`."""
         words = {Exit.OK: "as expected", Exit.BROKEN: "differs", Exit.USAGE: "unreadable"}
         return (words | {Exit.UNDETERMINED: "undecided"}).get(self.exit, "empty")
 
 
 def amount_of(results: Sequence[CaseResult]) -> str:
-    """Return how much some runs have judged."""
+    """Return a phrase with the number of steps, and other counts, that these runs checked."""
     steps = counted(sum(len(each.taken) for each in results), "step")
     said = f"{steps}, {counted(sum(each.expectations for each in results), 'expectation')}"
     outcomes = [each.outcome for each in results if each.outcome and each.outcome.writes]
@@ -118,7 +118,7 @@ def amount_of(results: Sequence[CaseResult]) -> str:
 
 
 def files_of(paths: Sequence[str], run: Run) -> Iterator[Path]:
-    """The files that are meant; those of a folder in ascending order."""
+    """Yield the case files that the paths name, with the files of each folder sorted."""
     if "" in paths:
         raise CommandError("a PATH is empty: name a case or a folder of them (. is this one)")
     for each in paths:
@@ -134,7 +134,7 @@ def files_of(paths: Sequence[str], run: Run) -> Iterator[Path]:
 
 
 def is_folder(path: Path) -> bool:
-    """Whether it is a folder; one whose name is too long is none."""
+    """Return whether a path is a folder; False if its name is too long for the system."""
     try:
         return path.is_dir()
     except OSError:
@@ -142,7 +142,7 @@ def is_folder(path: Path) -> bool:
 
 
 def write_case(path: Path, result: CaseResult, *, is_told: bool) -> None:
-    """One case, for people."""
+    """Print the text report of one case."""
     taken, steps = len(result.taken), len(result.case.steps)
     whole = counted(steps, "step") if taken == steps else f"{taken} of {counted(steps, 'step')}"
     for line in lines_of(path, result, whole, is_told=is_told):
@@ -150,7 +150,7 @@ def write_case(path: Path, result: CaseResult, *, is_told: bool) -> None:
 
 
 def lines_of(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> Iterator[str]:
-    """One case, line by line."""
+    """Yield the lines of the text report of one case."""
     name = result.case.heading.name
     yield f"{path}: {result.verdict}, {whole}" + (f": {name}" if name != path.stem else "")
     if is_told:
@@ -174,12 +174,12 @@ def lines_of(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> It
 
 
 def indented(text: str) -> Iterator[str]:
-    """The lines of a text, further in."""
+    """Yield the lines of a string, indented."""
     return (f"  {line}" for line in text.split("\n"))
 
 
 def as_json(path: Path, result: CaseResult) -> dict[str, object]:
-    """One case in a JSON report."""
+    """Return the JSON report entry for one case."""
     breaks, outcome = result.breaks, result.outcome
     return {
         "file": str(path),
@@ -198,7 +198,7 @@ def as_json(path: Path, result: CaseResult) -> dict[str, object]:
 
 """How many differences the text report shows whole."""
 WARNED = 5
-"""How many recordings without a footer are named."""
+"""The most recordings without a footer that are listed by name."""
 
 
 @click.command()
@@ -233,7 +233,7 @@ def replay(paths: tuple[str, ...], form: Format) -> int:
 
 
 def write_replay(result: ReplayResult) -> None:
-    """Differences first, then the counts."""
+    """Print the differences that a replay found, then the counts."""
     for difference in result.differences[:SHOWN]:
         say("\n".join(map(shortened, difference.text().split("\n"))))
     if len(result.differences) > SHOWN:

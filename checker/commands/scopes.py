@@ -1,4 +1,4 @@
-"""`malachi-model scopes`: what can be searched."""
+"""`malachi-model scopes`: lists the scopes that can be searched."""
 
 import click
 
@@ -37,17 +37,20 @@ def scopes(form: Format) -> None:
 
 
 def symmetries_of(scope: Scope) -> list[str]:
-    """The names of its symmetries. Worlds of behaviours declare none, and are slow to build."""
+    """Return the names of a scope's symmetries.
+
+    Scopes made of behaviours declare none, so they are not built, which would be slow.
+    """
     return [] if world_named(scope.name) else [each.name for each in scope.build().symmetries]
 
 
 def is_symbolic(scope: Scope) -> bool:
-    """Whether a scope can be searched with unknown integers."""
+    """Return whether a scope can be searched with symbolic integers."""
     return refusal(scope) is None
 
 
 def size_of(scope: Scope) -> str:
-    """The pinned size of a scope, as a column."""
+    """Format the recorded size of a scope as a table column."""
     if scope.size is None:
         return f"{'size not known':>38}"
     size = scope.size
@@ -55,7 +58,7 @@ def size_of(scope: Scope) -> str:
 
 
 def described(scope: Scope) -> dict[str, object]:
-    """A scope for the JSON listing."""
+    """Return the JSON listing entry for a scope."""
     size = scope.size
     return {
         "name": scope.name,

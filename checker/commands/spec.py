@@ -19,7 +19,7 @@ from malachi_model.spec.clauses import Clause, clauses
 Form = Literal["text", "json", "markdown", "html"]
 
 WIDEST = 100
-"""Longer lines are hard to read."""
+"""The maximum line width, because longer lines are hard to read."""
 
 
 @click.command("spec")
@@ -82,7 +82,7 @@ def spec_command(
 
 
 def contents() -> str:
-    """The pages, each with its number of clauses, and the names that clauses speak of."""
+    """Return the table of contents: each page with its number of clauses, then all names."""
     lines = ["# The specification", ""]
     for name in PAGES:
         count = sum(clause.chapter == name for clause in clauses())
@@ -95,7 +95,7 @@ def contents() -> str:
 
 
 def text_of(found: Found) -> str:
-    """What was found, as Markdown."""
+    """Format the result of a lookup as Markdown."""
     if found.kind == "page":
         return found.text.strip()
     return "\n\n".join(_sections(found))
@@ -111,7 +111,7 @@ def _sections(found: Found) -> Iterator[str]:
 
 
 def clause_sections(clause: Clause) -> Iterator[str]:
-    """A clause, as the paragraphs of a page."""
+    """Yield the Markdown paragraphs that present a clause."""
     yield f"## {clause.id} {clause.title}"
     yield clause.sentence
     if clause.why:
@@ -131,7 +131,7 @@ def _listed(words: Sequence[str]) -> str:
 
 
 def show(text: str) -> None:
-    """Formatted on a terminal, as it is written in a pipe."""
+    """Print Markdown: rendered on a terminal, and unchanged into a pipe."""
     if not is_watched():
         say(text)
         return
@@ -149,20 +149,20 @@ MADE = {
     "protocol": "malachi_model.checker.conform.messages:protocol_schema",
     "recording": "malachi_model.checker.cases.schema:recording_schema",
 }
-"""Schemas that follow from the table of calls, and where they are made."""
+"""The schemas that are generated from the table of calls, each with its generating function."""
 SHARED = "shared.json"
-"""The definitions that several schemas refer to, by name."""
+"""The file with the named definitions that several schemas refer to."""
 
 
 def schema_names() -> tuple[str, ...]:
-    """What has a schema."""
+    """Return the names of all outputs and file formats that have a schema."""
     found = (entry.name for entry in files("malachi_model.checker.schemas").iterdir())
     names = (name.removesuffix(SUFFIX) for name in found if name.endswith(SUFFIX))
     return tuple(sorted([*names, *MADE]))
 
 
 def schema_text(name: str) -> str:
-    """The JSON Schema of a command's output, or of a file that one reads."""
+    """Return the JSON Schema of a command's output or of an input file, as text."""
     if name in MADE:
         module, _, function = MADE[name].partition(":")
         return json.dumps(getattr(import_module(module), function)(), indent=2) + "\n"

@@ -1,4 +1,4 @@
-"""`malachi-model simulate` and `graph`: some of the states of one scope."""
+"""`malachi-model simulate` and `graph`: random walks in a scope, and export of its state graph."""
 
 import json
 from pathlib import Path
@@ -50,7 +50,7 @@ from malachi_model.checker.world.kinds import Scope
     "--out",
     "folder",
     type=FOLDER,
-    help="Write the walk that breaks a law into this folder, or the longest one where none does: as"
+    help="Write the walk that breaks an invariant into this folder, or else the longest: as"
     " a case that `malachi-model run` takes (.toml), as states in the Informal Trace Format"
     " (.itf.json), and as calls that a broker can be put to (.jsonl).",
 )
@@ -99,7 +99,7 @@ def simulate_command(
 
 
 def keep_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
-    """Write the walk that breaks a law, or the longest one."""
+    """Save the walk that breaks an invariant, or else the longest walk."""
     model = scope.build()
     trace = report.trace or trace_by(model, report.longest, NO_LAW)
     if not trace.moves and report.trace is None:
@@ -109,7 +109,7 @@ def keep_walk(folder: Path, scope: Scope, report: WalkReport) -> None:
 
 
 def write_walk(scope: Scope, report: WalkReport, again: str) -> None:
-    """What the walks came to, for people."""
+    """Print the text report of the random walks."""
     say(
         f"{scope.name}: {report.verdict}, {counted(report.walks, 'walk')}, "
         f"{counted(report.steps, 'step')}, seed {report.seed}, {report.seconds:.1f} s"
@@ -126,15 +126,15 @@ def write_walk(scope: Scope, report: WalkReport, again: str) -> None:
     if report.trace is None:
         known = ", ".join(findings_in(scope.name))
         let_pass = known and f", but for any of {known}"
-        say(f"No walk broke a law{let_pass}. This proves nothing: see `check {scope.name}`.")
+        say(f"No walk broke an invariant{let_pass}. This proves nothing: see `check {scope.name}`.")
         return
     kept = counted(len(report.trace.moves), "step")
-    say(f"  a walk of {counted(report.walked or 0, 'step')} broke a law; {kept} are enough:")
+    say(f"  a walk of {counted(report.walked or 0, 'step')} broke an invariant; {kept} are enough:")
     say(told(scope, report.trace, again))
 
 
 def walk_json(scope: Scope, report: WalkReport) -> dict[str, object]:
-    """What the walks came to, as one JSON object."""
+    """Return the result of the random walks as one JSON object."""
     content: dict[str, object] = {
         "scope": scope.name,
         "verdict": report.verdict,
@@ -228,7 +228,7 @@ def graph_command(
 
 
 def whole_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
-    """The graph, or its first layers; an error where it is too large to be of use."""
+    """Return a scope's state graph up to `depth`; raise an error if it is too large."""
     graph = reachable(scope.build(), max_states=max_states, max_depth=depth, show=scope.show)
     if len(graph.nodes) > max_states:
         raise CommandError(
@@ -240,7 +240,7 @@ def whole_graph(scope: Scope, depth: int | None, max_states: int) -> Graph:
 
 
 def where_shown(graph: Graph, condition: str) -> Graph:
-    """The slice of the states that show a value."""
+    """Return the subgraph of the states that satisfy a condition `PART=VALUE`."""
     part, sign, value = condition.partition("=")
     if not sign:
         raise CommandError(f"--where {condition!r} is not of the form PART=VALUE")
@@ -249,7 +249,7 @@ def where_shown(graph: Graph, condition: str) -> Graph:
 
 
 def near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
-    """The slice around the shortest counterexample."""
+    """Return the subgraph within `radius` steps of the shortest counterexample."""
     trace = search(scope.build()).trace
     if trace is None:
         raise CommandError(f"{scope.name} has no counterexample to look around", Exit.NOTHING)
@@ -257,7 +257,7 @@ def near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
 
 
 def check_part(graph: Graph, part: str) -> None:
-    """Refuse a part that the states do not show."""
+    """Raise CommandError if the states of a graph have no part with this name."""
     known = [] if not graph.nodes else list(graph.nodes[0].parts)
     if part not in known:
         said, listed = unknown("part", part, known), ", ".join(known)
@@ -265,7 +265,7 @@ def check_part(graph: Graph, part: str) -> None:
 
 
 def written(graph: Graph, form: GraphFormat) -> str:
-    """The graph in one of the formats."""
+    """Serialise a graph in the given format."""
     match form:
         case "dot":
             return as_dot(graph)

@@ -1,6 +1,6 @@
-"""The reference, or a wrong broker, as an adapter: `python -m malachi_model.checker.conform`.
+"""Runs the reference or a faulty broker as an adapter: `python -m malachi_model.checker.conform`.
 
-The same as `malachi-model conform serve`, and quicker to start.
+This is the same as `malachi-model conform serve`, but starts faster.
 """
 
 import argparse
@@ -12,7 +12,7 @@ from malachi_model.checker.wording import MistakeError
 
 
 def main() -> None:
-    """Answer until the harness says goodbye."""
+    """Serve the harness's messages until it sends `bye`."""
     parser = argparse.ArgumentParser(prog="python -m malachi_model.checker.conform")
     parser.add_argument("--tcp", action="store_true")
     parser.add_argument("--wrong", metavar="DEFECT")

@@ -1,4 +1,4 @@
-"""A conversation with an adapter in strict turns: what every transport offers, and how it fails."""
+"""The interface and the errors of a channel, over which harness and adapter take strict turns."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -9,29 +9,29 @@ from malachi_model.checker.conform.messages import Message
 from malachi_model.checker.protocol.terms import write_line
 
 AnswerFun = Callable[[Message], Message]
-"""Answers an effect."""
+"""A function that returns the harness's answer to an effect that the adapter requests."""
 
 
 class Due:
-    """A message that is expected."""
+    """The message that the harness expects next from the adapter."""
 
     def __init__(self, message: Message, look_ahead: Callable[[], object] = lambda: None) -> None:
         self.message = message
         self.look_ahead = look_ahead
-        """Works out what will be needed next: who waits for an answer has the time for it."""
+        """Precomputes what will be needed next, while the harness waits for the adapter."""
 
     def line(self) -> bytes:
-        """How we would write it."""
+        """The message as the harness would encode it."""
         return write_line(self.message)
 
 
 DueFun = Callable[[], Due | None]
-"""What is expected next, asked for while the adapter is at work."""
+"""A function that returns the next expected message; it is called while the adapter works."""
 Fault = Literal["error/exit", "error/timeout", "error/protocol"]
 
 
 class ChannelError(Exception):
-    """The adapter cannot be talked to any more; the text says what it did."""
+    """Raised when communication with the adapter breaks down; the message says what it did."""
 
     def __init__(self, outcome: Fault, text: str) -> None:
         super().__init__(text)
@@ -39,33 +39,36 @@ class ChannelError(Exception):
 
 
 class Channel(Protocol):
-    """A conversation in strict turns."""
+    """A connection to an adapter, on which the two sides take strict turns."""
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Send a message, answer the effects that come, and take what ends the turn.
+        """Send a message, answer the adapter's effects, and return the message that ends the turn.
 
-        Where what comes is what is due, to the letter, that very message is answered, and nobody
-        has to read it.
+        If the adapter sends exactly the expected message, that same object is returned, so the
+        caller need not decode it.
         """
 
     def close(self) -> None:
-        """End the conversation, and whatever runs for it."""
+        """Close the channel and stop any process that was started for it."""
 
     def complaints(self) -> bytes:
-        """The last of what the adapter wrote on standard error."""
+        """Return the end of what the adapter wrote on standard error."""
 
 
 class Adapter(Protocol):
-    """What an adapter in Python offers."""
+    """The interface of an adapter that is written in Python."""
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
-        """Take a message, ask for effects, answer; nothing is answered to `bye`."""
+        """Handle a message and return the reply, or None for `bye`.
+
+        Effects are requested by calling `effect`.
+        """
 
 
 class InProcess:
-    """Calls an adapter directly."""
+    """A channel that calls a Python adapter directly, in this process."""
 
     def __init__(self, adapter: Adapter, effects: int = 10_000) -> None:
         self._adapter = adapter
@@ -74,7 +77,7 @@ class InProcess:
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Call the adapter. What it raises is how it ends."""
+        """Pass a message to the adapter; an exception from it is treated as its exit."""
         asked = 0
 
         def ask(effect: Message) -> Message:
@@ -96,33 +99,36 @@ class InProcess:
         return recognised(reply, due)
 
     def close(self) -> None:
-        """Nothing runs for it."""
+        """Do nothing: there is no process to stop."""
 
     def complaints(self) -> bytes:
-        """It has no standard error of its own."""
+        """Return no bytes: an in-process adapter has no standard error of its own."""
         return b""
 
 
 def recognised(message: Message, due: DueFun | None) -> Message:
-    """The message that is due, where this one is equal to it. Python holds 1 for equal to True."""
+    """Return the expected message object if `message` equals it, else `message`.
+
+    Note that Python treats 1 as equal to True.
+    """
     expected = None if due is None else due()
     return expected.message if expected is not None and expected.message == message else message
 
 
 def too_many(asked: int, is_call: bool) -> str:
-    """Why an effect is not answered."""
+    """Return the error text for an effect that exceeds the limit or is outside a call."""
     if is_call:
         return f"asked for {asked:,} effects in one call"
     return "asked for an effect outside a call"
 
 
 Line = tuple[str, Message]
-"""A message with who said it: `>` the harness, `<` the adapter."""
+"""A message with its sender: `>` for the harness, `<` for the adapter."""
 
 
 @dataclass(slots=True)
 class Recorder:
-    """A channel that keeps what passes."""
+    """A channel that records every message that passes through another channel."""
 
     channel: Channel
     lines: list[Line] = field(default_factory=list)
@@ -130,7 +136,7 @@ class Recorder:
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """One turn, written down."""
+        """Perform one exchange and record its messages."""
         self.lines.append((">", message))
         kept = None if answer is None else partial(self._answered, answer)
         received = self.channel.exchange(message, kept, due)
@@ -138,11 +144,11 @@ class Recorder:
         return received
 
     def close(self) -> None:
-        """End the conversation."""
+        """Close the wrapped channel."""
         self.channel.close()
 
     def complaints(self) -> bytes:
-        """The last of its standard error."""
+        """Return the end of what the adapter wrote on standard error."""
         return self.channel.complaints()
 
     def _answered(self, answer: AnswerFun, effect: Message) -> Message:
@@ -153,5 +159,5 @@ class Recorder:
 
 
 def transcript(lines: Iterable[Line]) -> bytes:
-    """The lines as they stand in a file."""
+    """Return recorded messages as the content of a transcript file."""
     return b"".join(who.encode() + b" " + write_line(message) for who, message in lines)

@@ -1,4 +1,4 @@
-"""The state that an adapter shows, compared with those that the reference may be in."""
+"""Compares the state that an adapter reports with the states that the reference allows."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -22,7 +22,7 @@ from malachi_model.spec.maps import Map
 
 
 class Shown(Due):
-    """A message that shows the state of a frontend: a snapshot, or a reply that comes with it."""
+    """An expected message that contains a frontend's state: a snapshot, or a reply with a state."""
 
     def __init__(
         self, before: Message, name: str, front: Frontend, look_ahead: Callable[[], object]
@@ -31,13 +31,13 @@ class Shown(Due):
         self._before, self._name, self._front = before, name, front
 
     def line(self) -> bytes:
-        """How we would write it: the parts of the state were mostly written before."""
+        """The message as the harness would encode it, reusing parts that were encoded before."""
         before, text = text_of(self._before)[:-1], written_text(self._front)
         return b'%b,"%b":%b}\n' % (before, self._name.encode(), text)
 
 
 class StateComparison:
-    """Compares states, but for what the adapter says that it cannot show."""
+    """Compares states, ignoring the parts that the adapter declares it cannot report."""
 
     def __init__(self, capabilities: Capabilities) -> None:
         opaque = set(capabilities.opaque)
@@ -53,21 +53,21 @@ class StateComparison:
     def due(
         self, before: Message, name: str, front: Frontend, look_ahead: Callable[[], object]
     ) -> Shown | None:
-        """The message that shows a frontend, as it should come; none where some part cannot be."""
+        """Return the expected message with a frontend's state; None if any part is opaque."""
         return None if self._opaque else Shown(before, name, front, look_ahead)
 
     def fitting(self, fronts: Sequence[Frontend], term: Term) -> tuple[tuple[Frontend, ...], State]:
-        """The frontends whose state this is, and the state."""
+        """Return the frontends that match a reported state, and that state decoded."""
         observed = self.read(term)
         found = tuple(front for front in fronts if self.shown(front) == observed)
         return found, observed
 
     def shown(self, front: Frontend) -> State:
-        """A frontend's state, as far as it is compared."""
+        """Return a frontend's state with the parts that are not compared masked out."""
         return self._masked(state_of(front))
 
     def settled(self, operation: Operation) -> Operation:
-        """The call, with a reply that shows a view compared as far as the adapter can show one."""
+        """Return the operation with the opaque fields masked out of a view in its reply."""
         if operation.name != "metadata" or not self._opaque:
             return operation
         return self._settled(operation)
@@ -76,7 +76,10 @@ class StateComparison:
         return self._view(reply) if isinstance(reply, Metadata) else reply
 
     def read(self, term: Term) -> State:
-        """What was shown, as far as it is compared. Raises MalformedError."""
+        """Decode a reported state and mask the parts that are not compared.
+
+        Raises MalformedError.
+        """
         parts = self._reader.read(term)
         hidden = dict.fromkeys(self._hidden)
         return self._masked(State(**{**parts, **hidden}))  # type: ignore[arg-type] # by their codecs

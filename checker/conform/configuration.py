@@ -1,4 +1,4 @@
-"""How a run is set up: the adapter that it speaks to, and the configuration file."""
+"""The setup of a conformance run: its adapter and its configuration file."""
 
 import os
 import re
@@ -25,20 +25,23 @@ PORT = re.compile("[0-9]{1,5}")
 
 @dataclass(frozen=True, slots=True)
 class Adapter:
-    """An adapter as it was named: a program, an address, or the reference."""
+    """The adapter that the user named: a program, a network address, or the reference."""
 
     argv: tuple[str, ...] = ()
     address: str | None = None
     tcp: bool = False
-    """Whether the program connects to us."""
+    """Whether the program connects to the harness over TCP."""
     reference: bool = False
     folder: Path | None = None
-    """Where the program is started; none where that is the current folder."""
+    """The working directory of the program; None for the current directory."""
     repairs: tuple[str, ...] = ()
     """The repairs of the reference, where that is the adapter."""
 
     def connect(self, limits: Limits) -> Connect:
-        """What starts the adapter, or connects to it: exactly one way has to be named."""
+        """Return a function that starts the adapter or connects to it.
+
+        Exactly one of a program, an address and the reference must be named.
+        """
         ways = [bool(self.argv), self.address is not None, self.reference]
         if sum(ways) != 1:
             said = "name a program to start, or --connect HOST:PORT, or --reference: one of them"
@@ -51,12 +54,12 @@ class Adapter:
         return partial(listen if self.tcp else start, self.argv, limits, self.folder)
 
     def bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
-        """The adapter, to be started when it is first spoken to."""
+        """Return a `Bench` that starts the adapter on first use."""
         return Bench(self.connect(limits), limits, keep_lines=keep_lines)
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """How `conform run` is told of it."""
+        """The arguments that name this adapter to `conform run`."""
         if self.reference:
             return ("--reference",)
         if self.address is not None:
@@ -65,7 +68,7 @@ class Adapter:
 
     @property
     def is_there(self) -> bool:
-        """Whether its program can be found, where it has one."""
+        """Whether the adapter's program can be found; True if it has no program."""
         if not self.argv:
             return True
         name = self.argv[0]
@@ -75,16 +78,17 @@ class Adapter:
 
 
 def folder_of(argv: Sequence[str], folder: Path) -> Path | None:
-    """Where the command of a configuration file is started: in the folder of the file.
+    """Return the working directory for a configuration file's command: the file's folder.
 
-    One whose files only the current folder has is started there; such files were written once.
+    For compatibility with older files, return None (the current directory) if the command names a
+    file that exists only there.
     """
     is_from_here = any(is_file(Path(each)) and not is_file(folder / each) for each in argv)
     return None if is_from_here else folder
 
 
 def is_file(path: Path) -> bool:
-    """Whether a part of a command is a file. One that is a whole program is none."""
+    """Return whether a command argument names a file; False if it is not even a valid path."""
     try:
         return path.is_file()
     except OSError:
@@ -92,7 +96,7 @@ def is_file(path: Path) -> bool:
 
 
 def host_and_port(address: str) -> tuple[str, int]:
-    """`127.0.0.1:7000` in its parts."""
+    """Split an address such as `127.0.0.1:7000` into host and port."""
     host, _, port = address.rpartition(":")
     if not host or not PORT.fullmatch(port) or int(port) >= 2**16:
         raise CommandError(f"--connect is {address!r}, and not HOST:PORT")
@@ -122,14 +126,14 @@ KEYS: dict[str, tuple[str, Any]] = {
     "turn_ms": ("turn_ms", int),
     "effects": ("effects", int),
 }
-"""Each key with the option that it stands for, and what its value is."""
+"""For each key of the configuration file, the option that it sets and the type of its value."""
 FORMS: dict[type, str] = {
     list: "a list of strings",
     str: "a text in quotes",
     int: "a whole number",
     bool: "true or false",
 }
-"""What is said of each kind of value."""
+"""The description of each value type, for error messages."""
 EXAMPLES = {
     "program": '["python3", "adapter.py"]',
     "profiles": '["core", "plan"]',
@@ -137,27 +141,27 @@ EXAMPLES = {
     "scenarios": '["incident.toml"]',
     "exhaustive": '["roll"]',
 }
-"""A value for each setting that is a list."""
+"""An example value for each setting that is a list, for error messages."""
 BOUNDS = {
     "walks": (0, 1_000_000),
     "start_ms": (1, 86_400_000),
     "turn_ms": (1, 86_400_000),
     "effects": (0, 1_000_000_000),
 }
-"""The least and the most that a number may be; no time is longer than a day."""
+"""The minimum and maximum of each numeric option; no duration may exceed a day."""
 NAMES_ADAPTER = {"argv", "address", "reference"}
 PATHS = {"files", "save"} | {option for option, _ in KEYS.values() if option.endswith("_path")}
 """Options that name files and folders."""
 
 
 def bounded(option: str) -> click.IntRange:
-    """The numbers that an option takes."""
+    """Return the click type that limits a numeric option to its bounds."""
     least, most = BOUNDS[option]
     return click.IntRange(least, most)
 
 
 def read(path: Path) -> dict[str, Any]:
-    """The options that a file sets. Every path in it is taken from the folder of the file."""
+    """Return the options that a configuration file sets, with paths relative to its folder."""
     try:
         content = read_toml(path)
     except UnreadableError as error:
@@ -188,7 +192,7 @@ def is_one_item(option: str, value: object) -> bool:
 
 
 def mistake(option: str, kind: type, value: object) -> str:
-    """What the value of an option would have to be; nothing where it can be used."""
+    """Describe what an option's value must be; return an empty string if it is valid."""
     is_text = not isinstance(value, list) or all(isinstance(each, str) for each in value)
     if type(value) is not kind or not is_text:
         return FORMS[kind]

@@ -1,7 +1,8 @@
-"""What the suite covers: clauses, functions, names of errors, and answers of effects.
+"""Measures what the suite covers: clauses, functions, error names, and answers to effects.
 
-The clauses are those that scenarios cite. The rest is read off the messages that pass when the
-reference plays them, so nothing is taken for covered because its name stands somewhere.
+A clause is covered if a scenario cites it. Everything else is taken from the messages exchanged
+when the reference plays the scenarios, so nothing counts as covered merely because its name appears
+somewhere.
 """
 
 from collections.abc import Iterable, Iterator
@@ -23,7 +24,7 @@ WIDTH = 95
 
 @dataclass(frozen=True, slots=True)
 class Coverage:
-    """How much of one kind is covered."""
+    """The coverage of one kind of item, such as clauses or functions."""
 
     kind: str
     wanted: tuple[str, ...]
@@ -31,18 +32,18 @@ class Coverage:
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """What is not covered, in the order of the document."""
+        """The items that are not covered, in the order of the document."""
         return tuple(each for each in self.wanted if each not in self.found)
 
     def lines(self) -> Iterator[str]:
-        """`functions: 43 of 43`, and what is missing."""
+        """Yield a line such as `functions: 43 of 43`, and lines that list the missing items."""
         yield f"{self.kind}: {len(self.wanted) - len(self.missing)} of {len(self.wanted)}"
         for line in wrap(", ".join(self.missing), WIDTH, break_on_hyphens=False):
             yield f"  missing: {line.removesuffix(',')}"
 
 
 def coverage(scenarios: Iterable[Scenario]) -> tuple[Coverage, ...]:
-    """Play scenarios against the reference, and look at what passes."""
+    """Play scenarios against the reference, and return the coverage of each kind of item."""
     played = tuple(scenarios)
     cited = frozenset(clause for scenario in played for clause in scenario.clauses)
     ops = frozenset(op for scenario in played for op in scenario.ops)
@@ -63,7 +64,7 @@ def coverage(scenarios: Iterable[Scenario]) -> tuple[Coverage, ...]:
 
 
 def passed(scenario: Scenario) -> Iterator[Message]:
-    """The messages of a scenario."""
+    """Yield the messages exchanged when the reference plays a scenario."""
     adapter = reference_adapter()
     bench = Bench(lambda: InProcess(adapter), Limits(), keep_lines=True)
     for _, message in bench.play(scenario, scenario.steps, "L2").lines:
@@ -71,13 +72,13 @@ def passed(scenario: Scenario) -> Iterator[Message]:
 
 
 def tags_of(name: str) -> tuple[str, ...]:
-    """The alternatives of a variant of the published schema."""
+    """Return the tags of a variant type in the published schema."""
     definition: Any = BOOK[name]
     return tuple(each["properties"]["tag"]["const"] for each in definition["oneOf"])
 
 
 def answers(messages: Iterable[Message]) -> Iterator[str]:
-    """The errors that calls are answered, and the alternatives that effects are answered with."""
+    """Yield the error names in replies, and the kind and tag of each answer to an effect."""
     kind = ""
     for message in messages:
         match message:

@@ -1,13 +1,13 @@
-"""Every local transition of a frontend in a declared scope, as a case for one adapter.
+"""Turns every local transition of a frontend in a scope into a test case for an adapter.
 
-A world runs the reference's functions through its rules. Here each rule also notes what it was
-called with, and what each command was answered: one function of one frontend, in one state, with
-one set of answers. The search calls a rule once for each set of values that it reads, so what is
-noted is all that a frontend of the scope can be brought to do.
+A model runs the reference's functions through its rules. Here each rule also records its arguments
+and the reply to each command: one function of one frontend, in one state, with one set of answers.
+The search calls a rule once for each combination of values that it reads, so the record covers
+everything that a frontend of the scope can do.
 
-An adapter that takes states is put into each, and one that forks is put there once. Another is
-brought there from `open` by the shortest run of transitions, each answered as it was in the scope.
-What cannot be played is counted by its reason: nothing is passed over in silence.
+An adapter that can load states is put into each state; if it can fork, only once per state. Any
+other adapter is driven there from `open` by the shortest sequence of transitions, each answered as
+in the scope. Transitions that cannot be played are counted by reason, and never skipped silently.
 """
 
 import hashlib
@@ -56,7 +56,7 @@ from malachi_model.spec.vocabulary import (
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """What a command was answered, and what became of the caller's view."""
+    """The reply to a command, and how the caller's view changed."""
 
     reply: CommandReply
     view: Coming
@@ -64,7 +64,7 @@ class Heard:
 
 @dataclass(frozen=True, slots=True)
 class Transition:
-    """One function of one frontend, in one state, with one set of answers."""
+    """One call of a frontend in one state, with one set of answers to its effects."""
 
     op: str
     before: Frontend
@@ -72,7 +72,7 @@ class Transition:
     heard: tuple[Heard, ...]
     after: Frontend
     read: tuple[ReadReply, ...] = ()
-    """What its reads were answered, in order."""
+    """The replies to the call's reads, in order."""
 
     def __str__(self) -> str:
         # Lists of known failures hold the names, so a field that came later shows only when set.
@@ -83,24 +83,24 @@ class Transition:
 
     @property
     def name(self) -> str:
-        """What names just this transition."""
+        """A hash that identifies this transition."""
         return digest(str(self))
 
 
 def digest(text: str) -> str:
-    """Twelve characters that stand for a text."""
+    """Return a hash of a string, twelve characters long."""
     return hashlib.sha256(text.encode()).hexdigest()[:12]
 
 
 def coming(held: View, command: Command, after: View) -> Coming:
-    """How a view came: not at all, by the command itself, or whole."""
+    """Classify how a command changed a view: kept, command applied, or replaced entirely."""
     if after == held:
         return "keep"
     return "apply" if vnodes.command(held, command, NOW)[0] == after else Installed(after)
 
 
 UNLEARNT = frozenset({"open", "journal"})
-"""Calls that only begin a frontend: a transition begins with the state that they lead to."""
+"""Calls that only initialise a frontend; transitions start from the state after them."""
 
 
 def transition_of(event: Event) -> Transition:
@@ -120,7 +120,7 @@ LEARNT = (
     *("read-overrun", "read-group-raft", "read-holes", "read"),
     *("overlap", "journal", "journal-raft", "refresh", "refresh-raft", "policy", "heal"),
 )
-"""The scopes whose transitions are cases."""
+"""The scopes whose transitions become test cases."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,14 +130,14 @@ class Learnt:
     scope: str
     transitions: tuple[Transition, ...]
     hash: str
-    """What names just these transitions."""
+    """A hash that identifies this set of transitions."""
     policies: Map[PolicyName, TopicPolicy] = Map()
-    """What its policy names stand for."""
+    """The scope's topic policies, by name."""
 
 
 @cache
 def learnt(scope: str) -> Learnt:
-    """Search a scope, and note every transition of its frontends."""
+    """Search a scope, and return every transition that its frontends make."""
     found: dict[Transition, None] = {}
     policies: dict[PolicyName, TopicPolicy] = {}
 
@@ -154,11 +154,11 @@ def learnt(scope: str) -> Learnt:
 
 
 EDGES = "edges"
-"""What they are asked for by, as a scope is."""
+"""The pseudo-scope name that selects the boundary cases in `edges.jsonl`."""
 
 
 def term_of(one: Transition) -> dict[str, Any]:
-    """A case as it stands in the file."""
+    """Encode a transition as a JSON object for `edges.jsonl`."""
     told = load(0, "", one.before)
     answers = [CommandAnswer(each.reply, each.view) for each in one.heard]
     return {
@@ -170,7 +170,7 @@ def term_of(one: Transition) -> dict[str, Any]:
 
 
 def read(line: str) -> Transition:
-    """A case of the file."""
+    """Decode a transition from a line of `edges.jsonl`."""
     term = json.loads(line)
     before = frontend_told(term, BLANK.options)
     args = OPERATIONS[term["op"]].decode(term["args"])
@@ -181,34 +181,37 @@ def read(line: str) -> Transition:
 
 @cache
 def learnt_edges() -> Learnt:
-    """All cases, as if a scope had them."""
+    """Return the boundary cases in `edges.jsonl` as if they were a scope's transitions."""
     text = files("malachi_model.checker.conform").joinpath("edges.jsonl").read_text("utf-8")
     digest = hashlib.sha256(text.encode()).hexdigest()[:12]
     return Learnt(EDGES, tuple(map(read, text.splitlines())), digest)
 
 
 SOURCES = (*LEARNT, EDGES)
-"""Where transitions come from: scopes, and the edges of conditions."""
+"""The sources of transitions: the scopes, and the boundary cases."""
 BROKER, BASE = "f1", "base"
 LACKS = "the adapter does not have"
-"""The reason of a transition that needs a missing call begins with these words."""
+"""The prefix of the reason given for a transition that needs a call the adapter lacks."""
 
 
 @dataclass(frozen=True, slots=True)
 class LeftOut:
-    """A transition that is no case for an adapter."""
+    """A transition that cannot be tested with an adapter, and the reason."""
 
     transition: Transition
     reason: str
 
     def line(self) -> str:
-        """`record_fence 0f3c9a51d2b7: the adapter does not have record_fence`."""
+        """Return a line that names the transition and says why it is left out.
+
+        An example is `record_fence 0f3c9a51d2b7: the adapter does not have record_fence`.
+        """
         return f"{self.transition.op} {self.transition.name}: {self.reason}"
 
 
 @dataclass(frozen=True, slots=True)
 class Exhaustive:
-    """The transitions of a scope, as far as an adapter can be brought to make them."""
+    """The scenarios that test a scope's transitions on an adapter, and the transitions left out."""
 
     scope: str
     hash: str
@@ -218,28 +221,31 @@ class Exhaustive:
 
     @property
     def covered(self) -> int:
-        """How many are cases."""
+        """The number of transitions that can be tested."""
         return self.total - len(self.left_out)
 
     @property
     def reasons(self) -> Mapping[str, int]:
-        """How many are no cases, by the reason."""
+        """The number of transitions left out, by reason."""
         return dict(sorted(Counter(each.reason for each in self.left_out).items()))
 
     @property
     def unsupported(self) -> int:
-        """Counts the transitions that need a call that the adapter does not have."""
+        """The number of transitions that need a call that the adapter does not have."""
         return sum(each.reason.startswith(LACKS) for each in self.left_out)
 
     def line(self) -> str:
-        """`race (4173c3ad1cb6): 641 of 641 transitions`, and why the others are left out."""
+        """Return a summary such as `race (4173c3ad1cb6): 641 of 641 transitions`.
+
+        It also says why any transitions are left out.
+        """
         reasons = "".join(f"; {count:,} left out: {why}" for why, count in self.reasons.items())
         said = f"{self.covered:,} of {self.total:,} transitions{reasons}"
         return f"{self.scope} ({self.hash}): {said}"
 
 
 def exhaustive(scope: str, welcome: Welcome, profiles: Iterable[Profile]) -> Exhaustive:
-    """The cases of a scope for an adapter, and of these profiles."""
+    """Build the scenarios that test a scope's transitions in these profiles on an adapter."""
     found = learnt_edges() if scope == EDGES else learnt(scope)
     wanted = frozenset(profiles)
     left_out: list[LeftOut] = []
@@ -261,11 +267,11 @@ def exhaustive(scope: str, welcome: Welcome, profiles: Iterable[Profile]) -> Exh
 
 
 Ways = Mapping[Frontend, tuple[Transition, ...]]
-"""By state: the shortest run of transitions that leads there from a broker that was opened."""
+"""For each state, the shortest sequence of transitions to it from a newly opened broker."""
 
 
 def ways_from_open(found: Learnt) -> Ways:
-    """The shortest ways to all states that transitions lead to."""
+    """Return the shortest path from a newly opened broker to each reachable state."""
     leaving: dict[Frontend, list[Transition]] = {}
     for one in found.transitions:
         leaving.setdefault(one.before, []).append(one)
@@ -282,13 +288,16 @@ def ways_from_open(found: Learnt) -> Ways:
 
 
 def as_opened(front: Frontend) -> Frontend:
-    """A frontend with these options, as it was opened on this view, with or without a journal."""
+    """Return a newly opened frontend with the options and the view of `front`.
+
+    It has an empty journal if `front` has a journal.
+    """
     journal = None if front.journal is None else ()
     return Frontend(front.options, front.view, journal=journal)
 
 
 def reason(one: Transition, welcome: Welcome, wanted: frozenset[Profile], ways: Ways) -> str:
-    """Why a transition is no case for an adapter; nothing where it is one."""
+    """Return why a transition cannot be tested with an adapter, or an empty string."""
     can = welcome.capabilities
     ops = ops_of(one) if can.load else {*ops_of(one), "open", *(each.op for each in way(one, ways))}
     if OPERATIONS[one.op].profile not in wanted:
@@ -299,7 +308,7 @@ def reason(one: Transition, welcome: Welcome, wanted: frozenset[Profile], ways: 
 
 
 def unreachable(one: Transition, can: Capabilities, ways: Ways) -> str:
-    """Why an adapter cannot be brought into the state before; nothing where it can."""
+    """Return why an adapter cannot reach a transition's start state, or an empty string."""
     behind = () if can.load else way(one, ways)
     if can.view == "log" and None in map(log_of, views_of((*behind, one))):
         return "the adapter takes views as logs, and no commands lead to this one"
@@ -313,12 +322,12 @@ def unreachable(one: Transition, can: Capabilities, ways: Ways) -> str:
 
 
 def way(one: Transition, ways: Ways) -> tuple[Transition, ...]:
-    """What comes before a transition, where anything is known to lead to it."""
+    """Return the transitions that lead to a transition's start state, if any are known."""
     return ways.get(one.before, ())
 
 
 def views_of(several: Iterable[Transition]) -> Iterator[View]:
-    """The views that an adapter has to be told for some transitions."""
+    """Yield every view that must be sent to an adapter to play these transitions."""
     for one in several:
         yield one.before.view
         yield from (each for _, each in one.args if isinstance(each, View))
@@ -326,7 +335,7 @@ def views_of(several: Iterable[Transition]) -> Iterator[View]:
 
 
 def ops_of(one: Transition) -> set[str]:
-    """The calls that an adapter needs for a transition, those behind its state among them."""
+    """Return the calls that an adapter needs for a transition and for its start state."""
     front = one.before
     behind = {
         "journal": front.journal is not None,
@@ -338,7 +347,10 @@ def ops_of(one: Transition) -> set[str]:
 def scenarios_of(
     name: str, world: World, several: list[Transition], can: Capabilities, ways: Ways
 ) -> Iterator[Scenario]:
-    """The transitions out of one state: in one run where states are taken, else a run each."""
+    """Yield the scenarios that test the transitions out of one state.
+
+    An adapter that can load states gets one for all of them, any other gets one per transition.
+    """
     about = f"what a frontend may do in one state of a scope: {len(several)} calls"
     if can.load:
         yield Scenario(name, world, tuple(loaded(several, can)), (), about)
@@ -354,7 +366,10 @@ def scenarios_of(
 
 
 def loaded(several: list[Transition], can: Capabilities) -> Iterator[Step]:
-    """A state, and each call from there. Where it can be forked, it is also left as it was."""
+    """Yield steps that load one state and make each call from it.
+
+    If the adapter can fork, a last step checks that the original state is unchanged.
+    """
     front = several[0].before
     is_forked = can.fork and can.brokers > 1
     if is_forked:
@@ -367,7 +382,7 @@ def loaded(several: list[Transition], can: Capabilities) -> Iterator[Step]:
 
 
 def called(one: Transition) -> Call:
-    """A transition as a call whose effects are answered as they were in the scope."""
+    """Convert a transition to a call whose effects are answered as they were in the scope."""
     commands = (
         Fault("command", at, heard.reply, view=heard.view) for at, heard in enumerate(one.heard)
     )
@@ -376,7 +391,7 @@ def called(one: Transition) -> Call:
 
 
 def opened(front: Frontend) -> Iterator[Call]:
-    """A broker is opened as a frontend was."""
+    """Yield the calls that open a broker with a frontend's options and journal setting."""
     args = opened_with(front.options) | {"view": ViewOf()}
     yield Call(BROKER, "open", args)
     if front.journal is not None:

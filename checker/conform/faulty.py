@@ -1,8 +1,8 @@
-"""Faulty brokers: the reference with one fault, or with a mistake that was seen in production.
+"""Faulty brokers: the reference with one seeded defect, or with a bug seen in production.
 
-The faults are those that are seeded in the model. One of a function that is a call of the protocol
-is played in that call; one of the control plane, of stores or of callers in how a broker takes what
-they answer.
+The defects are those seeded in the model. A defect in a function that is a call of the protocol is
+played in that call. A defect of the control plane, a store or a caller is played in how the broker
+handles their answers.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -42,7 +42,7 @@ from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import Count, Dispatch, Offset, Page, RangeId
 
 Taking = Callable[[Function, Effects], Effects]
-"""Takes a fault and the effects of a call; answers the effects as the faulty broker sees them."""
+"""A function that takes a defect and a call's effects, and returns the effects as altered by it."""
 BOTH = ("record_fence", "record_seal")
 PRODUCES = ("produce", "produce_plan")
 HEALS = ("apply_heal", "apply_heal_reply")
@@ -54,36 +54,39 @@ MADE_IN: Mapping[str, tuple[str, ...]] = {
     "is_awaiting_fence": ("awaiting_fence", "range_awaiting_fence"),
     "D55": ("read",),
 }
-"""The calls that contain a fault, by the name of the fault or of its function. By default it is the
-call with the function's name.
+"""The calls that contain a defect, keyed by the name of the defect or of its function.
+
+By default a defect is in the call that has the function's name.
 """
 
 OF_CALLERS = frozenset({"is_due"})
-"""Rules of callers that a fault may replace too. No call of the protocol runs them."""
+"""Rules of callers that a defect may also replace. No call of the protocol runs them."""
 
 
 @dataclass(frozen=True, slots=True)
 class FaultyBroker:
-    """The reference with one fault."""
+    """The reference with one defect."""
 
     name: str
-    """That of the defect, `D09`, or of a mistake that was seen in production, `P1`."""
+    """The name of the seeded defect, `D09`, or of a bug seen in production, `P1`."""
     title: str
     calls: Mapping[str, Run]
-    """What it does in place of the right thing."""
+    """The defective implementations, by the name of the call that each replaces."""
     hole: str = ""
-    """The finding that this broker does not close, if that is its only mistake. Such a run does not
-    fail."""
+    """The finding whose hole this broker leaves open, if that is its only defect.
+
+    Such a broker does not fail a run.
+    """
     sentence: str = ""
-    """What it does wrong."""
+    """A description of the defect."""
 
     @property
     def profile(self) -> Profile:
-        """The profile in which it shows."""
+        """The profile in which the defect shows."""
         return OPERATIONS[next(iter(self.calls))].profile
 
     def operations(self) -> Mapping[str, Operation]:
-        """All calls, right and wrong."""
+        """All operations of the broker, with the defective ones substituted."""
         wrong = {
             name: replace(OPERATIONS[name], run=run, grouped=None)
             for name, run in self.calls.items()
@@ -91,7 +94,7 @@ class FaultyBroker:
         return {**OPERATIONS, **wrong}
 
     def adapter(self, repairs: Collection[str] = ()) -> ReferenceAdapter:
-        """The broker, ready to be judged."""
+        """Return an adapter that serves this faulty broker."""
         return reference_adapter(
             self.operations(), f"wrong broker {self.name} {self.title}", repairs
         )
@@ -101,12 +104,12 @@ class FaultyBroker:
 
 
 def believing(fault: Function, effects: Effects) -> Effects:
-    """Replace the answer of the control plane by that of a faulty one."""
+    """Return effects in which the defect alters the control plane's replies."""
     return Passing(effects, command=partial(fault, effects.command))
 
 
 def keeping(fault: Function, effects: Effects) -> Effects:
-    """Keep another view behind a command than the one that came."""
+    """Return effects in which the defect chooses the view that is kept after a command."""
 
     def command(view: View, request: Command) -> tuple[View, CommandReply]:
         newest, reply = effects.command(view, request)
@@ -116,7 +119,7 @@ def keeping(fault: Function, effects: Effects) -> Effects:
 
 
 def hearing(fault: Function, effects: Effects) -> Effects:
-    """Take the answer to a batch otherwise."""
+    """Return effects in which the defect alters how the reply to a batch is interpreted."""
 
     def replicate(dispatch: Dispatch) -> ReplicateReply:
         reply = effects.replicate(dispatch)
@@ -133,11 +136,11 @@ TAKEN: Mapping[str, Taking] = {
     "bring": keeping,
     "adopt_answer": hearing,
 }
-"""The faults that lie in how effects are taken, by the rules that they take the place of."""
+"""For each rule that handles the answers to effects, the function that plays a defect in it."""
 
 
 def giving_up(fault: Function, front: Frontend, args: Arguments, effects: Effects) -> Answered:
-    """Produce, and do with each batch of a produce that failed what the fault does."""
+    """Run `produce` and, if it fails, apply the defect to each of its batches."""
     produced, reply = OPERATIONS["produce"].run(front, args, effects)
     groups = producing.route(front, args["topic"], args["records"])
     if isinstance(reply, Failed) and not isinstance(groups, Refusal):
@@ -147,7 +150,7 @@ def giving_up(fault: Function, front: Frontend, args: Arguments, effects: Effect
 
 
 def ending(fault: Function, front: Frontend, args: Arguments, effects: Effects) -> Answered:
-    """Seal where the fault says that segments end, and send no fence."""
+    """Seal each due segment at the end that the defect computes, and send no fence."""
     for roll in rolling.due_rolls(front):
         end, size = fault(None, front, roll)
         front, _ = rolling.record_seal(front, roll, end, size, args["now"], effects.command)
@@ -155,7 +158,7 @@ def ending(fault: Function, front: Frontend, args: Arguments, effects: Effects) 
 
 
 def replaying(fault: Function, front: Frontend, args: Arguments, effects: Effects) -> Answered:
-    """Replay a journal by a fault, which may tell the control plane where it asks for that."""
+    """Replay a journal with the defect, which may send commands if it takes `tell`."""
     tell = [effects.command] if "tell" in signature(fault).parameters else []
 
     def replay(original: Function, seen: Frontend, commands: object) -> object:
@@ -169,12 +172,11 @@ PLAYED: Mapping[str, tuple[str, Callable[..., Answered]]] = {
     "end_without_fence": ("fences_to_send", ending),
     "replay_journal": ("replay_journal", replaying),
 }
-"""Faults that need code of their own: they show in a call with another name, or need more
-arguments."""
+"""Defects that need special code: they show in a differently named call, or need more arguments."""
 
 
 def runs_of(name: str) -> Iterator[tuple[str, Run]]:
-    """The calls that a broker with this fault makes otherwise."""
+    """Yield the name and the defective implementation of each call that a defect changes."""
     changes = FAULTS[name].changes
     for rule, fault in changes.items():
         if not callable(fault):
@@ -195,7 +197,7 @@ def runs_of(name: str) -> Iterator[tuple[str, Run]]:
 def taking(
     take: Taking, fault: Function, run: Run, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Make a call whose effects are taken otherwise."""
+    """Run a call with its effects altered by a defect."""
     return run(front, args, take(fault, effects))
 
 
@@ -203,7 +205,7 @@ def taking(
 
 
 def stuck_before_empty(call: Run) -> Run:
-    """[RDG-5] Look behind a hole into the next segment alone, also where that is empty."""
+    """[RDG-5] Make a read look only at the next segment after a gap, even if that is empty."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         at = place_of(front, args)
@@ -217,7 +219,7 @@ def stuck_before_empty(call: Run) -> Run:
 
 
 def place_of(front: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
-    """Where a reader stands: in which source, and at which offset."""
+    """Return the source range and the offset at which a read starts, or None."""
     if "offset" in args:
         return args["range"], args["offset"]
     sources, at = reading.sources_of(front, args["range"]), reading.place_of(args["cursor"])
@@ -225,7 +227,7 @@ def place_of(front: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
 
 
 def is_before_empty(front: Frontend, source: RangeId, offset: Offset) -> bool:
-    """Whether an offset lies in a hole, and the next segment holds nothing."""
+    """Return whether an offset is in a gap between segments and the next segment is empty."""
     listed = [one for _, one in segments_of(metadata_of(front.view, source.topic), source)]
     ends = [edge_of(segment) for segment in listed]
     is_served = any(
@@ -237,7 +239,7 @@ def is_before_empty(front: Frontend, source: RangeId, offset: Offset) -> bool:
 
 
 def unknown_loss_unsaid(call: Run) -> Run:
-    """[RDG-23] Leave an ancestor whose end was never learned without a skip."""
+    """[RDG-23] Make a read leave an ancestor whose end is unknown without reporting a skip."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         front, page = call(front, args, effects)
@@ -250,7 +252,7 @@ def unknown_loss_unsaid(call: Run) -> Run:
 
 
 def no_replicas_crashes(call: Run) -> Run:
-    """[RDG-36, PRD-30] Take the first of no replicas."""
+    """[RDG-36, PRD-30] Make a call crash on a segment whose replica set is empty."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         front, reply = call(front, args, effects)
@@ -262,7 +264,7 @@ def no_replicas_crashes(call: Run) -> Run:
 
 
 def as_documented(call: Run) -> Run:
-    """Keep to the documented protocol where it has a hole."""
+    """Return the call unchanged, so that it keeps the hole of the documented protocol."""
     return call
 
 
@@ -275,7 +277,7 @@ def seen(
     hole: str = "",
     sentence: str = "",
 ) -> FaultyBroker:
-    """A mistake around several calls."""
+    """Build a faulty broker by wrapping each of several calls with the same bug."""
     calls = {op: mistake(OPERATIONS[op].run) for op in ops}
     return FaultyBroker(name, title, calls, hole, sentence)
 
@@ -287,17 +289,17 @@ SEEDED = (
     *("D44", "D45", "D46", "D46b", "D47", "D49", "D52", "D53", "D54", "D55", "D57", "D58", "D59"),
     *("D61", "D81"),
 )
-"""The faults that are played."""
+"""The seeded defects that are played as faulty brokers."""
 PLAYED_AS = {
     "D05": "D119",
     "D08": "D121",
     "D46b": "roll_forgotten_with_its_fence",
 }
-"""Faults of callers that a broker has in a call of its own, as another fault."""
+"""Defects of callers, each mapped to the defect that has the same effect inside a broker's call."""
 
 
 def seeded(name: str) -> FaultyBroker:
-    """The broker with the fault of that name."""
+    """Return the faulty broker that has the named seeded defect."""
     played = PLAYED_AS.get(name, name)
     fault = FAULTS.get(name, FAULTS[played])
     sentence = fault.change[:1].upper() + fault.change[1:]
@@ -305,7 +307,7 @@ def seeded(name: str) -> FaultyBroker:
 
 
 def page_over_budget(call: Run) -> Run:
-    """[RDG-9] Ask each store for a whole page, and leave all that comes in it."""
+    """[RDG-9] Make a read ask each store for a full page and keep it all, exceeding the budget."""
     del call
     return operation_with("read_consume", reading.no_clamp).run
 
@@ -345,9 +347,9 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
     seen("P7", "REFUSED-MOVE-FOLLOWED", HEALS, as_documented, hole="F23"),
 )
 ACCEPTED = (seeded("D37"),)
-"""Faults of the model that the source permits a broker (F53): they can be played, and pass."""
+"""Defects that the source document permits in a broker (F53): they can be played, and pass."""
 
 
 def faulty_broker_named(name: str) -> FaultyBroker | None:
-    """The faulty broker of a defect."""
+    """Return the faulty broker with this name, or None."""
     return next((each for each in (*FAULTY_BROKERS, *ACCEPTED) if each.name == name), None)

@@ -1,4 +1,4 @@
-"""The commands that lead to a view, for brokers whose views are made by commands alone."""
+"""Reconstructs the commands that produce a view, for brokers that cannot load a view directly."""
 
 from collections.abc import Iterator
 from functools import lru_cache
@@ -23,20 +23,23 @@ from malachi_model.spec.vocabulary import (
 )
 
 Timed = tuple[Command, Millis | None]
-"""A command with the clock that it is given."""
+"""A command with the clock time at which it is applied."""
 KEPT = 4096
-"""So many views are remembered with their commands."""
+"""The number of views whose commands are cached."""
 
 
 @lru_cache(KEPT)
 def log_of(view: View) -> LoggedView | None:
-    """A log that leads to a view; none where no order of commands is found."""
+    """Return a command log that produces a view, or None if no such log is found."""
     log = LoggedView(view.ring, tuple(commands_to(merged(view))))
     return log if as_view(log) == view else None
 
 
 def commands_to(found: Metadata) -> Iterator[Timed]:
-    """Topic by topic its ranges and segments, then what is said of topics as a whole."""
+    """Yield the commands that rebuild the metadata.
+
+    They create each topic with its ranges and segments, and then set topic-wide state.
+    """
     for name, topic in sorted(found.topics.items()):
         yield commands.CreateTopic(name, topic.keyspace_size.bit_length() - 1), None
         yield from ranges_to(found, name)
@@ -51,7 +54,10 @@ def commands_to(found: Metadata) -> Iterator[Timed]:
 
 
 def ranges_to(found: Metadata, topic: TopicName) -> Iterator[Timed]:
-    """Each range is filled when it is there, and so before it is retired for others."""
+    """Yield the commands that rebuild a topic's ranges and their segments.
+
+    A range gets its segments right after it is created, and so before it is split or merged.
+    """
     blocks = dict(ranges_of(found, topic))
     made = {RangeId(topic, Sequence(0))}
     for range_id, block in sorted(blocks.items()):
@@ -66,12 +72,15 @@ def ranges_to(found: Metadata, topic: TopicName) -> Iterator[Timed]:
 
 
 def width(block: Range) -> int:
-    """How many positions a range covers."""
+    """Return the number of key positions that a range covers."""
     return block.key_end - block.key_start
 
 
 def segments_to(found: Metadata, range_id: RangeId) -> Iterator[Timed]:
-    """Each segment behind the end of those before. Where one is gone, another fills its place."""
+    """Yield the commands that rebuild a range's segments in offset order.
+
+    A gap is bridged by a temporary segment, which is deleted afterwards.
+    """
     listed = segments_of(found, range_id)
     spare = SegmentId(range_id, Sequence(1 + max((one.seq for one, _ in listed), default=0)))
     end: Offset | None = None
@@ -89,7 +98,7 @@ def segments_to(found: Metadata, range_id: RangeId) -> Iterator[Timed]:
 
 
 def segment_to(segment_id: SegmentId, segment: Segment) -> Iterator[Timed]:
-    """One segment, closed where it is."""
+    """Yield the commands that register a segment and, if it is sealed, seal it."""
     replicas, start = segment.replica_set, segment.start_offset
     opened = commands.RegisterSegment(segment.range_id, segment_id, replicas, start)
     yield opened, segment.opened_at

@@ -1,4 +1,4 @@
-"""The messages of protocol 1: what each holds, how an adapter's are read, and the schema of all."""
+"""The messages of protocol 1: their constructors, their parsers and their JSON Schema."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -37,46 +37,46 @@ SCHEMA = "malachi-model/protocol/1"
 Message = dict[str, Term]
 
 IMPLEMENTATION = 1_000
-"""So many characters of what an adapter calls itself are told."""
+"""The maximum length at which the name of an adapter's implementation is reported."""
 
 Level = Literal["L0", "L1", "L2", "L3"]
 LEVELS: tuple[Level, ...] = get_args(Level)
 Choice = Literal["oracle", "phash2"]
 
 OPAQUE = frozenset({*PARTS, "opened_at", "migrating"})
-"""What an adapter may say that it cannot show."""
+"""The parts of the state that an adapter may declare it cannot report."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """How long and how large. All can be set otherwise."""
+    """The time and size limits of a run. All can be configured."""
 
     start_ms: int = 30_000
     turn_ms: int = 5_000
     line_bytes: int = 16 * 2**20
     nesting: int = 64
     effects: int = 10_000
-    """Effects within one call."""
+    """The maximum number of effects in one call."""
     stderr_bytes: int = 256 * 2**10
     restarts: int = 200
-    """How often an adapter is started anew within one run, before the run is ended."""
+    """The maximum number of times that an adapter is restarted before the run is aborted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Capabilities:
-    """What an adapter can do besides, and what it cannot show. Each may be left out."""
+    """An adapter's optional features, and the state it cannot report. All fields have defaults."""
 
     load: bool = False
     fork: bool = False
     show: bool = False
-    """Whether a reply comes with the state, where a call asks for it."""
+    """Whether the adapter includes its state in a reply when the call asks for that."""
     clock: Literal["injected", "opaque"] = "opaque"
     position: Choice = "phash2"
     placement: Choice = "phash2"
     view: Literal["value", "log"] = "value"
     opaque: frozenset[str] = frozenset()
     brokers: int = 1
-    """The most that are open at once."""
+    """The maximum number of brokers that can be open at once."""
     defensive: bool = True
     """Whether it is also given inputs that no caller and no control plane produce."""
     unseen: frozenset[str] = frozenset()
@@ -85,7 +85,7 @@ class Capabilities:
 
 @dataclass(frozen=True, slots=True)
 class Welcome:
-    """Who answers."""
+    """An adapter's reply to `hello`: its name, its calls, its level and its capabilities."""
 
     implementation: str
     ops: frozenset[str]
@@ -95,7 +95,7 @@ class Welcome:
 
 
 def hello(limits: Limits) -> Message:
-    """The first message of all."""
+    """Return the `hello` message with which the harness opens the conversation."""
     said: Message = {name: getattr(limits, name) for name in TOLD}
     return {
         "type": "hello",
@@ -107,13 +107,13 @@ def hello(limits: Limits) -> Message:
 
 
 TOLD = ("turn_ms", "line_bytes", "nesting", "effects")
-"""The limits that an adapter hears of."""
+"""The limits that are sent to the adapter in `hello`."""
 
 
 def call(
     number: int, broker: str, op: str, args: dict[str, Term], now: int, *, show: bool = False
 ) -> Message:
-    """Call a function of a broker, and perhaps ask it to show its state with the reply."""
+    """Return a `call` message; with `show`, it asks for the broker's state in the reply."""
     said: Message = {"type": "call", "id": number, "broker": broker, "op": op, "args": args}
     said["now"] = now
     if show:
@@ -122,28 +122,31 @@ def call(
 
 
 def effect(number: int, call: Term, kind: Kind, value: Effect) -> Message:
-    """Ask for an effect."""
+    """Return the message by which an adapter requests an effect."""
     args = EFFECTS[kind].encode(value)
     return {"type": "effect", "id": number, "call": call, "kind": kind, "args": args}
 
 
 def reply(number: int, value: Term) -> Message:
-    """Answer a call."""
+    """Return the message by which an adapter replies to a call."""
     return {"type": "reply", "id": number, "value": value}
 
 
 def answer(number: Term, value: Term) -> Message:
-    """Answer an effect."""
+    """Return the message by which the harness answers an effect."""
     return {"type": "answer", "id": number, "value": value}
 
 
 def snapshot(number: int, broker: str) -> Message:
-    """Ask for the state of a broker."""
+    """Return the message that asks for the state of a broker."""
     return {"type": "snapshot", "id": number, "broker": broker}
 
 
 def load(number: int, broker: str, front: Frontend, log: LoggedView | None = None) -> Message:
-    """Put a broker into a state; its view is told as a log too, where the adapter takes those."""
+    """Return the message that puts a broker into a state.
+
+    If `log` is given, the view is also sent as a log of commands.
+    """
     told = {} if log is None else {"view": view.encode(log)}
     return {
         "type": "load",
@@ -157,12 +160,12 @@ def load(number: int, broker: str, front: Frontend, log: LoggedView | None = Non
 
 
 def fork(number: int, broker: str, source: str) -> Message:
-    """Let a name stand for what another one stands for."""
+    """Return the message that makes `broker` a copy of the broker `source`."""
     return {"type": "fork", "id": number, "broker": broker, "from": source}
 
 
 def reset(number: int) -> Message:
-    """Forget all brokers."""
+    """Return the message that tells the adapter to discard all brokers."""
     return {"type": "reset", "id": number}
 
 
@@ -170,7 +173,7 @@ BYE: Message = {"type": "bye"}
 
 
 def word(*words: str) -> Codec[Any]:
-    """One of some words."""
+    """Return a codec that accepts only one of the given strings."""
 
     def decode(term: Term, path: str) -> Term:
         if term not in words:
@@ -181,7 +184,7 @@ def word(*words: str) -> Codec[Any]:
 
 
 def several(codec: Codec[str]) -> Codec[Any]:
-    """Texts in any order, as a plain list."""
+    """Return a codec for a set of strings, encoded as a plain list in any order."""
 
     def decode(term: Term, path: str) -> frozenset[str]:
         return frozenset(codec.decode(each, path) for each in items(term, path))
@@ -205,7 +208,7 @@ WELCOME: Mapping[str, Codec[Any]] = MappingProxyType(
         "level": word(*LEVELS),
     }
 )
-"""What a welcome has to say."""
+"""The required fields of a `welcome` message, with their codecs."""
 CAPABILITIES: Mapping[str, Codec[Any]] = MappingProxyType(
     {
         "load": boolean,
@@ -224,12 +227,12 @@ CAPABILITIES: Mapping[str, Codec[Any]] = MappingProxyType(
 
 
 def type_of(message: Message) -> str:
-    """What a message says it is."""
+    """Return the `type` field of a message."""
     return text(message.get("type"), "type")
 
 
 def exactly(message: Message, *names: str) -> None:
-    """Refuse missing and unknown fields."""
+    """Raise MalformedError if a message has missing or unknown fields."""
     wanted = {"type", *names}
     if message.keys() != wanted:
         missing, unknown = wanted - message.keys(), message.keys() - wanted
@@ -238,7 +241,7 @@ def exactly(message: Message, *names: str) -> None:
 
 
 def read_welcome(message: Message) -> Welcome:
-    """Who answers, of a `welcome`."""
+    """Decode a `welcome` message."""
     if type_of(message) != "welcome":
         raise wrong("type", "welcome", message["type"])
     rest = {"capabilities": {}, "token": "", **message}
@@ -254,7 +257,7 @@ def read_welcome(message: Message) -> Welcome:
 
 
 def read_capabilities(terms: dict[str, Term]) -> Capabilities:
-    """What an adapter can do besides."""
+    """Decode the capabilities in a `welcome` message."""
     found: dict[str, Any] = {}
     for name, term in terms.items():
         path = f"capabilities.{name}"
@@ -265,7 +268,7 @@ def read_capabilities(terms: dict[str, Term]) -> Capabilities:
 
 
 def read_effect(message: Message) -> tuple[Kind, Effect]:
-    """What an `effect` asks."""
+    """Decode an `effect` message into its kind and its request."""
     exactly(message, "id", "call", "kind", "args")
     kind = message["kind"]
     for known, codec in EFFECTS.items():
@@ -295,7 +298,7 @@ def fetched(message: Message, world: World, *, is_logged: bool) -> Message:
 
 
 def protocol_schema() -> Schema:
-    """The published JSON Schema: every message, by who sends it."""
+    """Return the published JSON Schema of all messages, grouped by sender."""
     messages = {**from_harness(), **from_adapter()}
     calls: dict[str, Schema] = {}
     for name, operation in OPERATIONS.items():
@@ -315,7 +318,7 @@ def protocol_schema() -> Schema:
 
 
 def described(kind: str, optional: Mapping[str, Schema] | None = None, /, **held: Schema) -> Schema:
-    """The schema of one type of message."""
+    """Return the JSON Schema of one message type."""
     return {
         "type": "object",
         "properties": {"type": {"const": kind}, **held, **(optional or {})},
@@ -325,13 +328,13 @@ def described(kind: str, optional: Mapping[str, Schema] | None = None, /, **held
 
 
 def defined(*names: str) -> Schema:
-    """What stands under a name in the book of definitions, or under one of several."""
+    """Return a schema that refers to a named definition, or to any of several."""
     found = [{"$ref": f"#/$defs/{name}"} for name in names]
     return found[0] if len(found) == 1 else {"anyOf": found}
 
 
 def from_harness() -> dict[str, Schema]:
-    """What the harness says."""
+    """Return the schemas of the messages that the harness sends, by type."""
     number, name = NUMBER.schema, WORD.schema
     limits = dict.fromkeys(TOLD, number)
     said = {"type": "object", "properties": limits, "required": list(limits)}
@@ -368,7 +371,10 @@ def from_harness() -> dict[str, Schema]:
 
 
 def from_adapter() -> dict[str, Schema]:
-    """What the adapter says. A state that it shows may lack what it calls opaque."""
+    """Return the schemas of the messages that the adapter sends, by type.
+
+    A reported state may lack the parts that the adapter declares opaque.
+    """
     number, name, shown = NUMBER.schema, WORD.schema, {"type": "object"}
     besides = {
         "type": "object",

@@ -1,7 +1,7 @@
-"""Hashing and placement as an implementation does them, asked for once and believed.
+"""Asks an implementation for its own hashing and placement, and trusts the answers.
 
-Languages hash differently. Who says so is asked where each key falls and in which order brokers
-stand for a segment, and the reference runs on the answers.
+Languages hash differently. An adapter that declares an oracle is asked for the position of each key
+and for its ranking of brokers for each segment, and the reference runs on these answers.
 """
 
 from collections.abc import Callable
@@ -18,43 +18,44 @@ from malachi_model.reference.vnodes import single
 from malachi_model.spec.vocabulary import Broker, Position, SegmentId
 
 Question = tuple[bytes | None, int] | SegmentId
-"""Where a key falls in a keyspace, or in which order brokers stand for a segment."""
+"""A question to an oracle: the position of a key, or the ranking of brokers for a segment."""
 Ask = Callable[[Question], Any]
-"""Puts a question to an implementation: answers a position, or the brokers, the best one first."""
+"""A function that asks an implementation, and returns a position or the brokers, best first."""
 
 
 class UnaskedError(Exception):
-    """The reference needs to know what the implementation was never asked."""
+    """Raised when the reference needs an oracle's answer that was never requested."""
 
 
 class Oracles:
-    """What an implementation said of keys and brokers, in one run and in those before it.
+    """Caches an implementation's key positions and broker rankings across runs.
 
-    Each run asks anew, so that what passes in it is the same whatever was played before. An answer
-    that is known leaves what followed from it known as well.
+    Each run asks again, so that its messages do not depend on earlier runs. If an answer is
+    unchanged, the results computed from it stay cached.
     """
 
     def __init__(self, universe: tuple[Broker, ...] = ()) -> None:
         self.universe = universe
         """All brokers of the run."""
         self.ask: Ask | None = None
-        """How a question is put; none while the implementation has something else to do."""
+        """The function that asks the implementation; None while it is busy with something else."""
         self._known: dict[Question, Any] = {}
-        """A position, or the rank of each broker."""
+        """The answer to each question: a position, or the rank of each broker."""
         self._asked: set[Question] = set()
-        """What was asked in this run."""
+        """The questions already asked in this run."""
         self._needed: dict[Question, None] = {}
-        """What the way needs that is gone just now, in order."""
+        """The questions that the call now being computed depends on, in order."""
         self._ways: Memoized[tuple[Way, tuple[Question, ...]]] = Memoized(self._way)
 
     def begin(self) -> None:
-        """Another run: nothing has been asked in it."""
+        """Start a new run, in which no question has been asked yet."""
         self._asked.clear()
 
     def foresee(self, asked: Asked, front: Frontend, world: World) -> Way:
-        """The way of the reference, as far as possible by what was said in this run.
+        """Compute the reference's behaviour for a call, using this run's oracle answers.
 
-        Where nobody can be asked, what was said in runs before has to do. Raises UnaskedError.
+        If the implementation cannot be asked now, answers from earlier runs are used. Raises
+        UnaskedError.
         """
         found, needed = self._ways(*asked, front, world)
         if self.ask is not None and any(self._is_news(question) for question in needed):
@@ -67,12 +68,12 @@ class Oracles:
         return found, tuple(self._needed)
 
     def position_of(self, key: bytes | None, size: int) -> Position:
-        """Where a key falls, as the implementation said."""
+        """Return the position of a key according to the implementation."""
         found: Position = self._answer((key, size))
         return found
 
     def rank_of(self, segment_id: SegmentId, broker: Broker) -> int:
-        """How high a broker ranks, as the implementation said."""
+        """Return the rank of a broker for a segment according to the implementation."""
         found: int = self._answer(segment_id)[broker]
         return found
 
@@ -84,7 +85,7 @@ class Oracles:
         return self._known[question]
 
     def _is_news(self, question: Question) -> bool:
-        """Ask what was not asked in this run; whether another answer was known until now."""
+        """Ask a question once per run; return whether its answer differs from the cached one."""
         if self.ask is None or question in self._asked:
             return False
         answer = self.ask(question)
@@ -102,7 +103,7 @@ BLANK = state.BLANK
 
 
 def blank_frontend(capabilities: Capabilities, oracles: Oracles) -> Frontend:
-    """What a broker is before it is opened: with the hash and the ranking that count here."""
+    """Return an unopened frontend that uses the oracles that the adapter declares."""
     options = Options(())
     if capabilities.position == "oracle":
         options = replace(options, position_fun=oracles.position_of)
@@ -112,7 +113,7 @@ def blank_frontend(capabilities: Capabilities, oracles: Oracles) -> Frontend:
 
 
 class OracleAnswers:
-    """The oracles of one adapter while it runs, and what its brokers are before they are opened."""
+    """Holds the oracles of one running adapter, and the unopened frontends that use them."""
 
     def __init__(self, capabilities: Capabilities) -> None:
         self._capabilities = capabilities
@@ -120,7 +121,7 @@ class OracleAnswers:
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
     def of(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, Foresee]:
-        """The oracles of a run on these brokers, the blank frontend, and how it foresees."""
+        """Return the oracles, unopened frontend and prediction function for these brokers."""
         if not self._is_asked:
             return Oracles(universe), BLANK, foreseen
         if universe not in self._known:

@@ -1,7 +1,7 @@
-"""Scenarios shared out among several adapters, each judged by a process of its own.
+"""Plays scenarios in parallel, with one worker process and one adapter per job.
 
-A scenario is played from nothing, whoever plays it, so what comes of it does not depend on how many
-play. Results come as they are done, each with its place.
+Every scenario starts from an empty state, so its result does not depend on the number of workers.
+Results arrive as they finish, each with the index of its scenario.
 """
 
 import gc
@@ -20,14 +20,14 @@ from malachi_model.checker.conform.running import Bench, Result, run_one
 from malachi_model.checker.conform.scenarios import Scenario
 
 ALLOCATIONS = 500_000
-"""So many objects are made before the youngest are looked at."""
+"""The number of allocations between garbage collections of the youngest generation."""
 
 
 @contextmanager
 def rarely_collecting() -> Iterator[None]:
-    """Look for cycles rarely, and never among what is there already: also not afterwards.
+    """Run the garbage collector rarely within the block, and freeze all existing objects.
 
-    To look through all of it once, at the end, would take as long as many scenarios.
+    They stay frozen afterwards: scanning them once at the end would take as long as many scenarios.
     """
     before = gc.get_threshold()
     gc.freeze()
@@ -42,15 +42,15 @@ if TYPE_CHECKING:
     from multiprocessing.context import SpawnProcess
 
 MakeBench = Callable[[], Bench]
-"""Makes the bench of one process; it travels there, so it is no closure."""
+"""Creates the `Bench` of one worker. It is pickled, so it must not be a closure."""
 Placed = tuple[int, Result]
 ENDED = "a process that judges ended before it had answered"
 LEAVE_S = 10.0
-"""How long a process may take to put an end to its adapter."""
+"""The seconds that a worker may take to stop its adapter."""
 
 
 class WorkerError(Exception):
-    """A process that judges failed; the text says how."""
+    """Raised when a worker process fails; the message says how."""
 
 
 def run_shared(
@@ -61,7 +61,7 @@ def run_shared(
     *,
     shrink: bool = True,
 ) -> Iterator[Placed]:
-    """Each scenario with its place, in the order in which they are done."""
+    """Play scenarios in worker processes; yield each result with its index as it finishes."""
     context = multiprocessing.get_context("spawn")
     processes: list[SpawnProcess] = []
     lines: dict[Connection, int] = {}
@@ -88,12 +88,18 @@ def run_shared(
 
 
 FOR_ALL = (signal.SIGINT, signal.SIGHUP)
-"""What a terminal sends to every process that it started. Whoever judges is told by the first."""
+"""The signals that a terminal sends to all its processes.
+
+Workers are stopped by the parent instead.
+"""
 
 
 @contextmanager
 def heard_later() -> Iterator[None]:
-    """Hear of a Ctrl-C a moment later, and let a process that is started meanwhile hear of none."""
+    """Block terminal signals within the block, and in any process that it starts.
+
+    A Ctrl-C is delivered when the block ends.
+    """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, FOR_ALL)
     try:
         yield
@@ -102,7 +108,7 @@ def heard_later() -> Iterator[None]:
 
 
 def told_alone() -> None:
-    """Leave when one is told to, and not for what all are told."""
+    """Make this worker exit on SIGTERM, and ignore the signals from the terminal."""
     signal.signal(signal.SIGTERM, leave)
     for number in FOR_ALL:
         # Not ignored, or an adapter would ignore it too.
@@ -111,12 +117,12 @@ def told_alone() -> None:
 
 
 def leave(_number: int, _frame: FrameType | None) -> None:
-    """Be done with what is going on."""
+    """Handle a signal by raising KeyboardInterrupt."""
     raise KeyboardInterrupt
 
 
 def dealt(lines: dict[Connection, int], scenarios: Sequence[Scenario]) -> Iterator[Placed]:
-    """Hand out one scenario after the other, to whoever is done with the last."""
+    """Send each scenario to the next idle worker, and yield the results with their indexes."""
     places = iter(range(len(scenarios)))
     busy: dict[Connection, int] = {}
     for line in lines:
@@ -135,7 +141,7 @@ def hand_out(
     scenarios: Sequence[Scenario],
     busy: dict[Connection, int],
 ) -> None:
-    """Give a process the next scenario, if there is one."""
+    """Send the next scenario to a worker, if any is left."""
     place = next(places, None)
     if place is not None:
         try:
@@ -146,7 +152,7 @@ def hand_out(
 
 
 def received(line: Connection) -> Result:
-    """What a process found. Raises StartError where it could start no adapter."""
+    """Receive a result from a worker. Raises StartError if it could not start its adapter."""
     try:
         found: Result | StartError | str = line.recv()
     except (EOFError, OSError):
@@ -163,7 +169,7 @@ def received(line: Connection) -> Result:
 def work(
     make: MakeBench, level: Level, shrink: bool, line: Connection
 ) -> None:  # args of a process
-    """Play what comes, until nothing more does."""
+    """Play the scenarios that this worker receives, until the connection closes."""
     told_alone()
     bench = make()
     try:
@@ -180,7 +186,7 @@ def work(
 def answered(
     bench: Bench, scenario: Scenario, level: Level, *, shrink: bool
 ) -> Result | StartError | str:
-    """The result of a scenario, or how judging it failed."""
+    """Play a scenario and return its result, or the StartError or traceback if that fails."""
     try:
         return run_one(bench, scenario, level, shrink=shrink)
     except StartError as error:

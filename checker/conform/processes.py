@@ -1,4 +1,4 @@
-"""Adapters behind pipes and sockets: every wait has an end, every buffer a size."""
+"""Channels to adapters over pipes and sockets, with timeouts on all waits and bounded buffers."""
 
 import contextlib
 import hmac
@@ -21,14 +21,14 @@ from malachi_model.checker.protocol.terms import MalformedError, quoted, read_li
 
 CHUNK = 2**14
 PIPE_BYTES = 2**20
-"""So much a pipe may hold."""
+"""The most bytes that a pipe can hold."""
 GRACE_MS = 200
-"""How long the output of a process that ended is still waited for."""
+"""How long to keep waiting for output after a process has exited, in milliseconds."""
 MILLIS = 1000
 
 
 class Streams:
-    """A conversation over two descriptors, and the standard error beside them."""
+    """Exchanges messages over two file descriptors, and collects standard error from a third."""
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class Streams:
         self._write_to = write_to
         self._limits = limits
         self._ended = ended
-        """How the process at the other end ended; none while it runs, or where there is none."""
+        """Returns how the other process ended; None while it runs or if there is no process."""
         self._errors_from = errors_from
         self._buffer = bytearray()
         self._errors = bytearray()
@@ -56,13 +56,13 @@ class Streams:
         self._turn_ms = limits.start_ms
 
     def complaints(self) -> bytes:
-        """The last of what came on standard error."""
+        """Return the end of what the adapter wrote on standard error."""
         return bytes(self._errors)
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Send, answer effects, and take what ends the turn."""
+        """Send a message, answer the adapter's effects, and return its final message."""
         asked = 0
         while True:
             if self._buffer:
@@ -81,7 +81,7 @@ class Streams:
             message = answer(received)
 
     def tell(self, message: Message) -> None:
-        """Send a message that nobody answers."""
+        """Send a message that has no reply."""
         self._send(write_line(message), time.monotonic() + self._turn_ms / MILLIS)
 
     def _send(self, line: bytes, deadline: float) -> None:
@@ -95,7 +95,7 @@ class Streams:
                 raise self._gone() from None
 
     def _wait_to_write(self, deadline: float) -> None:
-        """Wait until more can be written. What comes on standard error meanwhile is taken."""
+        """Wait until the adapter accepts more input, and read its standard error meanwhile."""
         poll = select.poll()
         poll.register(self._write_to, select.POLLOUT)
         if self._errors_from is not None:
@@ -131,7 +131,7 @@ class Streams:
             self._fill(deadline)
 
     def _fill(self, deadline: float) -> None:
-        """Take what is there, and wait for it at most until the turn is over."""
+        """Read the available output into the buffer, waiting no longer than the deadline."""
         events = self._poll.poll(min(left(deadline), GRACE_MS))
         for number, _ in events:
             if number == self._errors_from:
@@ -144,7 +144,7 @@ class Streams:
             raise ChannelError("error/timeout", self._silence())
 
     def _take(self) -> bool:
-        """Whether there was more to read."""
+        """Read one chunk into the buffer; return False if the stream has ended."""
         try:
             chunk = os.read(self._read_from, CHUNK)
         except BlockingIOError:
@@ -169,9 +169,9 @@ class Streams:
         del self._errors[: -self._limits.stderr_bytes]
 
     def _take_last_errors(self) -> None:
-        """What the other end had still to say, as far as it lies there.
+        """Read the standard error that is already available, without waiting.
 
-        Somebody may write without end: no more is taken than a pipe can hold.
+        At most one pipe's capacity is read, because a process may write endlessly.
         """
         poll = select.poll()
         for _ in range(PIPE_BYTES // CHUNK):
@@ -189,7 +189,7 @@ class Streams:
         return f"{said}; it wrote half a line: {quoted(bytes(self._buffer[:200]))}"
 
     def _gone(self) -> ChannelError:
-        """What became of the other end."""
+        """Return the error that describes how the adapter exited or closed its output."""
         deadline = time.monotonic() + GRACE_MS / MILLIS
         while (how := self._ended()) is None and time.monotonic() < deadline:
             time.sleep(0.005)
@@ -204,14 +204,14 @@ NO_MESSAGE = "sent what is no message"
 
 
 def left(deadline: float) -> float:
-    """Milliseconds until then."""
+    """Return the milliseconds left until a deadline, at least 0."""
     return max(0.0, (deadline - time.monotonic()) * MILLIS)
 
 
 def understood(line: bytes, due: Due) -> Message:
-    """The message of a line: the very one that is due, where the line says the same.
+    """Parse a line, and return the expected message object itself if the two are equal.
 
-    Python holds 1 for equal to true, so a line with flags is compared by its text alone.
+    Python treats 1 as equal to True, so a line with booleans is only ever compared as text.
     """
     message = parsed(line)
     is_flagged = b"true" in line or b"false" in line
@@ -219,7 +219,7 @@ def understood(line: bytes, due: Due) -> Message:
 
 
 def parsed(line: bytes) -> Message:
-    """The message of a line."""
+    """Parse a line as a message. Raises ChannelError."""
     try:
         return read_line(line)
     except MalformedError as error:
@@ -228,16 +228,16 @@ def parsed(line: bytes) -> Message:
 
 
 FAREWELL_MS = 500
-"""How long a child may take to leave after `bye`, before its group is killed."""
+"""The milliseconds that a child gets to exit after `bye`, before its process group is killed."""
 
 
 class StartError(Exception):
-    """No adapter could be talked to, which says nothing of its broker; the text says why."""
+    """Raised when the adapter cannot be started or reached; this says nothing about its broker."""
 
     def __init__(self, text: str, complaints: bytes = b"") -> None:
         super().__init__(text, complaints)
         self.complaints = complaints
-        """What the adapter last wrote on standard error."""
+        """The end of what the adapter wrote on standard error."""
 
     def __str__(self) -> str:
         return str(self.args[0])
@@ -252,7 +252,7 @@ def spawn(
     streams: tuple[int | None, int | None, int | None],
     folder: Path | None = None,
 ) -> Child:
-    """Start a program in a folder and a process group of its own, through no shell."""
+    """Start a program in a folder, in its own process group and without a shell."""
     stdin, stdout, stderr = streams
     try:
         return subprocess.Popen(  # noqa: S603 # the caller's own program
@@ -271,7 +271,7 @@ def spawn(
 
 
 def how_it_ended(child: Child) -> str | None:
-    """How a child ended; none while it runs."""
+    """Describe how a child process ended; return None while it runs."""
     code = child.poll()
     if code is None:
         return None
@@ -281,7 +281,7 @@ def how_it_ended(child: Child) -> str | None:
 
 
 def signal_name(number: int) -> str:
-    """The name of a signal, or its number where it has none: most of those for real time."""
+    """Return a signal's name, or its number if it has no name, like most real-time signals."""
     try:
         return signal.Signals(number).name
     except ValueError:
@@ -289,7 +289,7 @@ def signal_name(number: int) -> str:
 
 
 def put_an_end_to(child: Child, wait_ms: int = FAREWELL_MS) -> None:
-    """End a child and all of its group, which may leave by itself for a while."""
+    """Wait up to `wait_ms` for a child to exit, then kill its whole process group."""
     with contextlib.suppress(subprocess.TimeoutExpired):
         child.wait(wait_ms / 1000)
     with contextlib.suppress(ProcessLookupError, PermissionError):
@@ -298,21 +298,21 @@ def put_an_end_to(child: Child, wait_ms: int = FAREWELL_MS) -> None:
 
 
 class Program:
-    """An adapter that we started, or one at the other end of a socket, or both."""
+    """A channel to an adapter that is a child process, the peer of a socket, or both."""
 
     def __init__(
         self, streams: Streams, files: Sequence[IO[bytes] | socket.socket], child: Child | None
     ) -> None:
         self._streams = streams
         self._files = files
-        """What is closed at the end; the first of them is what the adapter reads from."""
+        """The files to close at the end; the first one is the adapter's input."""
         self._child = child
         self._farewell_ms = FAREWELL_MS
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """One turn."""
+        """Perform one exchange; after a channel error, `close` no longer sends `bye`."""
         try:
             return self._streams.exchange(message, answer, due)
         except ChannelError:
@@ -320,11 +320,11 @@ class Program:
             raise
 
     def complaints(self) -> bytes:
-        """The last of its standard error, where that is ours."""
+        """Return the end of the adapter's standard error, if this process captures it."""
         return self._streams.complaints()
 
     def close(self) -> None:
-        """Say goodbye, and end a child that does not leave."""
+        """Send `bye`, and kill the child process if it does not exit."""
         if self._farewell_ms:
             with contextlib.suppress(ChannelError):
                 self._streams.tell(BYE)
@@ -350,11 +350,11 @@ def start(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Pr
 STDERR = 2
 LOOPBACK = "127.0.0.1"
 HOST, PORT, TOKEN = "MALACHI_CONFORM_HOST", "MALACHI_CONFORM_PORT", "MALACHI_CONFORM_TOKEN"
-"""Where a child that is to connect finds the address and the token that it has to show."""
+"""The environment variables that give a child the address to connect to and its token."""
 
 
 class Socket(Program):
-    """An adapter at the other end of a socket, which has to show that it is one."""
+    """A channel to an adapter over a socket; the first reply must prove that the peer is one."""
 
     def __init__(
         self,
@@ -369,12 +369,12 @@ class Socket(Program):
         super().__init__(Streams(number, number, limits), (connection,), child)
         self._token = token
         self._address = address
-        """Where it listens, as long as it may be somebody else who does."""
+        """The peer's address, kept until the peer has proved to be an adapter."""
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """One turn. The first one shows who is there."""
+        """Perform one exchange; the first one also verifies the peer."""
         try:
             received = super().exchange(message, answer, due)
         except ChannelError as error:
@@ -393,7 +393,7 @@ class Socket(Program):
 
 
 def connect(host: str, port: int, limits: Limits) -> Socket:
-    """Connect to an adapter that runs already."""
+    """Connect to an adapter that is already running."""
     try:
         connection = socket.create_connection((host, port), limits.start_ms / 1000)
     except (OSError, ValueError) as error:
@@ -403,7 +403,7 @@ def connect(host: str, port: int, limits: Limits) -> Socket:
 
 
 def opened_port() -> socket.socket:
-    """A port of the loopback that nobody has."""
+    """Return a socket that listens on a free loopback port."""
     try:
         return socket.create_server((LOOPBACK, 0))
     except OSError as error:
@@ -412,7 +412,7 @@ def opened_port() -> socket.socket:
 
 
 def listen(argv: Sequence[str], limits: Limits, folder: Path | None = None) -> Socket:
-    """Start a program that connects to us, and wait for it."""
+    """Start a program that connects back over TCP, and wait for its connection."""
     token = secrets.token_hex(16)
     with opened_port() as server:
         env = {HOST: LOOPBACK, PORT: str(server.getsockname()[1]), TOKEN: token}

@@ -1,6 +1,6 @@
-"""A failing run made small: the fewest steps, and the simplest values, with the same signature.
+"""Shrinks a failing run to the fewest steps and the simplest values with the same signature.
 
-Every candidate is played against the adapter itself, so what is left was seen to fail.
+Every candidate is played against the adapter itself, so the final run is known to fail.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -14,13 +14,13 @@ from malachi_model.spec.vocabulary import Record
 
 Item = TypeVar("Item")
 Fails = Callable[[tuple[Item, ...]], bool]
-"""Whether a run fails as the whole one did."""
+"""A predicate that says whether a run fails in the same way as the original."""
 TRIALS = 2_000
-"""So many runs are tried at most."""
+"""The maximum number of candidate runs that are tried."""
 
 
 class Shrinker(Generic[Item]):
-    """Counts its trials, and stops where they are used up. No run is tried twice."""
+    """Shrinks a failing run within a budget of trials. No run is tried twice."""
 
     def __init__(
         self,
@@ -31,13 +31,13 @@ class Shrinker(Generic[Item]):
         self._fails = fails
         self.left = trials
         self._tried: dict[tuple[int, ...], tuple[tuple[Item, ...], bool]] = {}
-        """What came of each run, by the identities of its steps; it is kept, and so are they."""
+        """The result of each run tried, keyed by the `id`s of its steps, which it keeps alive."""
         of: Any = simpler or forms
         self._forms: Memoized[tuple[Item, ...]] = Memoized(lambda step: tuple(of(step)))
-        """The same simpler forms each time, so that what was tried is known again."""
+        """The simpler forms of each step, cached so that a repeated trial is recognised."""
 
     def fails(self, steps: Sequence[Item]) -> bool:
-        """Try one run."""
+        """Return whether a candidate run fails, using the cached result if there is one."""
         run, key = tuple(steps), tuple(map(id, steps))
         if key not in self._tried:
             if self.left <= 0:
@@ -47,7 +47,7 @@ class Shrinker(Generic[Item]):
         return self._tried[key][1]
 
     def shrink(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
-        """Fewer steps, then simpler ones, until neither helps: no step can be left out."""
+        """Remove and simplify steps in turn, until neither is possible."""
         while self.left > 0:
             before = steps
             steps = self._simpler(self._fewer(steps))
@@ -56,7 +56,7 @@ class Shrinker(Generic[Item]):
         return steps
 
     def _fewer(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
-        """Leave out runs of steps, long ones first, then each one alone until none can go."""
+        """Remove blocks of steps, long ones first, then single steps until none can go."""
         size = len(steps)
         while size >= 1:
             start, went = len(steps) - size, False
@@ -70,7 +70,7 @@ class Shrinker(Generic[Item]):
         return steps
 
     def _simpler(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
-        """Take the first simpler form of each step that fails as well."""
+        """Replace each step by its first simpler form that still fails, repeatedly."""
         for at in range(len(steps)):
             trying = True
             while trying:
@@ -84,7 +84,7 @@ class Shrinker(Generic[Item]):
 
 
 def forms(step: Step) -> Iterator[Step]:
-    """Simpler forms of a step, the simplest first."""
+    """Yield simpler forms of a step, the simplest first."""
     match step:
         case Call():
             if step.faults:
@@ -100,7 +100,7 @@ def forms(step: Step) -> Iterator[Step]:
 
 
 def simpler_values(value: Any) -> Iterator[Any]:  # noqa: ANN401 # any argument
-    """Simpler values in the place of one: fewer, shorter, lower."""
+    """Yield simpler replacements for a value: fewer items, shorter data or lower numbers."""
     match value:
         case tuple((Record(), *_)):
             yield from simpler_records(value)
@@ -116,7 +116,7 @@ def simpler_values(value: Any) -> Iterator[Any]:  # noqa: ANN401 # any argument
 
 
 def simpler_records(records: tuple[Record, ...]) -> Iterator[tuple[Record, ...]]:
-    """Fewer records, and shorter values in them."""
+    """Yield variants of a batch with fewer records, or with simpler records."""
     for at, record in enumerate(records):
         if len(records) > 1:
             yield (*records[:at], *records[at + 1 :])

@@ -1,4 +1,4 @@
-"""What `conform init` writes: an adapter with marked places, and a configuration file."""
+"""The files that `conform init` writes: an adapter with places to fill in, and a configuration."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -6,37 +6,37 @@ from importlib.resources import files
 from types import MappingProxyType
 
 BROKER = "# ---- broker "
-"""Where the protocol ends in the sample, and the broker begins."""
+"""The marker in the sample adapter between the protocol code and the broker."""
 CONFIG = "malachi-conform.toml"
 ELIXIR = ("elixir", "--erl", "-noinput", "-pa", "_build/dev/lib/*/ebin", "adapter.exs")
-"""Where a checkout lies that was compiled as its build tool does."""
+"""The command that starts the Elixir adapter in a checkout compiled by its build tool."""
 FIRST = 'profiles = ["core"]\nlevel = "L1"\nwalks = 0\n'
-"""What is asked of a broker whose calls are filled in one after the other."""
+"""The initial settings for an adapter whose calls are filled in one by one."""
 FULL = "# FILL IN, where it is another: the place of the compiled modules, after -pa.\nwalks = 3\n"
 SLOW = "start_ms = 120_000\n"
-"""What is compiled when it starts may take its time on a busy machine."""
-"""What is asked of a broker that is whole."""
+"""A longer start timeout for adapters that are compiled at startup, which can be slow."""
+"""`FULL` holds the settings for a broker that is already complete."""
 
 
 @dataclass(frozen=True, slots=True)
 class Skeleton:
-    """The adapter of one language."""
+    """The adapter template for one language."""
 
     file: str
     program: tuple[str, ...]
-    """How it is started where it lies."""
+    """The command that starts the adapter from its own folder."""
     text: Callable[[], str]
     asked: str = FIRST
-    """What a run asks of it, as the configuration says it."""
+    """The settings that are written to the configuration file."""
 
 
 def shipped(name: str) -> str:
-    """A file that ships."""
+    """Return the text of a shipped adapter file."""
     return files("malachi_model.checker.conform.adapters").joinpath(name).read_text("utf-8")
 
 
 def in_python() -> str:
-    """The protocol of the sample, and marked places for the broker."""
+    """Return the Python skeleton: the sample's protocol code, and a broker to fill in."""
     protocol, _, _ = shipped("sample.py").partition(BROKER)
     _, _, rest = protocol.partition('"""\n\n')
     protocol = rest.replace("import zlib\n", "").rstrip()
@@ -65,6 +65,6 @@ SKELETONS: Mapping[str, Skeleton] = MappingProxyType(
 
 
 def configuration(skeleton: Skeleton) -> str:
-    """The configuration that starts the adapter."""
+    """Return the text of the configuration file for a skeleton."""
     program = ", ".join(f'"{part}"' for part in skeleton.program)
     return f"program = [{program}]\n{skeleton.asked}"

@@ -1,4 +1,4 @@
-"""What a frontend shows of itself: all that it holds but its options, the view as one."""
+"""The observable state of a frontend: everything but its options, with its vnodes merged."""
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
@@ -18,12 +18,12 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, Head, Offset, RangeId, Roll, Sequence
 
 BLANK = Frontend(Options(()), vnodes.single())
-"""What a broker is before it is opened."""
+"""The frontend that represents a broker before it is opened."""
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What a frontend shows."""
+    """The state of a frontend that an adapter reports."""
 
     offsets: Map[RangeId, Offset]
     heads: Map[RangeId, Head]
@@ -40,7 +40,7 @@ merged: Callable[[vnodes.View], Metadata] = once(lambda view: as_listed(vnodes.m
 
 
 def state_of(front: Frontend) -> State:
-    """The state of a frontend of the reference."""
+    """Return the observable state of a frontend of the reference."""
     return State(
         front.offsets,
         front.heads,
@@ -62,14 +62,14 @@ BOOK.update({"State": state.schema, "Options": options.schema})
 
 
 class StateReader:
-    """Reads states of one adapter. A part that was read a moment ago is not read again."""
+    """Decodes the states that one adapter reports, and reuses recently decoded parts."""
 
     def __init__(self, opaque: Collection[str] = ()) -> None:
         self.names = tuple(name for name in PARTS if name not in opaque)
         self._last: dict[str, tuple[bytes, object]] = {}
 
     def read(self, term: Term, path: str = "state") -> dict[str, object]:
-        """Every part that the adapter shows; what it calls opaque is passed by."""
+        """Decode every part of a reported state, except those that the adapter declares opaque."""
         found = fields(term, path)
         missing = [name for name in self.names if name not in found]
         if missing or found.keys() - PARTS.keys():
@@ -90,16 +90,16 @@ class StateReader:
 ONCE: Mapping[str, Codec[Any]] = MappingProxyType(
     {name: replace(codec, encode=once(codec.encode)) for name, codec in PARTS.items()}
 )
-"""The same, each of which writes a part that is still the same object only once."""
+"""The codecs of `PARTS` with caching: an unchanged part is encoded only once."""
 _write = fields_writer({name: codec for name, codec in ONCE.items() if name != "view"}, "it.{}")
 TEXTS = tuple((name, once(text_of)) for name in PARTS)
 SHAPE = b"{%b}" % b",".join(b'"%b":%%b' % name.encode() for name in PARTS)
-"""Where the text of each part stands."""
+"""The JSON template of a state, with a placeholder for each part."""
 
 
 @once
 def written(front: Frontend) -> dict[str, Term]:
-    """The state of a frontend as a term."""
+    """Encode the state of a frontend as a JSON term."""
     found = _write(front)
     found["view"] = ONCE["view"].encode(merged(front.view))
     return found
@@ -107,6 +107,6 @@ def written(front: Frontend) -> dict[str, Term]:
 
 @once
 def written_text(front: Frontend) -> bytes:
-    """The same as it stands in a line."""
+    """Encode the state of a frontend as JSON text."""
     terms = written(front)
     return SHAPE % tuple([text(terms[name]) for name, text in TEXTS])

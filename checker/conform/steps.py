@@ -19,17 +19,17 @@ EPOCH = Millis(0)
 
 @dataclass(frozen=True, slots=True)
 class ViewOf:
-    """Stands for the control plane among the arguments of a call."""
+    """A placeholder in a call's arguments for a view of the control plane."""
 
     remembered: str | None = None
-    """As it was when it was remembered under this name; none: as it is."""
+    """The name of the saved snapshot to use; None for the current control plane."""
     blank: tuple[VnodeId, ...] = ()
-    """Vnodes that could not be read, and stand empty."""
+    """The vnodes that could not be read, and are empty in the view."""
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A function of a broker, with its arguments as values."""
+    """A step that calls a function of a broker, with decoded arguments."""
 
     broker: str
     op: str
@@ -39,13 +39,13 @@ class Call:
 
 
 def by_others(call: str, /, **args: object) -> OuterEvent:
-    """Return what somebody else does, by the name and the arguments that a case has for it."""
+    """Return a step for an outside action, given its name and arguments as in a case."""
     return OuterEvent(call, args)
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """A broker is put into a state, if it can be: a capability."""
+    """A step that puts a broker into a state; it needs the adapter's `load` capability."""
 
     broker: str
     front: Frontend
@@ -53,7 +53,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True)
 class Fork:
-    """A name for what another name stands for now: a capability."""
+    """A step that copies a broker under a new name; it needs the adapter's `fork` capability."""
 
     broker: str
     source: str
@@ -61,7 +61,7 @@ class Fork:
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """A broker is looked at between calls: nothing may have changed it."""
+    """A step that checks between calls that a broker's state has not changed."""
 
     broker: str
 
@@ -74,14 +74,14 @@ Views = tuple[View, LoggedView]
 
 
 class WorldOfRun:
-    """The world, and the reads of its control plane that have not landed yet."""
+    """The simulated environment of a run, and the saved snapshots of its control plane."""
 
     def __init__(self, begun: World) -> None:
         self.world = begun
         self._remembered: dict[str, Views] = {}
 
     def take(self, step: Step) -> None:
-        """What somebody else does. A call of a broker is not played here."""
+        """Apply a step that is not a broker's call to the environment."""
         if isinstance(step, OuterEvent) and step.call == "snapshot":
             self._remembered[step.args["name"]] = shown_by(self.world)
         else:
@@ -90,24 +90,24 @@ class WorldOfRun:
     def arguments(
         self, args: Mapping[str, Any], *, is_logged: bool
     ) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-        """The arguments as an adapter gets them, and as the reference does."""
+        """Resolve a call's arguments; return them for the adapter and for the reference."""
         views = [self._views(each) for each in args.values() if isinstance(each, ViewOf)]
         if views:
             return filled(args, is_logged, *views)
         return (retold(args) if is_logged else args), args
 
     def _views(self, wanted: ViewOf) -> Views:
-        """The control plane, now or as it was remembered."""
+        """Return the current control plane, or the saved snapshot that `wanted` names."""
         now = shown_by(self.world)
         return self._remembered.get(wanted.remembered or "", now)
 
 
 @Memoized
 def played(begun: World, step: Step) -> World:
-    """The world after what somebody else did.
+    """Return the environment after an outside action, with caching.
 
-    A failing run is played many times until it is small. Runs that begin alike share their worlds,
-    to the last object, so that what one of them took is known to the next.
+    Shrinking plays a failing run many times. Runs with a common prefix get identical environment
+    objects, so each run can reuse what an earlier one computed.
     """
     match step:
         case OuterEvent("authority_command", args):
@@ -127,7 +127,10 @@ def played(begun: World, step: Step) -> World:
 def filled(
     args: Mapping[str, Any], is_logged: bool, *views: Views
 ) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-    """Arguments with views in their places, less what could not be read."""
+    """Replace each `ViewOf` argument by its view, with the unreadable vnodes emptied.
+
+    Return the arguments for the adapter and for the reference.
+    """
     told, ours, coming = dict(args), dict(args), iter(views)
     for name, value in args.items():
         if isinstance(value, ViewOf):
@@ -140,11 +143,11 @@ def filled(
 
 @Memoized
 def retold(args: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Arguments with logs in place of views."""
+    """Return the arguments with each view replaced by a command log that produces it."""
     return {name: log_of(each) if isinstance(each, View) else each for name, each in args.items()}
 
 
 @Memoized
 def shown_by(begun: World) -> Views:
-    """The control plane of a world."""
+    """Return an environment's control plane, as a view and as a command log."""
     return begun.authority, begun.logged

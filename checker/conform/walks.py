@@ -1,7 +1,7 @@
-"""Random walks: calls drawn from the state of the reference, the same for the same seed.
+"""Generates random walks: calls drawn from the state of the reference, determined by a seed.
 
-Only the reference is asked what to do next, never the broker under test, so a seed gives the same
-steps for everybody, and a walk that is played twice is the same to the byte.
+Only the reference decides the next step, never the broker under test. So a seed gives the same
+steps for every broker, and a walk that is played twice is identical byte for byte.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -63,7 +63,7 @@ POLICY_NAMES = (PolicyName("racks"), PolicyName("plain"), PolicyName("unknown"))
 
 
 class Walker:
-    """A walk as it goes: the reference's frontends, the world, and the steps so far."""
+    """Generates one random walk: holds the reference's frontends, the environment and the steps."""
 
     def __init__(self, chance: Random, begun: World) -> None:
         self.chance = chance
@@ -80,32 +80,32 @@ class Walker:
 
     @property
     def now(self) -> Millis:
-        """The clock of the walk."""
+        """The current time on the walk's clock."""
         return Millis(self.clock)
 
     def rarely(self) -> bool:
-        """Once in fifteen times."""
+        """Return True with probability 1/15."""
         return self.chance.randrange(15) == 0
 
     def evenly(self) -> bool:
-        """Every other time."""
+        """Return True with probability 1/2."""
         return self.chance.randrange(2) == 0
 
     def mostly(self) -> bool:
-        """Four times in five."""
+        """Return True with probability 4/5."""
         return self.chance.randrange(5) > 0
 
     @property
     def mode(self) -> str:
-        """How commands travel."""
+        """The mode of the control plane, such as `raft` or `memory`."""
         return self._outside.world.mode
 
     def front(self, broker: str) -> Frontend:
-        """A frontend of the reference."""
+        """Return the reference's frontend for the named broker."""
         return self._fronts[broker]
 
     def take(self, step: Step) -> None:
-        """Take a step, and write it down."""
+        """Execute a step on the reference, and append it to the walk."""
         self.steps.append(step)
         if not isinstance(step, Call):
             self._outside.take(step)
@@ -120,7 +120,7 @@ class Walker:
         self._remember(step, found.reply)
 
     def _remember(self, step: Call, reply: object) -> None:
-        """Keep what a later call takes from this one."""
+        """Save the journal or the cursor in a reply, for use by later calls."""
         if step.op == "take_journal" and isinstance(reply, tuple):
             self.taken = reply
         cursor = getattr(reply, "cursor", None)
@@ -128,35 +128,35 @@ class Walker:
             self.cursors[step.args["range"]] = cursor
 
     def listed(self, broker: str | None = None) -> Metadata:
-        """What the control plane lists, or what a broker believes it does."""
+        """Return the control plane's metadata or, if a broker is named, that of its view."""
         if not self.brokers or (broker is None and self.mode != "memory"):
             return merged(self._outside.world.authority)
         return merged(self._fronts[broker or self.brokers[0]].view)
 
     def one(self, some: Iterable[Value], other: Value) -> Value:
-        """One of some things, or another where there is none."""
+        """Choose one element of `some` at random; return `other` if there is none."""
         found = sorted(some)  # type: ignore[type-var] # ids compare
         return self.chance.choice(found) if found else other
 
     def range_id(self, broker: str) -> RangeId:
-        """A range that is known, and now and then one that is not."""
+        """Draw a range id: usually a known one, occasionally an arbitrary one."""
         if self.rarely():
             return RangeId(self.topic(), Sequence(self.chance.randrange(9)))
         return self.one(self.listed(broker).ranges, RangeId(TOPICS[0], Sequence(0)))
 
     def active_ranges(self) -> list[RangeId]:
-        """The active ranges of the control plane, ascending."""
+        """Return the sorted ids of the ranges that are active in the control plane."""
         listed = self.listed().ranges.items()
         return sorted(key for key, one in listed if one.state.value == "active")
 
     def active_range(self, broker: str) -> RangeId:
-        """A range that is active, where there is one."""
+        """Draw the id of an active range, if there is one."""
         listed = self.listed(broker).ranges.items()
         active = [key for key, one in listed if one.state.value == "active"]
         return self.one(active, RangeId(TOPICS[0], Sequence(0)))
 
     def segment_id(self, broker: str | None = None) -> SegmentId:
-        """A segment that is listed or cached, and now and then another."""
+        """Draw a segment id: usually a listed or cached one, occasionally an arbitrary one."""
         if self.rarely():
             root = RangeId(self.topic(), Sequence(0))
             return SegmentId(root, Sequence(self.chance.randrange(5)))
@@ -166,7 +166,7 @@ class Walker:
         return self.one(known, SegmentId(RangeId(TOPICS[0], Sequence(0)), Sequence(0)))
 
     def head_id(self, broker: str) -> SegmentId:
-        """Mostly a segment that a broker caches as a head or whose fence it awaits."""
+        """Draw a segment id, usually of a broker's cached head or of a fence that it awaits."""
         front = self._fronts[broker]
         known = {head.id for head in front.heads.values()}
         known |= {fencing.segment_id for fencing in front.fencing.values()}
@@ -175,41 +175,41 @@ class Walker:
         )
 
     def segment_and_start(self) -> tuple[SegmentId, Offset]:
-        """A segment of the control plane, with its start."""
+        """Draw a segment id from the control plane, and return it with its start offset."""
         segment_id = self.segment_id()
         known = self.listed().segments.get(segment_id)
         return segment_id, Offset(0) if known is None else known.start_offset
 
     def end_of(self, segment_id: SegmentId, start: Offset) -> Offset:
-        """Where the log of a segment ends."""
+        """Return the end offset of a segment's log, or `start` if it has no log."""
         log = self._outside.world.logs.get(segment_id)
         return start if log is None else log.end
 
     def topic(self) -> TopicName:
-        """A topic, mostly the one that exists from the first."""
+        """Draw a topic name, usually of the topic that exists from the start."""
         return self.chance.choices(TOPICS, (5, 1))[0]
 
     def offset(self) -> Offset:
-        """A small offset."""
+        """Draw a small offset."""
         return Offset(self.chance.randrange(8))
 
     def records(self) -> tuple[Record, ...]:
-        """One to four records; some are long, so that segments fill up."""
+        """Draw one to four records; some are long, so that segments fill up."""
         return tuple(
             Record(self.chance.choice(KEYS), b"v" * self.chance.choice((0, 1, 1, 90)))
             for _ in range(self.chance.choice((1, 1, 2, 4)))
         )
 
     def some_brokers(self) -> tuple[Broker, ...]:
-        """Brokers to place on."""
+        """Draw one to three brokers on which to place segments."""
         return tuple(self.chance.sample(BROKERS, self.chance.choice((1, 2, 3, 3))))
 
     def attributes(self) -> Map[Broker, Attributes]:
-        """Where brokers stand; some stand nowhere."""
+        """Draw a rack for some of the brokers; the others get no attributes."""
         return Map({one: Map({"rack": self.chance.choice(RACKS)}) for one in self.some_brokers()})
 
     def options(self) -> dict[str, Any]:
-        """What a broker is opened with."""
+        """Draw the arguments with which a broker is opened."""
         return {
             "brokers": self.some_brokers(),
             "replication_factor": self.chance.choice((1, 2, 3)),
@@ -222,7 +222,7 @@ class Walker:
         }
 
     def roll(self, broker: str) -> Roll:
-        """A roll that is owed, or that of a head, or of no head at all."""
+        """Draw a roll: one that is owed, one for a head, or one for any other segment."""
         front = self._fronts[broker]
         owed = rolling.due_rolls(front)
         if owed and self.mostly():
@@ -234,7 +234,7 @@ class Walker:
         return Roll(segment_id.range_id, segment_id, BROKERS[0], self.offset())
 
     def command(self) -> Command:
-        """A command of somebody else, about what the control plane lists."""
+        """Draw a command that another party sends about the listed ranges and segments."""
         segment_id, range_id = self.segment_id(), self.active_range(self.brokers[0])
         listed = self.listed().segments.get(segment_id)
         start = Offset(0) if listed is None else listed.start_offset
@@ -259,7 +259,7 @@ class Walker:
         )
 
     def heal_command(self) -> Command:
-        """A command that a heal coordinator sends."""
+        """Draw a command that a heal coordinator sends."""
         segment_id = self.segment_id()
         length = Count(self.chance.randrange(4))
         if self.evenly():
@@ -267,12 +267,12 @@ class Walker:
         return commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now)
 
     def positions(self, broker: str) -> Map[RangeId, CommittedPosition]:
-        """What a consumer group commits."""
+        """Draw the positions that a consumer group commits."""
         ranges = {self.range_id(broker) for _ in range(self.chance.choice((1, 2)))}
         return Map({one: self.position(one) for one in sorted(ranges)})
 
     def position(self, range_id: RangeId) -> CommittedPosition:
-        """A cursor of a consumer: where its last page ended, the start, or anywhere."""
+        """Draw a consumer's cursor: the end of its last page, the start, or any position."""
         last = self.cursors.get(range_id)
         if last is not None and last != DONE and self.evenly():
             found: CommittedPosition = last
@@ -282,7 +282,7 @@ class Walker:
         return Cursor(self.chance.randrange(3), self.offset())
 
     def segments(self, broker: str) -> tuple[tuple[SegmentId, Segment], ...]:
-        """Segments as a sweep of the control plane hands them over."""
+        """Draw one or two listed segments, as a sweep of the control plane would report them."""
         known = self.listed(self.chance.choice((None, broker))).segments
         ids = sorted(known)
         chosen = sorted(self.chance.sample(ids, min(len(ids), self.chance.choice((1, 2)))))
@@ -291,21 +291,21 @@ class Walker:
 
 Drawn = dict[str, Any]
 Draw = Callable[[Walker, str], Any]
-"""Draws an argument, or all of a call, for a broker of this name."""
+"""A function that draws one argument, or all arguments of a call, for the named broker."""
 
 
 def some_brokers(walker: Walker, _broker: str) -> tuple[Broker, ...]:
-    """Brokers; now and then none."""
+    """Draw some brokers, occasionally none."""
     return () if walker.rarely() else walker.some_brokers()
 
 
 def some_time(walker: Walker, _broker: str = "") -> Millis:
-    """How long somebody waits."""
+    """Draw a short duration in milliseconds."""
     return Millis(walker.chance.choice((0, 5, 20)))
 
 
 def some_plan(walker: Walker, _broker: str) -> tuple[Command, ...]:
-    """Commands of a heal coordinator."""
+    """Draw one or two commands of a heal coordinator."""
     return tuple(walker.heal_command() for _ in range(walker.chance.choice((1, 1, 2))))
 
 
@@ -328,53 +328,53 @@ ARGUMENTS: Mapping[str, Draw] = {
     "topic": lambda walker, _: walker.topic(),
     "view": lambda _walker, _: ViewOf(),
 }
-"""How an argument is drawn that depends on no other."""
+"""The function that draws each argument that does not depend on other arguments."""
 
 
 def a_new_topic(walker: Walker, _broker: str) -> Drawn:
-    """A topic to create; not every name and size is taken."""
+    """Draw the name and size of a topic to create; some are invalid on purpose."""
     name = walker.chance.choice((*TOPICS, TOPICS[1], "", "no spaces"))
     return {"topic": name, "bits": walker.chance.choice((0, 1, 2, 3, 33))}
 
 
 def a_binding(walker: Walker, _broker: str) -> Drawn:
-    """A topic and a policy name, or none."""
+    """Draw a topic and the name of a policy, which may be None."""
     return {"topic": walker.topic(), "policy": walker.chance.choice((None, "", *POLICY_NAMES))}
 
 
 def a_batch(walker: Walker, _broker: str) -> Drawn:
-    """Records for a topic; now and then none."""
+    """Draw a topic and records to produce, occasionally no records."""
     records = () if walker.rarely() else walker.records()
     return {"topic": walker.topic(), "records": records}
 
 
 def an_answer(walker: Walker, broker: str) -> Drawn:
-    """Where a batch ended, mostly of the segment that is the head."""
+    """Draw a segment, usually the head, and the last offset of a batch in it."""
     segment_id = walker.head_id(broker)
     return {"range": segment_id.range_id, "segment": segment_id, "last": walker.offset()}
 
 
 def a_refusal(walker: Walker, broker: str) -> Drawn:
-    """A segment whose store refused a batch, and where it ends."""
+    """Draw a segment whose store refused a batch, and the segment's end offset."""
     segment_id = walker.head_id(broker)
     return {"range": segment_id.range_id, "segment": segment_id, "end_offset": walker.offset()}
 
 
 def a_wait(walker: Walker, broker: str) -> Drawn:
-    """A range, its segment and a window."""
+    """Draw a range, a segment and a time window, to ask whether a fence is awaited."""
     segment_id = walker.head_id(broker)
     found = {"range": segment_id.range_id, "segment": segment_id}
     return {**found, "now": walker.now, "window": some_time(walker)}
 
 
 def a_wait_of_a_topic(walker: Walker, _broker: str) -> Drawn:
-    """A topic and a window."""
+    """Draw a topic and a time window, to ask whether a fence is awaited."""
     window = some_time(walker)
     return {"topic": walker.topic(), "now": walker.now, "window": window}
 
 
 def a_fence_answered(walker: Walker, broker: str) -> Drawn:
-    """A roll and what its fence answered, mostly of a store that was just closed."""
+    """Draw a roll and the reply to its fence; usually the store is really fenced first."""
     roll = walker.roll(broker)
     if walker.mostly():
         walker.take(
@@ -388,14 +388,14 @@ def a_fence_answered(walker: Walker, broker: str) -> Drawn:
 
 
 def a_read_view(walker: Walker, _broker: str) -> Drawn:
-    """A read of the control plane, now or a while ago, perhaps not of all vnodes."""
+    """Draw a current or older view of the control plane, possibly with an unreadable vnode."""
     names = [None, None, *sorted(walker.remembered)]
     blank = (VnodeId("vnode_1"),) if walker.rarely() else ()
     return {"view": ViewOf(walker.chance.choice(names), blank), "unreachable": blank}
 
 
 def a_journal(walker: Walker, _broker: str) -> Drawn:
-    """The journal that was taken last, or commands of somebody else."""
+    """Draw commands to replay: usually the journal taken last, else another party's commands."""
     taken, walker.taken = walker.taken, ()
     if taken and walker.mostly():
         return {"commands": taken}
@@ -403,21 +403,21 @@ def a_journal(walker: Walker, _broker: str) -> Drawn:
 
 
 def a_recovery(walker: Walker, broker: str) -> Drawn:
-    """What was recovered of a range."""
+    """Draw a range with its recovered next offset and minimum segment sequence."""
     sequence = Sequence(walker.chance.randrange(4))
     range_id = walker.range_id(broker)
     return {"range": range_id, "next_offset": walker.offset(), "min_seq": sequence}
 
 
 def a_page(walker: Walker, broker: str) -> Drawn:
-    """A range and a consumer's cursor."""
+    """Draw a range, a consumer's cursor and a page size."""
     range_id = walker.range_id(broker)
     cursor = walker.position(range_id)
     return {"range": range_id, "cursor": cursor, "max": ARGUMENTS["max"](walker, broker)}
 
 
 def a_history_page(walker: Walker, broker: str) -> Drawn:
-    """A range and a history's cursor."""
+    """Draw the arguments for a page of history; occasionally the cursor is `DONE`."""
     drawn = a_page(walker, broker)
     return drawn | {"cursor": DONE} if walker.rarely() else drawn
 
@@ -443,11 +443,11 @@ DRAWN: Mapping[str, Draw] = {
     "read_consume": a_page,
     "stream_history": a_history_page,
 }
-"""Calls whose arguments depend on each other, or are drawn in a way of their own."""
+"""The function that draws all arguments of a call, where they cannot be drawn one by one."""
 
 
 def drawn(walker: Walker, broker: str, op: str) -> Drawn:
-    """The arguments of a call."""
+    """Draw the arguments of a call."""
     if op in DRAWN:
         found: Drawn = DRAWN[op](walker, broker)
         return found
@@ -469,27 +469,30 @@ OFTEN_MADE: Mapping[int, str] = {
         "forget_fence journal unrecovered read_history"
     ),
 }
-"""How often some calls are made; all others are made twice as often as the rarest."""
+"""Calls with a special weight, keyed by weight; all others are twice as frequent as the rarest."""
 WEIGHTS: Mapping[str, int] = dict.fromkeys((op for op in OPERATIONS if op != "open"), 2) | {
     op: weight for weight, ops in OFTEN_MADE.items() for op in ops.split()
 }
-"""How often each call is made. `open` begins every walk."""
+"""The weight of each call in a walk. `open` has none, because it begins every walk."""
 
 
 WalkKind = Profile | Literal["mixed"]
 """Which calls a walk makes: those of a profile, or all."""
 LENGTH = 60
 FAULTY = 0.15
-"""So many calls that have effects get an answer that is not the world's."""
+"""The share of calls with effects that get an injected fault."""
 AROUND = 0.15
-"""So many steps are somebody else's."""
+"""The share of steps that are outside actions rather than calls."""
 POLICIES = Map({PolicyName("racks"): TopicPolicy("rack"), PolicyName("plain"): TopicPolicy(None)})
 VNODES = ((VnodeId("vnode_0"), 0), (VnodeId("vnode_1"), 2**31))
 
 
 @lru_cache(64)
 def walk(kind: WalkKind, seed: int, length: int = LENGTH) -> Scenario:
-    """The walk of a seed: the calls of a profile among those of the core, or all of them."""
+    """Generate the walk for a seed.
+
+    It mixes the calls of one profile with the core calls, or uses all calls.
+    """
     chance = Random(f"{kind} {seed}")  # noqa: S311 # the same for the same seed
     mode = chance.choice(MODES)
     begun = world_of(mode, chance.choice((VNODES, *[VNODES[:1]] * 4)), POLICIES)
@@ -501,7 +504,10 @@ def walk(kind: WalkKind, seed: int, length: int = LENGTH) -> Scenario:
 def walks(
     profiles: Collection[Profile], count: int, seed: int, length: int = LENGTH
 ) -> Iterator[Scenario]:
-    """So many walks of each profile, from a seed on, and of all calls where all are wanted."""
+    """Yield `count` walks per profile, with consecutive seeds starting at `seed`.
+
+    If all profiles are selected, also yield walks that mix all calls.
+    """
     kinds: list[WalkKind] = [one for one in PROFILES if one in profiles]
     if len(kinds) == len(PROFILES):
         kinds.append("mixed")
@@ -511,7 +517,7 @@ def walks(
 
 
 def walked(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...]:
-    """Find a control plane with a past, open one or two brokers, and go on at random."""
+    """Generate a walk's steps: fill the control plane, open one or two brokers, act at random."""
     chance, steps = walker.chance, walker.steps
     ops = [op for op in WEIGHTS if OPERATIONS[op].profile in profiles_of(kind)]
     weights = [WEIGHTS[op] * (3 if OPERATIONS[op].profile == kind else 1) for op in ops]
@@ -533,14 +539,14 @@ def walked(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...]:
 
 
 def profiles_of(kind: WalkKind) -> frozenset[Profile]:
-    """The profiles whose calls a walk makes."""
+    """Return the profiles whose calls a walk of this kind makes."""
     if kind == "mixed":
         return frozenset(PROFILES)
     return frozenset({"core"} if kind == "core" else {"core", "plan", kind})
 
 
 def a_past(walker: Walker) -> None:
-    """A topic with ranges that were split and merged, and segments that were closed."""
+    """Add steps that create a topic with split and merged ranges and sealed segments."""
     chance, topic = walker.chance, TopicName("t")
     walker.take(
         by_others(
@@ -564,7 +570,7 @@ def a_past(walker: Walker) -> None:
 
 
 def some_segments(walker: Walker) -> None:
-    """Closed segments of an active range, one behind the other; now and then one is gone."""
+    """Add steps that create consecutive sealed segments in a range, and sometimes delete one."""
     chance = walker.chance
     range_id = chance.choice(walker.active_ranges())
     start = Offset(0)
@@ -597,7 +603,7 @@ def some_segments(walker: Walker) -> None:
 
 
 def called(walker: Walker, op: str) -> None:
-    """One call, with arguments from what is there, and perhaps a fault."""
+    """Add one call with arguments drawn from the current state, possibly with a fault."""
     broker = walker.chance.choice(walker.brokers)
     args = drawn(walker, broker, op)
     faults = tuple(drawn_faults(walker, op))
@@ -606,7 +612,7 @@ def called(walker: Walker, op: str) -> None:
 
 
 def drawn_faults(walker: Walker, op: str) -> list[Fault]:
-    """At most one fault, of an effect that the call may have."""
+    """Draw at most one fault, for a kind of effect that the call may have."""
     chance = walker.chance
     kinds = [kind for kind in OPERATIONS[op].effects for _ in range(OFTEN.get(kind, 0))]
     if not kinds or chance.random() >= FAULTY:
@@ -617,7 +623,10 @@ def drawn_faults(walker: Walker, op: str) -> list[Fault]:
 
 
 def command_fault(walker: Walker, at: int) -> Fault:
-    """A lost command, applied or not, or an answer that speaks of what this broker has not seen."""
+    """Draw a fault for a command.
+
+    It is lost, applied or not, or its reply refers to state that this broker has not seen.
+    """
     answer = walker.chance.choice(
         (
             replies.Failed("timeout"),
@@ -636,7 +645,11 @@ def command_fault(walker: Walker, at: int) -> Fault:
 
 
 def replicate_fault(walker: Walker, at: int) -> Fault:
-    """A lost batch, stored or not, another offset, or a fence that nobody here knows of."""
+    """Draw a fault for a batch.
+
+    It is lost, stored or not, or lands at another offset, or meets a fence that no broker here
+    knows of.
+    """
     answer = walker.chance.choice(
         (
             replies.Failed("no_quorum"),
@@ -649,7 +662,7 @@ def replicate_fault(walker: Walker, at: int) -> Fault:
 
 
 def read_fault(walker: Walker, at: int) -> Fault:
-    """A read that fails, or finds nothing."""
+    """Draw a fault for a read: it fails, or returns no records."""
     answer = walker.chance.choice(
         (replies.Failed("unreachable"), replies.Eof(), replies.Records(()))
     )
@@ -662,11 +675,11 @@ FAULTS: Mapping[Kind, Callable[[Walker, int], Fault]] = {
     "read": read_fault,
 }
 OFTEN: Mapping[Kind, int] = {"command": 1, "replicate": 2, "read": 1}
-"""How often an effect of each kind is at fault, where a call has several. Policies never are."""
+"""The weight of each kind of effect when a fault is drawn. Policy lookups never get a fault."""
 
 
 def around(walker: Walker) -> None:
-    """What somebody else does."""
+    """Add one random outside action on the control plane or a store."""
     match walker.chance.randrange(5):
         case 0:
             name = walker.chance.choice(("early", "late"))

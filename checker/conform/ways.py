@@ -1,7 +1,7 @@
-"""Every way in which a broker may make a call: the documented one, and what else is allowed.
+"""Computes every allowed behaviour (`Way`) of a call: the documented one and its alternatives.
 
-A call is run ahead on the reference, in the world as it is. What it asks there, in order, and how
-it ends are what a broker may do. Beside the reference stand other orders of ranges, the remedies of
+A call is first run on the reference, in the current environment. Its sequence of effects and its
+reply are what a broker may do. The alternatives are other orders of ranges, the remedies of
 findings, and what `spec.freedoms` leaves open.
 """
 
@@ -47,15 +47,15 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Count, Millis, Offset, RangeId, SegmentId, State
 
 ORDERS = 120
-"""So many orders of ranges are tried at most: all of five."""
+"""The maximum number of orders of ranges that are tried: all permutations of five."""
 
 
 Holes = frozenset[tuple[str, bool]]
-"""Findings by name, and whether their holes are closed."""
+"""A set of pairs: the name of a finding, and whether its hole is closed."""
 
 
 class Brought(NamedTuple):
-    """A command that a caller applied to its own view, and the view that it got."""
+    """A command that a frontend applied to its own view, with the views before and after."""
 
     authority: View
     view: View
@@ -65,23 +65,23 @@ class Brought(NamedTuple):
 
 
 class Way(NamedTuple):
-    """One way in which a call may go."""
+    """One allowed behaviour of a call: its effects, its reply and the resulting frontend."""
 
     exchanges: tuple[Exchange, ...]
     reply: object
     front: Frontend
     holes: Holes = frozenset()
-    """What it says of holes of the documented protocol."""
+    """The holes of the documented protocol that this behaviour shows to be open or closed."""
     brought: tuple[Brought, ...] = ()
 
 
 class Ahead(Environment):
-    """The environment of a call that is run ahead."""
+    """The environment in which the reference runs a call to predict its behaviour."""
 
     brought: tuple[Brought, ...] = ()
 
     def command(self, view: View, command: Command) -> tuple[View, CommandReply]:
-        """Tell the control plane."""
+        """Send a command to the control plane, and record how it changes the caller's view."""
         after, reply = super().command(view, command)
         answer = self.exchanges[-1].answer
         assert isinstance(answer, CommandAnswer)
@@ -91,13 +91,13 @@ class Ahead(Environment):
         return after, reply
 
     def way(self, operation: Operation, front: Frontend, reply: object) -> Way:
-        """The way that came of a call, once it ended."""
+        """Return the `Way` of a call that has finished in this environment."""
         reply = operation.settle(on_the_wire(reply))
         return Way(tuple(self.exchanges), reply, front, brought=self.brought)
 
 
 class Asked(NamedTuple):
-    """A call, ready to be run ahead."""
+    """A call with its arguments, faults and time, ready to be run on the reference."""
 
     operation: Operation
     args: Arguments
@@ -113,24 +113,24 @@ def way_of(
     front: Frontend,
     world: World,
 ) -> Way:
-    """The way in which the reference itself makes a call."""
+    """Run a call on the reference and return its behaviour."""
     ahead = Ahead(world, faults, now)
     return ahead.way(operation, *operation.run(front, args, ahead))
 
 
 WAYS: Memoized[Way] = Memoized(way_of)
-"""A way that was gone before, from the same state in the same world, is known."""
+"""A cached `way_of`: the same call from the same state and environment runs only once."""
 
 
 def foreseen(asked: Asked, front: Frontend, world: World) -> Way:
-    """The way of the reference, of now or of before."""
+    """Return the reference's behaviour for a call, from the cache if possible."""
     return WAYS(*asked, front, world)
 
 
 def other_ways(
     asked: Asked, front: Frontend, world: World, repairs: Repairs = NONE
 ) -> Iterator[Way]:
-    """The ways that handle the ranges of a produce, or the segments of a heal, in another order."""
+    """Yield the behaviours that handle a produce's ranges or a heal's segments in another order."""
     grouped = asked.operation.grouped
     if grouped is None:
         return
@@ -170,18 +170,21 @@ Function = Callable[..., Any]
 
 @dataclass(frozen=True, slots=True)
 class Remedied:
-    """A call as a broker makes it that keeps to the remedy of some findings."""
+    """A variant of a call, as made by a broker that implements the remedy of some findings."""
 
     findings: tuple[str, ...]
-    """Their names: one rule may close several."""
+    """The names of the findings; one rule may close several."""
     operation: Operation
     is_of_views: bool = False
-    """Whether it tells only of a command that was refused, or that views take in their own way."""
+    """Whether it differs only if a command is refused or a view applies a split or merge itself."""
     bring: Function | None = None
-    """What it makes of a view behind such a command, where that is all it does otherwise."""
+    """The function that updates the view after such a command, if that is the only change."""
 
     def is_seen(self, documented: Way) -> bool:
-        """Whether a run may differ from the documented one; where none can, it is not worth one."""
+        """Return whether this variant can differ from the documented behaviour of a call.
+
+        If not, it need not be run.
+        """
         return self.bring is None or any(
             self.bring(None, each.authority, each.view, each.command, each.reply) != each.after
             for each in documented.brought
@@ -190,7 +193,7 @@ class Remedied:
 
 @cache
 def remedied() -> Mapping[str, tuple[Remedied, ...]]:
-    """By call: what it does under each remedy that a frontend can keep to."""
+    """Map each call to its variants under the remedies that a frontend alone can implement."""
     found: dict[tuple[str, Function], Remedied] = {}
     for finding in FINDINGS:
         for rule, call in calls_of(finding):
@@ -204,7 +207,7 @@ def remedied() -> Mapping[str, tuple[Remedied, ...]]:
 
 
 def calls_of(finding: Finding) -> Iterator[tuple[Function, Remedied]]:
-    """The calls that the remedy of a finding changes, each with its rule."""
+    """Yield each call variant that a finding's remedy defines, paired with its rule."""
     remedy = finding.remedy
     if remedy is None or unobserved_clauses().keys() >= {*remedy.amends}:
         return
@@ -229,7 +232,10 @@ def calls_of(finding: Finding) -> Iterator[tuple[Function, Remedied]]:
 
 
 def bringing(operation: Operation, bring: Function) -> Run:
-    """The call with another view behind each command that the caller applies to its own."""
+    """Return a variant of a call in which `bring` computes the view after each command.
+
+    This affects the commands that the frontend applies to its own view.
+    """
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         assert isinstance(effects, Ahead), "remedies are run ahead, and never over the wire"
@@ -250,7 +256,7 @@ def bringing(operation: Operation, bring: Function) -> Run:
 Reads = Sequence[ReadEffect]
 """The reads that a call was seen to make."""
 Foresee = Callable[[Asked, Frontend, World], Way]
-"""Answers the way of a call from a state, in a world."""
+"""A function that predicts the behaviour of a call, given the frontend and the environment."""
 
 
 class Branch(NamedTuple):
@@ -258,7 +264,7 @@ class Branch(NamedTuple):
 
     front: Frontend
     holes: Holes = frozenset()
-    """What its past would say of holes: their names, and whether they are closed."""
+    """The holes that the broker has closed or left open, if it is really in this state."""
 
 
 def ways(
@@ -321,18 +327,18 @@ def documented_ways(asked: Asked, branch: Branch, world: World, foresee: Foresee
 
 
 def alternatives(op: str, front: Frontend) -> tuple[Remedied, ...]:
-    """What a broker may do in a call in place of the documented."""
+    """Return the allowed variants of a call: remedies, and choices that are left open."""
     return (*remedied().get(op, ()), *(free(op, each) for each in choices(op, front)))
 
 
 @cache
 def free(op: str, chosen: tuple[Function, ...]) -> Remedied:
-    """A call by other readings of the source."""
+    """Return the variant of a call under other permitted readings of the source document."""
     return Remedied((), operation_with(op, together(chosen)))
 
 
 def is_telling(exchange: Exchange) -> bool:
-    """Whether a command was refused, or is one that each view takes in its own way."""
+    """Return whether a command was refused, or is a split or merge that a view applies itself."""
     effect, answer = exchange.effect, exchange.answer
     if not isinstance(effect, CommandEffect) or not isinstance(answer, CommandAnswer):
         return False
@@ -342,7 +348,7 @@ def is_telling(exchange: Exchange) -> bool:
 
 
 def is_other(one: Way, other: Way) -> bool:
-    """Whether two ways differ in what anybody could see of them."""
+    """Return whether two behaviours differ in their reply, resulting state or effects."""
     return (
         one.reply != other.reply
         or one.front != other.front
@@ -351,7 +357,7 @@ def is_other(one: Way, other: Way) -> bool:
 
 
 def unlearned(front: Frontend, args: Arguments, _effects: Effects) -> Answered:
-    """Take the end of a range for unknown though plans have raised its counter."""
+    """Seed a range's state as if its end were unknown, although plans raised its counter."""
     range_id = args["range"]
     held = front.offsets[range_id]
     forgetting = replace(front, offsets=front.offsets.delete(range_id))
@@ -365,7 +371,7 @@ UNLEARNED = replace(OPERATIONS["seed_unrecovered_range"], run=unlearned)
 def planned_after(
     call: str, args: Arguments, before: Frontend, after: Frontend, planned: frozenset[RangeId]
 ) -> frozenset[RangeId]:
-    """The ranges whose counters were raised by plans alone, once a call was made."""
+    """Return the ranges whose counters were raised only by plans, updated for one more call."""
     if call == "open":
         return frozenset()
     if call == "produce_plan":
@@ -377,20 +383,20 @@ def planned_after(
 
 
 ANSWERED = frozenset({"adopt_offsets", "seed_range_state", "forget_sealed"})
-"""The calls by which a frontend hears where a range ends."""
+"""The calls by which a frontend learns where a range ends."""
 
 
 class Heard(NamedTuple):
-    """A read that a broker made of a store, and its answer."""
+    """A read that a broker sent to a store, and the store's reply."""
 
     effect: ReadEffect
     answer: ReadReply
     is_true: bool
-    """Whether the store was let answer what it holds."""
+    """Whether the reply is the store's real content, and not an injected fault."""
 
 
 class Informed(Ahead):
-    """The effects of a reader that believes what a broker heard, and asks for what it did not."""
+    """Effects that replay the store replies that a broker got, and perform any other read."""
 
     def __init__(
         self, asked: Asked, world: World, heard: list[Heard], knows: Frontend | None = None
@@ -398,12 +404,12 @@ class Informed(Ahead):
         super().__init__(world, (), asked.now)
         self._heard = heard
         self._knows = knows
-        """The frontend whose counter ends what it reads of an active segment, if one does."""
+        """The frontend whose counter limits reads of an active segment; None for no limit."""
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
     ) -> ReadReply:
-        """What the store holds, unless whoever was asked for it said otherwise."""
+        """Return what the store holds, unless the broker got a different reply to this read."""
         about = [
             each
             for each in self._heard
@@ -418,7 +424,7 @@ class Informed(Ahead):
 
 
 def known_of(front: Frontend, segment_id: SegmentId, answer: ReadReply) -> ReadReply:
-    """What a store answers, without what a frontend does not know to be in an active segment."""
+    """Cut a store's reply for an active segment at the end that the frontend knows."""
     range_id = segment_id.range_id
     segment = metadata_of(front.view, range_id.topic).segments[segment_id]
     if not isinstance(answer, Records) or segment.state is not State.ACTIVE:
@@ -430,7 +436,10 @@ def known_of(front: Frontend, segment_id: SegmentId, answer: ReadReply) -> ReadR
 def informed_ways(
     asked: Asked, fronts: list[Frontend], world: World, heard: list[Heard], repairs: Repairs
 ) -> list[Way]:
-    """What a reader may answer that heard this: the right page, or the failure of a store."""
+    """Return the behaviours allowed to a reader that got these store replies.
+
+    It may return the correct page, or the error of a store.
+    """
     found = []
     for front in fronts:
         for operation in allowed_calls(asked, front, world, repairs, [e.effect for e in heard]):
@@ -444,7 +453,10 @@ def informed_ways(
 
 
 def is_readable(front: Frontend, op: str, range_id: RangeId, effect: ReadEffect) -> bool:
-    """Whether a reader of a range may ask this: a replica, for a segment of the range's stream."""
+    """Return whether a reader of a range may make this read.
+
+    The read must go to a replica of a segment of the range or of one of its ancestors.
+    """
     metadata = metadata_of(front.view, range_id.topic)
     block, segment = metadata.ranges.get(range_id), metadata.segments.get(effect.segment)
     return (

@@ -1,4 +1,4 @@
-"""Producer streams of G3: sequences, the window, and which acknowledgement answers which append."""
+"""Producer streams of G3: sequence numbers, the window, and the acknowledgement of each append."""
 
 import asyncio
 from collections.abc import Sequence
@@ -20,12 +20,12 @@ NOT_STORED = frozenset(
         *("overloaded", "no_such_topic", "sequence_gap"),
     }
 )
-"""After these errors an append is not stored. After any other, nobody knows."""
+"""The errors after which an append is certainly not stored. After any other, that is unknown."""
 WINDOW = {"window_appends": 64, "window_bytes": 16 << 20}
 
 
 class Opened:
-    """A stream from its opening until the last of its appends is answered."""
+    """One open producer stream, which lives until the last of its appends is answered."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
@@ -34,7 +34,10 @@ class Opened:
         self.under_way: dict[int, asyncio.Future[Fields]] = {}
 
     def take(self, push: Fields | None) -> None:
-        """Take a push. Appends under way are still answered after the stream has ended."""
+        """Handle a frame that the server pushes on the stream.
+
+        Pending appends are still answered after the stream has ended.
+        """
         if push is not None and push["kind"] == Push.APPEND_ACK:
             self.window = push["appends"]
             errors = {each["sequence"]: each["reason"] or "nil" for each in push["errors"]}
@@ -70,7 +73,7 @@ class AppendStream:
     def __init__(self, node: Node) -> None:
         self._node, self._lock = node, asyncio.Lock()
         self._opened: list[Opened] = []
-        """The last one takes new appends; the others wait for answers."""
+        """The open streams: the last one takes new appends, and the others wait for answers."""
 
     async def append(self, routed: Fields, records: Sequence[Fields]) -> None:
         """Send records once. Raises CallError unless they are acknowledged."""

@@ -1,4 +1,4 @@
-"""What the workload needs of a client, whichever generation of the protocol it speaks."""
+"""The client interface that the workload uses, for any generation of the protocol."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ WHOLE = "all-ranges"
 """The history's name for the stream of a reader that reads every range of the topic."""
 NO_TOPIC = "no_such_topic"
 PAGES = 3
-"""A member of the group reads so many pages of a stream before the next member takes over."""
+"""The number of pages of a stream that a group member reads before the next one takes over."""
 
 
 class Reader(ABC):
@@ -21,13 +21,13 @@ class Reader(ABC):
     def __init__(self, name: str) -> None:
         self.name = name
         self.got: set[str] = set()
-        """The values that it was given."""
+        """The record values that this reader has received."""
         self.error = ""
         """The error of its last read at the end of the run, if that failed."""
 
     @abstractmethod
     async def read(self, most: int, *, is_final: bool = False) -> bool:
-        """Read on in every range, and return whether all were empty. Raises CallError."""
+        """Read the next page of every range; return whether all were empty. Raises CallError."""
 
 
 class Client(ABC):
@@ -40,7 +40,7 @@ class Client(ABC):
         self.nodes, self.recorder, self.topic = nodes, recorder, recorder.topic
 
     async def ask(self, node: Node, key: Key, **fields: object) -> Fields:
-        """Make a request about the topic that the history has no word for. Raises CallError."""
+        """Send a request about the topic without recording it in the history. Raises CallError."""
         await self.recorder.pace()
         return await node.ask(key, topic=self.topic, **fields)
 
@@ -58,7 +58,7 @@ class Client(ABC):
 
     @abstractmethod
     async def take_turn(self, name: str, most: int) -> None:
-        """Be the group's member for a few pages: resume, read and commit. Raises CallError."""
+        """Act as the group's member for a few pages: resume, read and commit. Raises CallError."""
 
     @abstractmethod
     async def active_ranges(self) -> list[int]:

@@ -1,4 +1,4 @@
-"""The one clock of a run. It is the event loop's, so that a test can simulate it."""
+"""The clock of a run. It is the event loop's clock, so that a test can simulate time."""
 
 import asyncio
 

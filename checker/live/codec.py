@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Protocol
 
 Fields = dict[str, Any]
 LENGTH, REQUEST, RESPONSE = Struct(">I"), Struct(">HI"), Struct(">IH")
-"""A frame begins with its length. Then come key and correlation, or correlation and code."""
+"""The frame headers: the length, then key and correlation id, or correlation id and status."""
 FORMS = {1: Struct(">B"), 2: Struct(">H"), 4: LENGTH, 8: Struct(">Q")}
 """The integers, by their size."""
 LONGEST_TOKEN = 64
@@ -20,11 +20,11 @@ WORD = re.compile(r"[a-z_]+")
 
 
 class FrameError(Exception):
-    """Bytes do not fit their layout."""
+    """Raised when bytes do not match their layout."""
 
 
 class Key(IntEnum):
-    """What a request asks for."""
+    """The API key, which identifies the type of a request."""
 
     AUTH = 0
     CREATE_TOPIC = 1
@@ -57,7 +57,7 @@ class Push(IntEnum):
 
 
 class Start(IntEnum):
-    """Where a read of G3 begins."""
+    """The kinds of start position for a read in G3."""
 
     EARLIEST = 0
     LATEST = 1
@@ -66,7 +66,7 @@ class Start(IntEnum):
 
 
 class Cursor:
-    """Bytes that are read from front to back."""
+    """Reads a byte string from front to back."""
 
     __slots__ = ("at", "data")
 
@@ -74,7 +74,7 @@ class Cursor:
         self.data, self.at = data, 0
 
     def take(self, size: int) -> bytes:
-        """Return the next bytes."""
+        """Return the next `size` bytes. Raises FrameError if there are too few."""
         start = self.at
         self.at += size
         if self.at > len(self.data):
@@ -92,27 +92,27 @@ class Cursor:
 
 
 class Layout(Protocol):
-    """How a value is written and read."""
+    """The binary encoding of one type of value."""
 
     def write(self, value: Any) -> bytes:  # noqa: ANN401 - each layout has its own type
-        """Return the bytes of a value."""
+        """Encode a value as bytes."""
 
     def read(self, cursor: Cursor) -> Any:  # noqa: ANN401 - as above
-        """Return the next value. Raises FrameError."""
+        """Decode the next value from the cursor. Raises FrameError."""
 
 
 class Integer(NamedTuple):
-    """An integer of `size` bytes. With `only`, reading refuses all others."""
+    """The layout of an integer of `size` bytes. If `only` is set, decoding rejects other values."""
 
     size: int
     only: range | None = None
 
     def write(self, value: int) -> bytes:
-        """Return the bytes of a value."""
+        """Encode a value as bytes."""
         return value.to_bytes(self.size)
 
     def read(self, cursor: Cursor) -> int:
-        """Return the next value."""
+        """Decode the next value from the cursor."""
         (value,) = cursor.unpack(FORMS[self.size])
         if self.only is not None and value not in self.only:
             raise FrameError(f"a field cannot be {value}")
@@ -124,103 +124,103 @@ FLAG, POSITIVE = Integer(1, range(2)), Integer(4, range(1, 1 << 32))
 
 
 class Bytes(NamedTuple):
-    """Bytes after their length."""
+    """The layout of a length-prefixed byte string."""
 
     length: Integer = U32
 
     def write(self, value: bytes) -> bytes:
-        """Return the bytes of a value."""
+        """Encode a value as bytes."""
         return self.length.write(len(value)) + value
 
     def read(self, cursor: Cursor) -> bytes:
-        """Return the next value."""
+        """Decode the next value from the cursor."""
         return cursor.take(self.length.read(cursor))
 
 
 class Text:
-    """A string. Bytes that are no UTF-8 survive as surrogates."""
+    """The layout of a string. Bytes that are not valid UTF-8 are preserved as surrogates."""
 
     def write(self, value: str) -> bytes:
-        """Return the bytes of a value."""
+        """Encode a value as bytes."""
         return BYTES.write(value.encode(errors="surrogateescape"))
 
     def read(self, cursor: Cursor) -> str:
-        """Return the next value."""
+        """Decode the next value from the cursor."""
         return BYTES.read(cursor).decode(errors="surrogateescape")
 
 
 class Maybe(NamedTuple):
-    """The byte 0 for None, or the byte 1 and a value."""
+    """The layout of an optional value: the byte 0 for None, or the byte 1 and the value."""
 
     inner: Layout
 
     def write(self, value: object) -> bytes:
-        """Return the bytes of a value."""
+        """Encode a value as bytes."""
         return b"\0" if value is None else b"\1" + self.inner.write(value)
 
     def read(self, cursor: Cursor) -> object:
-        """Return the next value."""
+        """Decode the next value from the cursor."""
         return self.inner.read(cursor) if FLAG.read(cursor) else None
 
 
 class List(NamedTuple):
-    """Items after their count."""
+    """The layout of a list: its count, then its items."""
 
     item: Layout
     length: Integer = U16
 
     def write(self, value: list[object]) -> bytes:
-        """Return the bytes of a value."""
+        """Encode a value as bytes."""
         return self.length.write(len(value)) + b"".join(map(self.item.write, value))
 
     def read(self, cursor: Cursor) -> list[object]:
-        """Return the next value."""
+        """Decode the next value from the cursor."""
         return [self.item.read(cursor) for _ in range(self.length.read(cursor))]
 
 
 class Row:
-    """Named fields, one after the other."""
+    """The layout of named fields, one after the other."""
 
     def __init__(self, **fields: Layout) -> None:
         self.fields = fields
 
     def write(self, value: Mapping[str, object]) -> bytes:
-        """Return the bytes of a value."""
+        """Encode a value as bytes."""
         return b"".join([each.write(value[name]) for name, each in self.fields.items()])
 
     def read(self, cursor: Cursor) -> Fields:
-        """Return the next value."""
+        """Decode the next value from the cursor."""
         return {name: each.read(cursor) for name, each in self.fields.items()}
 
 
 class Kinds:
-    """The byte `kind`, and then the fields of the row with that index."""
+    """The layout of a tagged union: the byte `kind`, then the fields of the row with that index."""
 
     def __init__(self, *rows: Row) -> None:
         self.rows, self._kind = rows, Integer(1, range(len(rows)))
 
     def write(self, value: Fields) -> bytes:
-        """Return the bytes of a value."""
+        """Encode a value as bytes."""
         return U8.write(value["kind"]) + self.rows[value["kind"]].write(value)
 
     def read(self, cursor: Cursor) -> Fields:
-        """Return the next value."""
+        """Decode the next value from the cursor."""
         kind = self._kind.read(cursor)
         return {"kind": kind, **self.rows[kind].read(cursor)}
 
 
 class Batch(NamedTuple):
-    """A list of entries after its codec, count and sizes. Compressed ones are refused."""
+    """The layout of a batch: codec, count, sizes, entries. Compressed batches are rejected."""
 
     entry: Row
 
     def write(self, value: list[Fields]) -> bytes:
-        """Return the bytes of a value."""
+        """Encode a value as bytes."""
         entries = b"".join(map(self.entry.write, value))
         return b"\0" + U32.write(len(value)) + U32.write(len(entries)) + BYTES.write(entries)
 
     def read(self, cursor: Cursor) -> list[Fields]:
-        """Return the next value."""
+        """Decode the next value from the cursor."""
         if U8.read(cursor):
             raise FrameError("a batch is compressed")
         count, inflated, size = U32.read(cursor), U32.read(cursor), U32.read(cursor)
@@ -246,7 +246,7 @@ class Record(Row):
         super().__init__(key=BINARY, value=BYTES, timestamp=U64, headers=List(HEADER, U32))
 
     def read(self, cursor: Cursor) -> Fields:
-        """Return the next value."""
+        """Decode the next value from the cursor."""
         key, value = BINARY.read(cursor), BYTES.read(cursor)
         timestamp, count = cursor.unpack(self.TAIL)
         headers = [HEADER.read(cursor) for _ in range(count)] if count else []
@@ -319,11 +319,11 @@ LAYOUTS: Mapping[int, tuple[Row, Row]] = {
         NOTHING,
     ),
 }
-"""For each key, the payload of its request and of its success."""
+"""For each API key, the payload layouts of its request and of its successful response."""
 
 
 def framed(body: bytes) -> bytes:
-    """Return a body after its length."""
+    """Return a frame body prefixed with its length."""
     return LENGTH.pack(len(body)) + body
 
 
@@ -333,7 +333,7 @@ def request(key: int, correlation: int, fields: Fields) -> bytes:
 
 
 def success(layout: Layout, correlation: int, fields: Fields) -> bytes:
-    """Return the frame of a success, or with `PUSH` that of a push."""
+    """Return the frame of a successful response or, with the layout `PUSH`, of a push."""
     return framed(RESPONSE.pack(correlation, 0) + layout.write(fields))
 
 
@@ -343,7 +343,7 @@ def error(correlation: int, reason: str) -> bytes:
 
 
 def split(head: Struct, body: bytes) -> tuple[int, int, bytes]:
-    """Return the two integers of `REQUEST` or `RESPONSE`, and the payload. Raises FrameError."""
+    """Split a frame body into its two header integers and its payload. Raises FrameError."""
     if len(body) < head.size:
         raise FrameError("it is shorter than a header")
     first, second = head.unpack_from(body)

@@ -17,13 +17,13 @@ from malachi_model.checker.live.codec import Fields, FrameError, Key
 
 PASSWORD = "MALACHI_PASSWORD"  # noqa: S105 - the name of the variable
 LOGIN_BYTES, FRAME_BYTES = 1 << 16, 32 << 20
-"""The longest answer to a login, and to anything else. A page is asked for with far less."""
+"""The size limits for the reply to a login and for any other frame. Pages are far smaller."""
 LOGIN_WINDOW = 61.0
-"""The server counts logins for a minute; one second more allows for their way there."""
+"""The server's one-minute window for counting logins, plus one second for network delay."""
 RETRY_SECONDS, BUSY_SECONDS = 0.25, 5.0
-"""How long a node is left alone after a connection failed, and after it said that it is busy."""
+"""The seconds to wait before reconnecting: after a failure, and after a node says it is busy."""
 BUSY = frozenset({"rate_limit_exceeded", "connection_limit_exceeded", "global_limit_exceeded"})
-"""The only refusals of a login after which another one is tried."""
+"""The only login errors after which the login is retried."""
 TLS_ALERT = b"\x15\x03"
 ADVICE: Mapping[str, str] = {
     "invalid_credentials": f"check --user and {PASSWORD}",
@@ -32,17 +32,17 @@ ADVICE: Mapping[str, str] = {
     "mtls_auth_disabled": f"give --user and {PASSWORD}",
 }
 Lane = Literal["writes", "reads"]
-"""A node gets two connections, since a server reads nothing while a stream's window is full."""
+"""One of two connections to a node; a server stops reading while a stream's window is full."""
 OnPush = Callable[[Fields | None], None]
-"""Takes each push of a stream, and None when the stream has failed."""
+"""A callback that receives each push of a stream, and None when the stream has failed."""
 
 
 class CallError(Exception):
-    """A call did not succeed, and may have had its effect."""
+    """Raised when a call fails; the call may still have taken effect."""
 
 
 class UnsentError(CallError):
-    """A call was never sent."""
+    """Raised when a call could not be sent, and so had no effect."""
 
 
 class RefusedError(CallError):
@@ -55,7 +55,7 @@ class RefusedError(CallError):
 
 
 class Address(NamedTuple):
-    """Where a node listens."""
+    """The host and port on which a node listens."""
 
     host: str
     port: int
@@ -66,25 +66,25 @@ class Address(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """How the nodes are reached."""
+    """The credentials and connection settings for the nodes."""
 
     user: str | None
-    """None: the client certificate names the user."""
+    """The user name; None if the client certificate names the user."""
     password: str = field(repr=False)
     tls: ssl.SSLContext | None = None
     server_name: str | None = None
     mapped: Mapping[Address, Address] = field(default_factory=dict)
     timeout: float = 10
     logins: int = 10
-    """How many logins a node allows in a minute."""
+    """The number of logins that a node allows per minute."""
 
     def quoted(self, text: str) -> str:
-        """Return what a server or a command said: short, and without the password."""
+        """Return the output of a server or a command, shortened and with the password masked."""
         return brief(text.replace(self.password, "***") if self.password else text)
 
 
 class Connection:
-    """One connection. Requests may overlap: answers are matched by their correlation."""
+    """One connection to a node. Requests may overlap: replies are matched by correlation id."""
 
     def __init__(
         self, node: "Node", reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -95,13 +95,16 @@ class Connection:
         self._streams: dict[int, OnPush] = {}
         self._longest = LOGIN_BYTES
         self.ended = ""
-        """Why it is closed; empty while it is open."""
+        """Why the connection was closed; empty while it is open."""
         self._listener = asyncio.create_task(self._listen(reader))
 
     def send(
         self, key: Key, fields: Fields, on_push: OnPush | None = None
     ) -> asyncio.Future[Fields]:
-        """Send a request, and return its future answer. `on_push` hears a stream that it opens."""
+        """Send a request and return a future for its reply.
+
+        If it opens a stream, `on_push` receives the stream's pushes.
+        """
         if self.ended:
             raise UnsentError(self.ended)
         self._correlation += 1
@@ -113,7 +116,7 @@ class Connection:
         return answer
 
     async def wait(self, answer: asyncio.Future[Fields]) -> Fields:
-        """Return an answer. Raises CallError; silence closes the connection."""
+        """Wait for a reply and return it. Raises CallError; a timeout closes the connection."""
         seconds = self._node.access.timeout
         silent = f"no answer in {seconds:g} s"
         timer = asyncio.get_running_loop().call_later(seconds, self.close, silent)
@@ -131,7 +134,7 @@ class Connection:
         self._streams = {own: each for own, each in self._streams.items() if each != on_push}
 
     def close(self, why: str) -> None:
-        """Close it. The outcome of each call under way is unknown."""
+        """Close the connection. The outcome of each pending call is then unknown."""
         if self.ended:
             return
         self.ended = why
@@ -205,7 +208,7 @@ class Node:
 
     @property
     def login_at(self) -> float:
-        """Return the time from which it may be sent another login."""
+        """The earliest time at which another login may be sent to this node."""
         is_full = len(self._logins) == self._logins.maxlen
         return max(self._rests_until, self._logins[0] + LOGIN_WINDOW if is_full else 0)
 
@@ -216,11 +219,11 @@ class Node:
         return not is_whole and (self._lock.locked() or self.login_at > monotonic())
 
     def rest(self, seconds: float, why: str) -> None:
-        """Make no new connection for a while."""
+        """Make no new connection to this node for `seconds`."""
         self._rests_until, self._why = max(self._rests_until, monotonic() + seconds), why
 
     def give_up(self, why: str) -> None:
-        """End the run: the user has to change something."""
+        """End the run because of a problem with this node that the user must fix."""
         self._nodes.trouble = self._nodes.trouble or f"{self.name} {why}"
 
     async def connection(self, lane: Lane) -> Connection:
@@ -268,7 +271,7 @@ class Node:
             raise UnsentError(connection.ended) from error
 
     async def check(self, advice: str = "check the address, and that the node runs") -> None:
-        """Log in for the first time. Raises CommandError."""
+        """Log in to the node for the first time. Raises CommandError."""
         try:
             await self.connection("reads")
         except UnsentError as error:
@@ -294,7 +297,7 @@ class Node:
                 return f"cannot be reached ({said}): {advice}"
 
     def close(self) -> None:
-        """Close its connections."""
+        """Close the connections to this node."""
         for each in self._connections.values():
             each.close("the run has ended")
 
@@ -305,20 +308,20 @@ class Nodes:
     def __init__(self, addresses: Sequence[Address], access: Access) -> None:
         self.access = access
         self.trouble = ""
-        """Why the run cannot go on, such as a refused password. No login follows it."""
+        """Why the run cannot continue, such as a refused password. Once set, no login is tried."""
         self.known: dict[Address, Node] = {}
         self.in_use = list(dict.fromkeys(map(self.at, addresses)))
         self._turns = count()
 
     def at(self, address: Address) -> Node:
-        """Return the node with an address, which may be mapped to another."""
+        """Return the node for an address, after applying the user's address mapping."""
         target = self.access.mapped.get(address, address)
         if target not in self.known:
             self.known[target] = Node(self, target, address.host)
         return self.known[target]
 
     def next(self) -> Node:
-        """Return each node in turn, but pass over those that are resting."""
+        """Return the next node in round-robin order, skipping nodes that await a reconnect."""
         ready = [each for each in self.in_use if not each.is_resting] or self.in_use
         return ready[next(self._turns) % len(ready)]
 
@@ -329,7 +332,7 @@ class Nodes:
 
 
 def reason_of(error: BaseException) -> str:
-    """Return a few words for the failure of a connection."""
+    """Return a short description of a connection error."""
     match error:
         case ssl.SSLCertVerificationError():
             return error.verify_message

@@ -22,26 +22,26 @@ from malachi_model.checker.live.recorder import text_of
 from malachi_model.checker.wording import unknown
 
 TIMES: Mapping[str, float] = {"every": 10, "lasts": 5, "timeout": 120}
-"""The settings of a file that are seconds, with their defaults."""
+"""The settings of a fault file that are durations in seconds, with their defaults."""
 LONGEST = 86_400
 LASTING = frozenset({"kill", "pause", "cut", "cut-off", "cut_off"})
 """Faults with these names need an `undo`."""
 RANGE = re.compile(r"\bRANGE\b")
 MOST_RANGES = 8
-"""A topic with so many active ranges is not split further: it has as many keys."""
+"""The number of active ranges at which splitting stops; the workload has as many keys."""
 UNDO_TRIES, RANGE_TRIES = 3, 6
 
 Action = Callable[[Mapping[str, str]], Awaitable[None]]
-"""Does something to `NODE`, or to `RANGE` of `TOPIC`. Raises FaultError."""
+"""Applies a fault, or its undo, to `NODE` or to `RANGE` of `TOPIC`. Raises FaultError."""
 
 
 class FaultError(Exception):
-    """A command failed."""
+    """Raised when the command of a fault fails."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """Something that is done to a cluster, and undone after a while."""
+    """A fault that is injected into a cluster, and undone after a while."""
 
     name: str
     do: Action
@@ -51,7 +51,7 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Which faults happen to which nodes, one at a time."""
+    """The faults to inject, one at a time, with their target nodes and their timing."""
 
     faults: Sequence[Fault]
     nodes: Sequence[str]
@@ -61,7 +61,7 @@ class Plan:
 
 
 class Turn(NamedTuple):
-    """One fault of a schedule."""
+    """One scheduled fault, with its delay, its node and its duration."""
 
     after: float
     fault: Fault
@@ -70,7 +70,7 @@ class Turn(NamedTuple):
 
 
 def schedule(plan: Plan, seed: int) -> Iterator[Turn]:
-    """Yield faults without end. Each kind comes once before any comes again."""
+    """Yield an endless schedule of faults; every kind occurs once before any is repeated."""
     random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
     while True:
         for fault in random.sample(plan.faults, len(plan.faults)):
@@ -180,15 +180,15 @@ class Faults:
         self.done: Counter[str] = Counter()
         self._failed: dict[str, str] = {}
         self.is_round_over = not plan.faults
-        """Whether each fault has had a whole turn."""
+        """Whether every fault of the plan has had one complete turn."""
         self.now = ""
-        """The fault that is under way."""
+        """The fault that is currently in effect; empty if there is none."""
         self.left = ""
-        """The fault that could not be undone."""
+        """A message about the fault that could not be undone; empty if there is none."""
 
     @property
     def problems(self) -> Iterator[str]:
-        """Yield why the run was not the test that the plan asks for."""
+        """Yield a message for each fault that could not be undone or that always failed."""
         if self.left:
             yield self.left
         for name, why in self._failed.items():
@@ -197,7 +197,7 @@ class Faults:
 
     @property
     def untried(self) -> list[str]:
-        """Return the faults whose turn never came."""
+        """Return the names of the faults that were never attempted."""
         names = dict.fromkeys(each.name for each in self._plan.faults)
         return [each for each in names if not self.done[each] and each not in self._failed]
 
@@ -239,7 +239,10 @@ class Faults:
             self._client.recorder.note(**about, phase="end", **failure)
 
     async def _active_ranges(self) -> list[int]:
-        """Return the topic's ranges. The fault before may have left a node that cannot tell."""
+        """Return the topic's active ranges, or an empty list if several attempts fail.
+
+        The previous fault may have left a node unable to answer.
+        """
         for number in range(RANGE_TRIES):
             await asyncio.sleep(number / 20)
             with suppress(CallError):
@@ -257,7 +260,7 @@ class Faults:
         return error
 
     async def _try(self, action: Action, variables: Mapping[str, str], what: str) -> str:
-        """Return why an action failed, or nothing."""
+        """Run a fault's action; return why it failed, or an empty string on success."""
         try:
             await action(variables)
         except FaultError as error:

@@ -12,17 +12,20 @@ from malachi_model.checker.live.recorder import shown, text_of
 NOT_STORED = frozenset(
     {NO_TOPIC, "permission_denied", "unroutable", "unknown_api_key", "frame_too_large"}
 )
-"""After these errors no record of a produce is stored. `malformed_request` is not among them: the
-frame was well formed, so something failed inside the server."""
+"""The errors after which no record of a produce is stored.
+
+`malformed_request` is not among them: the frame was well formed, so something failed inside the
+server.
+"""
 NOT_IN_RANGE = NOT_STORED | {
     *("segment_exists", "not_primary", "sealed", "nodedown", "timeout", "noproc", "migrating")
 }
-"""After these nothing is stored in the range that failed, but other ranges may have their part."""
+"""The errors after which the failing range stored nothing, although other ranges may have."""
 NOT_COMMITTED = frozenset({"invalid_cursor", "permission_denied"})
 
 
 class G1(Client):
-    """Speaks the keys 2 to 4."""
+    """The client for protocol generations G1 and G2, which uses the API keys 2 to 4."""
 
     repeats_after_splits = True
 
@@ -58,7 +61,7 @@ class G1(Client):
         return [CursorReader(self, f"auditor {number}", node) for number, node in nodes]
 
     async def take_turn(self, name: str, most: int) -> None:
-        """Go on from the group's commit through one node."""
+        """Resume from the group's commit, read and commit again, all through one node."""
         node, cursor = self.nodes.next(), None
         for _ in range(PAGES):
             how = {"group": GROUP} if cursor is None else {}
@@ -70,14 +73,14 @@ class G1(Client):
                 await node.ask(Key.COMMIT, topic=self.topic, group=GROUP, cursor=cursor)
 
     async def active_ranges(self) -> list[int]:
-        """Return the ranges that the cursor of a first page names, since no request lists them."""
+        """Return the active ranges in a first page's cursor, because no request lists them."""
         fields = {"cursor": None, "group": None, "member": None, "max": 1, "wait_ms": 0}
         page = await self.ask(self.nodes.next(), Key.FETCH, **fields)
         return sorted(positions_in(page["cursor"] or "") or ())
 
 
 class CursorReader(Reader):
-    """Follows the cursors that it is answered, through one node or through all."""
+    """A reader that follows the returned cursors, through one node or through all in turn."""
 
     def __init__(self, client: G1, name: str, node: Node | None) -> None:
         super().__init__(name)

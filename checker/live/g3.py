@@ -25,7 +25,7 @@ from malachi_model.reference.hashing import position_of
 ALIVE = ACTIVE = 0
 PAGE_BYTES = 1 << 20
 UNCOMPRESSED = 1
-"""The value of `accept` that asks for plain pages."""
+"""The value of `accept` that asks for uncompressed pages."""
 NOT_COMMITTED = frozenset(
     {
         *("unknown_member", "not_assigned", "stale_generation", "not_owner"),
@@ -35,24 +35,24 @@ NOT_COMMITTED = frozenset(
 
 
 class Route(NamedTuple):
-    """An active range."""
+    """An active range, with its key positions and its primary."""
 
     number: int
     keys: range
     primary: Node | None
-    """None while it has no segment: any node may be asked then."""
+    """The range's primary; None while it has no segment, in which case any node may be asked."""
 
 
 @dataclass(frozen=True, slots=True)
 class Routes:
-    """The active ranges of the topic."""
+    """The routing table of the topic: its active ranges and its version."""
 
     version: int
     bits: int
     ranges: tuple[Route, ...]
 
     def of(self, key: bytes) -> Route:
-        """Return the range of a key."""
+        """Return the route of the range that owns a key."""
         position = position_of(key, 1 << self.bits)
         for each in self.ranges:
             if position in each.keys:
@@ -61,7 +61,7 @@ class Routes:
 
 
 class G3(Client):
-    """Speaks the keys 24 to 34."""
+    """The client for protocol generation G3, which uses the API keys 24 to 34."""
 
     def __init__(self, nodes: Nodes, recorder: Recorder) -> None:
         super().__init__(nodes, recorder)
@@ -70,12 +70,12 @@ class G3(Client):
         self._routing = asyncio.Lock()
         self._streams: dict[tuple[Node, int], AppendStream] = {}
         self._committed: set[tuple[Node, int]] = set()
-        """The ranges for which each node has acknowledged a commit."""
+        """The pairs of a node and a range for which that node has acknowledged a commit."""
 
     # Routes
 
     async def find_brokers(self, node: Node) -> list[Node]:
-        """Ask a node for the addresses of all, and return those that it calls alive."""
+        """Ask a node for the cluster's brokers, and return those that it reports as alive."""
         brokers, alive = (await node.ask(Key.CLUSTER_STATE))["brokers"], []
         for each in brokers:
             if each["host"] and each["port"]:
@@ -110,7 +110,7 @@ class G3(Client):
 
     @contextmanager
     def _relying_on(self, routes: Routes) -> Iterator[None]:
-        """Forget routes if the block fails."""
+        """Discard the cached routes if the block raises CallError."""
         try:
             yield
         except CallError:
@@ -122,14 +122,14 @@ class G3(Client):
         return {"topic": self.topic, "range": route.number, "routes_version": routes.version}
 
     async def active_ranges(self) -> list[int]:
-        """Return the active ranges of fresh routes."""
+        """Reload the routes and return the numbers of the active ranges."""
         self._routes = None
         return sorted(each.number for each in (await self.routes()).ranges)
 
     # Appends
 
     async def produce(self, name: str, records: Sequence[Fields]) -> None:
-        """Send one append to each range that has a key of the records."""
+        """Group the records by range, and send one append to each of these ranges."""
         routes = await self.routes()
         batches: dict[Route, list[Fields]] = {}
         for each in records:
@@ -146,9 +146,10 @@ class G3(Client):
     async def fetch(
         self, name: str, routes: Routes, route: Route, token: bytes | None, most: int, asked: Fields
     ) -> Fields:
-        """Return the page after a token. `asked` has the fields of the call in the history.
+        """Fetch and return the page after a token.
 
-        Its `cursor` makes the history's cursor from the position after the page.
+        `asked` holds the fields to record for the call in the history. Its `cursor` is a function
+        that converts the position after the page to the history's cursor.
         """
         node, asked = route.primary or self.nodes.next(), {**asked, "range": route.number}
         cursor_of = asked.pop("cursor")
@@ -172,13 +173,13 @@ class G3(Client):
         return RangeReader(self, name)
 
     def auditors(self) -> list[Reader]:
-        """Return one reader: only its primary serves a range."""
+        """Return a single reader, because only its primary serves a range."""
         return [RangeReader(self, "auditor")]
 
     # The group
 
     async def take_turn(self, name: str, most: int) -> None:
-        """Join through one node, go on from the commit in each assigned range, and leave."""
+        """Join the group at one node, resume each assigned range from its commit, and leave."""
         node, member = self.nodes.next(), {"group": GROUP, "member": "member"}
         assigned = await self.ask(node, Key.JOIN_GROUP, **member)
         try:
@@ -211,7 +212,10 @@ class G3(Client):
     async def _where(
         self, name: str, routes: Routes, route: Route, about: Fields
     ) -> tuple[bytes, tuple[int, int] | None]:
-        """Return the token of the group's commit and its position. Only a stream tells them."""
+        """Return the token and the position of the group's commit in a range.
+
+        The server reveals them only when a stream is opened.
+        """
         node, start = route.primary or self.nodes.next(), {"kind": Start.COMMIT, "group": GROUP}
         limits = {"window": 1, "max": 1, "max_bytes": 1, "accept": UNCOMPRESSED}
         with self._relying_on(routes):
@@ -228,18 +232,18 @@ class G3(Client):
 
 
 class Place(NamedTuple):
-    """How far a reader has come in some keys."""
+    """A reader's progress in one interval of keys."""
 
     keys: range
     token: bytes | None
     said: str
-    """The range that answered the token, and its position."""
+    """A description of the range that issued the token, and of the token's position."""
 
 
 class RangeReader(Reader):
-    """Reads the ranges in turn, and takes a parent's token along into its children.
+    """Reads the ranges in turn, and carries a parent's token over to its children.
 
-    The history shows all that as one reading, so that the judge sees what happens at a split.
+    The history records all this as one reading, so that the judge sees what happens at a split.
     """
 
     def __init__(self, client: G3, name: str) -> None:
@@ -249,7 +253,7 @@ class RangeReader(Reader):
         self._cursor = START
 
     def _begin_again(self) -> None:
-        """Become a new reader. A token is not good in the range that a merge has made."""
+        """Restart from the beginning under a new name, because tokens are invalid after a merge."""
         self._beginnings += 1
         self.name = f"{self._first_name}.{self._beginnings}"
         self._places, self._cursor, self.got = {}, START, set()
@@ -272,7 +276,10 @@ class RangeReader(Reader):
         self._places = places
 
     async def read(self, most: int, *, is_final: bool = False) -> bool:
-        """Read a page of each range. The last is final if asked, and if the others are empty."""
+        """Read a page of each range, and return whether all were empty.
+
+        With `is_final`, the last page is marked final if all the others are empty.
+        """
         try:
             routes = await self._client.routes()
         except RefusedError as error:
@@ -309,7 +316,7 @@ class RangeReader(Reader):
         return not page["records"] and not page["backlog"]
 
     async def _read_nothing(self, *, is_final: bool) -> bool:
-        """Record the answer that the topic does not exist as an empty page, as G1 gives it."""
+        """Record a `no_such_topic` reply as an empty page, as G1 would return it."""
         client, asked = self._client, self._asked(is_final=is_final)
         node = client.nodes.next()
         async with client.recorder.call(self.name, "consume", node, asked, None) as answer:

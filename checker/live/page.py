@@ -1,4 +1,4 @@
-"""A run as one page of HTML that needs nothing else, and has no script."""
+"""Formats a run as a single self-contained HTML page without scripts."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from importlib.resources import files
@@ -15,7 +15,7 @@ from malachi_model.checker.live.reports import Result
 from malachi_model.checker.live.timeline import Span, Timeline
 
 LIVES, ERRORS = 200, 30
-"""The page shows so many anomalies of each kind, and so many errors."""
+"""The most anomalies of each kind, and the most errors, that the page shows."""
 WIDTH, HEIGHT = 1000, 180
 LETTER, ROW, ROWS, LONGEST_LABEL = 7.5, 15, 4, 16
 """The names of faults above a chart: the room for a letter and a row, and how many there may be."""
@@ -23,11 +23,11 @@ Values = Sequence[float | None]
 
 
 class Chart(NamedTuple):
-    """Lines over the time of a run."""
+    """A line chart over the duration of a run."""
 
     title: str
     lines: list[tuple[str, str, str]]
-    """The label, the style and the path of each."""
+    """The label, the style and the SVG path of each line."""
     ticks: list[tuple[float, str]]
     """The height and the label of each line of the grid."""
 
@@ -41,7 +41,7 @@ class Label(NamedTuple):
 
 
 def html(result: Result) -> str:
-    """Return the page. Whatever a server or a user wrote is text in it."""
+    """Return the HTML report, with all text from servers and users escaped."""
     shown = list(_first_of_each_kind(result.verdict.anomalies))
     timeline = Timeline(result.history, result.ran.seconds, shown)
     environment = Environment(
@@ -89,7 +89,7 @@ def _first_of_each_kind(anomalies: Sequence[Anomaly]) -> Iterator[Anomaly]:
 
 
 def _round_step(least: float) -> float:
-    """Return the next of 1, 2, 5, 10, 20 and so on."""
+    """Round up to the next number in the series 1, 2, 5, 10, 20 and so on."""
     unit = 10.0 ** floor(log10(least))
     return next(each * unit for each in (1, 2, 5, 10) if each * unit >= least)
 
@@ -135,7 +135,7 @@ def _chart(
 
 
 def _path(shares: Values) -> str:
-    """Return a line through shares of the height, with a gap where there is none."""
+    """Return an SVG path through values given as fractions of the height; None leaves a gap."""
     steps, is_drawing = [], False
     for at, share in enumerate(shares):
         if share is not None:

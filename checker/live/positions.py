@@ -1,7 +1,7 @@
-"""What is inside the cursors of G1 and the tokens of G3, which Malachi calls opaque.
+"""Encodes and decodes the cursors of G1 and the tokens of G3, which Malachi calls opaque.
 
-The demo server makes them as Malachi does. A client looks inside only for what no request tells it,
-and does without where it finds another layout.
+The demo server builds them as Malachi does. A client decodes them only for information that no
+request provides, and does without it if the layout is different.
 """
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
@@ -12,7 +12,7 @@ from zlib import crc32
 from malachi_model.checker.live.codec import BYTES, U8, U32, Cursor, FrameError
 
 Position = tuple[int, int]
-"""An index into a range's ancestors and the range itself, and an offset there."""
+"""A read position: an index into a range's ancestors followed by the range, and an offset."""
 BEGINNING: Position = (0, 0)
 MAP, PAIR, BINARY, SMALL, INTEGER = b"\x83t", b"h\2", b"m", b"a", b"b"
 """Tags of Erlang's external term format."""
@@ -20,7 +20,7 @@ TOKEN = Struct(">BIIHQ")
 
 
 def cursor_of(topic: str, positions: Mapping[int, Position]) -> str:
-    """Return the cursor with these positions, by range number."""
+    """Encode positions, keyed by range number, as a G1 cursor."""
     name = PAIR + BINARY + BYTES.write(topic.encode(errors="surrogateescape"))
     pairs = (
         name + _integer(number) + PAIR + _integer(source) + _integer(offset)
@@ -30,7 +30,7 @@ def cursor_of(topic: str, positions: Mapping[int, Position]) -> str:
 
 
 def positions_in(cursor: str) -> dict[int, Position] | None:
-    """Return the positions of a cursor by range number, or None if it is no cursor."""
+    """Decode a G1 cursor to positions by range number; return None if it is invalid."""
     positions = {}
     try:
         term = Cursor(urlsafe_b64decode(cursor))
@@ -52,7 +52,7 @@ def token_of(topic: str, issuer: int, position: Position) -> bytes:
 
 
 def position_in(token: bytes, topic: str) -> tuple[int, Position] | None:
-    """Return the range that issued a token and its position, or None if it is none of the topic."""
+    """Decode a token to its issuing range and its position; None if invalid for the topic."""
     if len(token) != TOKEN.size:
         return None
     _, _, issuer, source, offset = TOKEN.unpack(token)

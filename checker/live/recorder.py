@@ -1,4 +1,4 @@
-"""Writes the calls of a run as a history, and keeps them within the rate."""
+"""Records the calls of a run as a history, and enforces the rate limit."""
 
 import asyncio
 from collections import Counter
@@ -17,7 +17,7 @@ from malachi_model.checker.live.connections import CallError, Node, RefusedError
 
 
 class Recorder:
-    """One history while it is written. `time` counts milliseconds from its beginning."""
+    """Writes one history. Each event's `time` is in milliseconds since the history began."""
 
     def __init__(
         self, file: BinaryIO, topic: str, rate: float, quoted: Callable[[str], str]
@@ -43,7 +43,7 @@ class Recorder:
         self._file.flush()
 
     def note(self, **fields: object) -> None:
-        """Write an event."""
+        """Write an event to the history, with the current time."""
         self._events += 1
         self._write({**fields, "time": round(self.seconds * 1000, 2)})
 
@@ -61,10 +61,10 @@ class Recorder:
     async def call(
         self, client: str, op: str, node: Node, asked: Fields, harmless: Collection[str] | None
     ) -> AsyncIterator[Fields]:
-        """Record the call in the block, which puts its answer into the dict that it is given.
+        """Record a call made in the block, which stores its reply in the yielded dict.
 
-        After an error that `harmless` names, the call certainly did nothing; None names all. Any
-        other error leaves its outcome unknown.
+        After an error listed in `harmless`, the call certainly had no effect; None lists all
+        errors. Any other error leaves its outcome unknown.
         """
         await self.pace()
         number, answer = next(self._numbers), Fields()
@@ -86,13 +86,13 @@ class Recorder:
 
 
 def text_of(said: bytes | str) -> str:
-    """Return bytes, or a string of the codec, as a string that JSON can hold."""
+    """Convert bytes, or a string with surrogates, to a string that JSON can hold."""
     data = said if isinstance(said, bytes) else said.encode(errors="surrogateescape")
     return data.decode(errors="backslashreplace")
 
 
 def shown(records: Iterable[Fields]) -> list[Fields]:
-    """Return records of the wire as a history holds them."""
+    """Convert records from the wire format to the format of a history."""
     return [
         {
             "key": None if each["key"] is None else text_of(each["key"]),

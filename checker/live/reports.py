@@ -35,11 +35,11 @@ class Result:
     history: Path
     page: Path
     demo: str = ""
-    """What the demo was, if the cluster was one."""
+    """A description of the demo cluster; empty if a real cluster was tested."""
 
     @property
     def exit(self) -> Exit:
-        """Return the exit code. 0 needs every reader at the end, and every fault tried."""
+        """The exit code. It is 0 only if every reader reached the end and every fault was tried."""
         if self.verdict.anomalies:
             return Exit.BROKEN
         if self.ran.problems:
@@ -61,7 +61,7 @@ class Result:
 
     @property
     def setting(self) -> str:
-        """Return what was tested."""
+        """A line that describes the tested cluster, the seed and the faults."""
         ran = self.ran
         where = self.demo or ", ".join(ran.nodes)
         faults = ", ".join(f"{count} {name}" for name, count in sorted(ran.faults.items()))
@@ -70,19 +70,19 @@ class Result:
 
     @property
     def caveats(self) -> list[str]:
-        """Return what kept the run from showing all that it should."""
+        """The reasons why the run is incomplete, such as an interrupt."""
         interrupted = ["the run was interrupted: the topic was not read to the end"]
         return [*(interrupted if self.ran.is_interrupted else ()), *self.ran.gaps]
 
     @property
     def remains(self) -> str:
-        """Return what the run leaves in the cluster."""
+        """A note on the topic that the run leaves behind in the cluster; empty for a demo."""
         left = f"the topic {self.ran.topic} is left behind: no request deletes a topic"
         return "" if self.demo else left
 
 
 def lines(result: Result) -> Iterator[str]:
-    """Yield the report for people."""
+    """Yield the lines of the text report."""
     yield result.setting
     *judged, _ = report.lines(result.verdict)
     yield from (*judged, *result.caveats, *filter(None, [result.remains]))
@@ -93,7 +93,7 @@ def lines(result: Result) -> Iterator[str]:
 
 
 def content(result: Result) -> dict[str, object]:
-    """Return the report for programs."""
+    """Return the report as a JSON object."""
     ran = result.ran
     return {
         "result": RESULTS[result.exit],
@@ -112,7 +112,7 @@ def content(result: Result) -> dict[str, object]:
 
 
 def junit(result: Result) -> str:
-    """Return a suite with a test for each kind of anomaly, and one for the run itself."""
+    """Return JUnit XML with a test for each kind of anomaly, and one for the run itself."""
     suite = TestSuite("malachi-model conform live")
     suite.add_property("setting", plain(result.setting))
     suite.add_property("topic", result.ran.topic)
@@ -147,6 +147,6 @@ def markdown(result: Result) -> str:
 
 
 def annotations(result: Result) -> Iterator[str]:
-    """Yield the commands by which GitHub marks the first anomalies."""
+    """Yield a GitHub annotation command for each of the first anomalies."""
     for each in result.verdict.anomalies[:ANNOTATIONS]:
         yield f"::error title={each.kind}::{data_of(plain(each.text))}"

@@ -28,21 +28,21 @@ Generation = Literal["G1", "G2", "G3"]
 BITS = 8
 NAME = "conform-{now:%Y%m%d-%H%M%S}-{token}"
 TICK = 0.1
-"""Seconds between two looks at the clock and at interrupts."""
+"""The interval in seconds at which the run checks the clock and for interrupts."""
 
 
 def new_topic() -> str:
-    """Return a name that no topic has."""
+    """Return a new, unique topic name."""
     return NAME.format(now=datetime.now(UTC), token=token_hex(3))
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What the user asks of a run."""
+    """The user's settings for a run."""
 
     seconds: float = 30
     rate: float = 50
-    """Calls a second of all clients together; 0 for no limit."""
+    """The calls per second of all clients together; 0 for no limit."""
     seed: int = 1
     patience: float = 30
     text: str = ""
@@ -54,17 +54,17 @@ class Settings:
 
 @dataclass(frozen=True, slots=True)
 class Watcher:
-    """Whoever looks on."""
+    """The callbacks through which a run reports progress and learns of an interrupt."""
 
     show: Callable[[str], None] = lambda _: None
-    """Takes the progress."""
+    """Receives each progress line."""
     complain: Callable[[str], None] = lambda _: None
     is_interrupted: Callable[[], bool] = lambda: False
 
 
 @dataclass(slots=True)
 class Ran:
-    """What a run found besides its history."""
+    """The facts about a finished run that are not in its history."""
 
     topic: str
     generation: Generation
@@ -75,13 +75,13 @@ class Ran:
     faults: dict[str, int] = field(default_factory=dict)
     """How often each fault happened."""
     gaps: list[str] = field(default_factory=list)
-    """Why a history without an anomaly does not pass."""
+    """The reasons why the run does not pass even if its history has no anomaly."""
     problems: list[str] = field(default_factory=list)
-    """What the user has to put right."""
+    """The problems that the user must fix."""
 
 
 async def generation_of(node: Node, topic: str) -> Generation:
-    """Return which protocol a node speaks. The server sends no version, so keys are tried."""
+    """Detect a node's protocol generation by trying API keys; the server sends no version."""
     if not await _knows(node, Key.CLUSTER_STATE, topic):
         return "G1"
     return "G2" if await _knows(node, Key.FETCH, topic) else "G3"

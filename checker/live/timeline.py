@@ -1,4 +1,4 @@
-"""Reads a run's history by time: calls and latencies, faults, and the life of single records."""
+"""Extracts a timeline from a run's history: calls, latencies, faults and each record's events."""
 
 from array import array
 from collections import Counter, defaultdict
@@ -16,7 +16,7 @@ from malachi_model.checker.wording import counted
 
 BUCKETS = 100
 DELIVERIES = 8
-"""The life of a record shows so many deliveries, besides those that the anomaly is about."""
+"""The most deliveries listed for a record, in addition to those that the anomaly concerns."""
 ENDS = {"ok": "acknowledged", "fail": "refused, so not stored", "lost": "outcome unknown"}
 
 
@@ -31,18 +31,18 @@ class Span(NamedTuple):
 
 
 class Moment(NamedTuple):
-    """Something that happened to a record."""
+    """One event in the history of a record."""
 
     line: int
     seconds: float
     text: str
     kind: str = ""
-    """`anomaly`, `fault`, or nothing."""
+    """`anomaly`, `fault`, or the empty string."""
 
 
 @dataclass(slots=True)
 class Life:
-    """What happened to the record of an anomaly."""
+    """The events in the history of the record that an anomaly concerns."""
 
     anomaly: Anomaly
     moments: list[Moment] = field(default_factory=list)
@@ -55,17 +55,17 @@ class Life:
 
 
 class Timeline:
-    """One pass over a history that `Recorder` wrote."""
+    """Collects the data for the charts in one pass over a history that `Recorder` wrote."""
 
     def __init__(self, path: Path, seconds: float, anomalies: Sequence[Anomaly]) -> None:
         self.seconds = max(seconds, 0.001)
         self.buckets = max(1, min(BUCKETS, int(seconds * 4)))
         self.calls: defaultdict[str, Counter[int]] = defaultdict(Counter)
-        """For each outcome, how many calls ended in each bucket."""
+        """For each outcome, the number of calls that ended in each time bucket."""
         self.latencies: defaultdict[tuple[str, int], array[float]] = defaultdict(lambda: array("f"))
-        """The milliseconds of the calls that succeeded, by kind of call and bucket."""
+        """The latencies of successful calls in milliseconds, by kind of call and time bucket."""
         self.errors: Counter[tuple[str, str, str]] = Counter()
-        """By kind of call, outcome and error."""
+        """The number of errors, by kind of call, outcome and error text."""
         self.faults: list[Span] = []
         self.lives = [Life(each) for each in anomalies]
         self._by_value: defaultdict[str | None, list[Life]] = defaultdict(list)
@@ -144,7 +144,7 @@ class Timeline:
         self._fault_moments.append(Moment(number, seconds, said, "fault"))
 
     def _add_faults(self, life: Life) -> None:
-        """Add the faults from the one under way when the record was sent to the first sighting."""
+        """Add the faults that were in effect between a record's sending and its anomaly."""
         first = min((each.line for each in life.moments), default=0)
         before = sum(each.line < first for each in self._fault_moments)
         since = self._fault_moments[before - before % 2 :]

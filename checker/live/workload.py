@@ -1,6 +1,6 @@
-"""What the clients of a run do: write, read and commit, and at the end read up to markers.
+"""The workload of a run: clients write, read and commit, and finally read up to marker records.
 
-Each value is sent once, so whatever is delivered twice was doubled by the cluster.
+Each value is sent once, so a value that is delivered twice was duplicated by the cluster.
 """
 
 import asyncio
@@ -31,13 +31,13 @@ class Workload:
         self._numbers = count(1)
         self._sent = 0
         self._doubtful: set[str] = set()
-        """The values that were not acknowledged, and may be stored at any time."""
+        """The values that were sent but not acknowledged, and may still be stored at any time."""
         self._consumers = [client.reader(f"consumer {at}") for at in range(1, CONSUMERS + 1)]
         self.gaps: list[str] = []
-        """Why the end of the topic was not shown."""
+        """The reasons why the run could not confirm that readers reached the end of the topic."""
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Let all clients work until they are told to stop, and finish their last calls."""
+        """Run all clients until `stop` is set, and let them finish their last calls."""
         turns = count(1)
         jobs: list[Callable[[], Awaitable[object]]] = [
             *(partial(self._produce, f"producer {at}") for at in range(1, PRODUCERS + 1)),
@@ -58,7 +58,10 @@ class Workload:
         await reader.read(self._random.choice(PAGES))
 
     async def _produce(self, name: str) -> None:
-        """Send a few records, mostly of one key: only then is a refusal certain in G1."""
+        """Send a few records, usually with one key.
+
+        In G1, only then does a refusal prove that nothing was stored.
+        """
         random = self._random
         size, is_mixed = random.choice(BATCHES), not random.randrange(4)
         keys = random.choices(KEYS, k=size) if is_mixed else [random.choice(KEYS)] * size
@@ -87,10 +90,11 @@ class Workload:
     # The end
 
     async def finish(self) -> None:
-        """Append a marker to each key, and read until the markers appear.
+        """Append a marker record for each key, and read until the markers appear.
 
-        A reading gets a final page once it has them. It also gets one if its pages stay empty, and
-        the markers were acknowledged or the cluster says that the topic does not exist.
+        A reader's page is marked final once the reader has the markers. It is also marked final if
+        the pages stay empty although the markers were acknowledged, or if they stay empty and the
+        cluster says that the topic does not exist.
         """
         await self._reconnect()
         deadline, errors = monotonic() + self._patience, set[str]()
@@ -114,12 +118,15 @@ class Workload:
         )
 
     async def _reconnect(self) -> None:
-        """Wait for the nodes whose limit of logins the faults have used up."""
+        """Wait until logins are allowed again at nodes whose login limit the faults used up."""
         nodes = [each for each in self._client.nodes.in_use if each.is_resting]
         await asyncio.sleep(max([0, *(each.login_at - monotonic() for each in nodes)]))
 
     async def _mark(self, key: str, deadline: float, errors: set[str]) -> str | None:
-        """Return an acknowledged marker of a key, or add the last error to `errors`."""
+        """Write a marker for a key and return it once acknowledged.
+
+        If the deadline passes, add the last error to `errors` and return None.
+        """
         while True:
             try:
                 return (await self._send("marker", "marker", [key]))[0]
@@ -130,9 +137,9 @@ class Workload:
             await asyncio.sleep(5 * REST)
 
     async def _catch_up(self, reader: Reader, awaited: set[str]) -> bool:
-        """Read until the awaited values have come, or nothing new comes any more.
+        """Read until the awaited values have arrived, or nothing new arrives any more.
 
-        Return whether the reader is at the end: it has them all, or its last pages were empty.
+        Return whether the reader is at the end: it has all of them, or its last pages were empty.
         """
         most, is_empty, deadline = 0, False, monotonic() + self._patience
         while not awaited <= reader.got:
@@ -148,7 +155,7 @@ class Workload:
     async def _end(
         self, reader: Reader, markers: set[str], late: set[str], *, is_at_end: bool
     ) -> None:
-        """Ask for final pages until one is empty."""
+        """Request final pages from a reader until one is empty."""
         if markers <= reader.got:
             is_at_end = await self._catch_up(reader, late)
         deadline = monotonic() + self._patience

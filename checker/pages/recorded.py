@@ -113,7 +113,7 @@ class Caught:
         """A line that names the broken invariant and the number of steps, or says none broke."""
         if self.trace is not None:
             return f"{self.steps:>2} steps  {self.caught_by}"
-        return "NOT CAUGHT" if self.record.law else f"no law falls in {self.states:,} states"
+        return "NOT CAUGHT" if self.record.law else f"no invariant falls in {self.states:,} states"
 
     @property
     def problem(self) -> str | None:
@@ -121,10 +121,10 @@ class Caught:
         record = self.record
         if record.law is None:
             is_kept = self.trace is None and self.states == record.states
-            said = f"{record.name} is pinned to no law falling in {record.states:,} states"
+            said = f"{record.name} is pinned to no invariant falling in {record.states:,} states"
             return None if is_kept else said
         if self.trace is None:
-            return f"{record.name} is not caught: no law of {record.scope} breaks"
+            return f"{record.name} is not caught: no invariant of {record.scope} breaks"
         if (self.caught_by, self.steps) == (record.law, record.steps):
             return None
         return (

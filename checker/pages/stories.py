@@ -18,7 +18,9 @@ from malachi_model.checker.search.report import Trace
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.findings import FINDINGS
 
-UNBROKEN = "No named defect or finding breaks it: the tests of the laws do (tests/test_laws.py)."
+UNBROKEN = (
+    "No named defect or finding breaks it: the tests of the invariants do (tests/test_laws.py)."
+)
 
 FOREVER = "And for ever:"
 

@@ -44,7 +44,7 @@ class Complaint(NamedTuple):
 
     kind: Kind
     who: str
-    """The element of the model that has to be fixed: `step f1 plans`, `the law tile`."""
+    """The element of the model that has to be fixed: `step f1 plans`, `the invariant tile`."""
     text: str
 
 
@@ -322,12 +322,12 @@ def _functions(model: Model) -> Iterator[tuple[str, object]]:
     for step in model.steps:
         if step.guard is not None:
             yield f"the guard of step {step.name}", step.guard.holds
-    yield from ((f"the step law {law.name}", law.holds) for law in model.step_laws)
+    yield from ((f"the step invariant {law.name}", law.holds) for law in model.step_laws)
     yield from ((who, function) for who, function, _ in _judges(model))
 
 
 def _judges(model: Model) -> Iterator[tuple[str, Callable[..., bool], Sequence[str]]]:
-    yield from ((f"the law {law.name}", law.holds, law.reads) for law in model.laws)
+    yield from ((f"the invariant {law.name}", law.holds, law.reads) for law in model.laws)
     yield from ((f"the goal {goal.name}", goal.reached, goal.reads) for goal in model.goals)
     yield from ((f"the limit of {each.bound}", each.is_hit, each.reads) for each in model.limits)
     for goal in model.progress:
@@ -397,7 +397,7 @@ class _Walk:
             if numbers is not None:
                 written.append(numbers)
                 for law in laws:
-                    asked = f"the step law {law.name}, asked of {step.name},"
+                    asked = f"the step invariant {law.name}, asked of {step.name},"
                     names, both = (*step.reads, *step.writes), (*values, *outcome.values)
                     ask = _step_judging(law, step)
                     self.questions.answer(asked, (*read, *numbers), ask, names, both)

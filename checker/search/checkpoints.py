@@ -45,7 +45,7 @@ def rules_hash(model: Model) -> str:
         for step in model.steps
     ]
     told += [f"law {law.name} {law.reads} {hashed(law.holds)}" for law in model.laws]
-    told += [f"step law {law.name} {hashed(law.holds)}" for law in model.step_laws]
+    told += [f"step invariant {law.name} {hashed(law.holds)}" for law in model.step_laws]
     told += [f"goal {goal.name} {goal.reads} {hashed(goal.reached)}" for goal in model.goals]
     told += [f"limit {each.bound} {each.reads} {hashed(each.is_hit)}" for each in model.limits]
     told += [

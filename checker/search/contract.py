@@ -30,7 +30,7 @@ class Fault(NamedTuple):
     """One way in which a model breaks its contract."""
 
     who: str
-    """The element that has to be fixed: `the step law tile`, or the model."""
+    """The element that has to be fixed: `the step invariant tile`, or the model."""
     text: str
 
 
@@ -90,7 +90,7 @@ def _names_given_twice(model: Model) -> Iterator[Fault]:
     laws += [goal.name for goal in model.progress]
     kinds = (
         ("steps", [step.name for step in model.steps]),
-        ("laws", laws),
+        ("invariants", laws),
         ("goals", [goal.name for goal in model.goals]),
     )
     for what, names in kinds:
@@ -100,7 +100,7 @@ def _names_given_twice(model: Model) -> Iterator[Fault]:
 
 def _readers(model: Model) -> Iterator[tuple[str, Sequence[str]]]:
     yield from ((f"step {step.name}", step.reads) for step in model.steps)
-    yield from ((f"law {law.name}", law.reads) for law in model.laws)
+    yield from ((f"invariant {law.name}", law.reads) for law in model.laws)
     yield from ((f"goal {goal.name}", goal.reads) for goal in model.goals)
     yield from ((f"the limit of {limit.bound}", limit.reads) for limit in model.limits)
     yield from ((f"progress goal {goal.name}", goal.reads) for goal in model.progress)
@@ -128,7 +128,7 @@ def _unknown_rules(model: Model) -> Iterator[Fault]:
     rules = {step.rule_name for step in model.steps}
     known = f"the rules are {', '.join(sorted(rules)) or 'none'}"
     for law in model.step_laws:
-        who = f"the step law {law.name}"
+        who = f"the step invariant {law.name}"
         for name in sorted(set(law.rule_names) - rules):
             yield Fault(who, f"{who} judges the rule {name!r}, which is not there; {known}")
     for name in sorted(model.expected_dead - rules):

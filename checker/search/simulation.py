@@ -66,7 +66,7 @@ class Monitor:
         self.reached: set[str] = set()
         """The names of the goals that some state has reached."""
         self._laws = [
-            (law, Question(tables, f"the law {law.name}", law.holds, law.reads))
+            (law, Question(tables, f"the invariant {law.name}", law.holds, law.reads))
             for law in model.laws
         ]
         self._touched = [
@@ -126,7 +126,7 @@ class Shrinker:
     def __init__(self, monitor: Monitor, broken: Broken) -> None:
         self._monitor, self._broken = monitor, broken
         self._law = (
-            Question(monitor.tables, f"the law {broken.name}", broken.holds, broken.reads)
+            Question(monitor.tables, f"the invariant {broken.name}", broken.holds, broken.reads)
             if isinstance(broken, Law)
             else None
         )
@@ -135,7 +135,7 @@ class Shrinker:
     def shrink(self, run: Sequence[Choice]) -> list[Choice]:
         """Return a shorter run that breaks the same invariant, or this run without its cycles."""
         best = self._attempt(run)
-        assert best is not None, "a run that broke a law breaks it again"
+        assert best is not None, "a run that broke an invariant breaks it again"
         size = max(1, len(best) // 2)
         while size and self._moves_left > 0:
             shorter = self._without_one(best, size)

@@ -343,9 +343,9 @@ class Tables:
 
     def holds(self, law: Law, read_ids: Row) -> bool:
         """Evaluate a state invariant on new values, and return whether it holds."""
-        said = self.ask(f"the law {law.name}", law.holds, law.reads, read_ids)
+        said = self.ask(f"the invariant {law.name}", law.holds, law.reads, read_ids)
         if law.speaks is not None and (not said or self.met[law.name] < MOST_MET):
-            premise = f"the premise of {law.name}"
+            premise = f"the precondition of {law.name}"
             self._meet(law, self.ask(premise, law.speaks, law.reads, read_ids), said=said)
         for name, occurs in law.but_for:
             if (law.name, name) not in self.occurred and self.ask(
@@ -415,9 +415,9 @@ class Tables:
                     except (KeyboardInterrupt, MemoryError):
                         raise
                     except BaseException as error:
-                        raise blamed(f"the premise of {law.name}", error, step.name) from error
+                        raise blamed(f"the precondition of {law.name}", error, step.name) from error
                     if speaks is not False or not said:
-                        self._meet(law, truth(f"the premise of {law.name}", speaks), said=said)
+                        self._meet(law, truth(f"the precondition of {law.name}", speaks), said=said)
                 if not said:
                     self.breaches.append(Breach(index, read_ids, number, place))
                 for name, occurs in law.but_for:
@@ -482,7 +482,9 @@ class Tables:
         if speaks:
             self.met[law.name] += self.met[law.name] < MOST_MET
         elif not said:
-            raise ModelError(f"the law {law.name} is broken where its premise is not met")
+            raise ModelError(
+                f"the invariant {law.name} is broken where its precondition is not met"
+            )
 
 
 class Question:
@@ -542,8 +544,8 @@ def step_law_holds(law: StepLaw, step: Step, before: Parts, after: Parts) -> boo
     except (KeyboardInterrupt, MemoryError):
         raise
     except BaseException as error:
-        raise blamed(f"the step law {law.name}", error, step.name) from error
-    return said is True or truth(f"the step law {law.name}", said)
+        raise blamed(f"the step invariant {law.name}", error, step.name) from error
+    return said is True or truth(f"the step invariant {law.name}", said)
 
 
 def judges_step(law: StepLaw, step: Step) -> bool:

@@ -99,7 +99,7 @@ def _holds_at_the_end(law: Law | StepLaw, trace: Trace, step: Step | None, befor
     after = trace.moves[-1].parts if trace.moves else trace.initial
     if isinstance(law, Law):
         values = (after[name] for name in law.reads)
-        return bool(call(f"the law {law.name}", law.holds, *values))
+        return bool(call(f"the invariant {law.name}", law.holds, *values))
     if step is None:
         return True
     read = {name: before[name] for name in step.reads}
@@ -168,7 +168,7 @@ def first_trace(tables: Tables, marks: Marks) -> Trace:
     """Return the shortest counterexample. Ties are broken by the order of the steps."""
     for way in _ways(tables, marks, (tables.initial,)):
         return trace_along(tables, way.rows, way.law, way.last)
-    raise InternalError(f"{tables.model.name}: a law is broken, but no way leads there")
+    raise InternalError(f"{tables.model.name}: an invariant is broken, but no way leads there")
 
 
 def _ways(tables: Tables, marks: Marks, rows: tuple[Row, ...]) -> Iterator[Way]:
@@ -318,7 +318,7 @@ def _layer(graph: Recorded, depth: int) -> range:
 def _last_edges(graph: Recorded, depth: int, law: Law | StepLaw) -> dict[int, list[int]]:
     """Return the edges that break the invariant in the last step, by their source state."""
     if isinstance(law, Law):
-        holds = graph.where(f"the law {law.name}", law.holds, law.reads)
+        holds = graph.where(f"the invariant {law.name}", law.holds, law.reads)
         ends = {state for state in _layer(graph, depth) if not holds[state]}
         return _edges_into(graph, depth - 1, ends)
     tables = graph.tables

@@ -63,7 +63,7 @@ def entries() -> Mapping[str, Entry]:
     """
     content = shipped_toml("malachi_model.checker.workshop", PAGE.name)
     found = [Entry(**each) for each in content.get("law", [])]
-    assert len({each.law for each in found}) == len(found), "a law is listed once"
+    assert len({each.law for each in found}) == len(found), "an invariant is listed once"
     listed = {each.law: each for each in found}
     seeded = {each.caught_by: each for each in reversed(tuple(FAULTS.values()))}
     new = (law.name for law in to_list() if law.name in seeded.keys() - listed.keys())
@@ -250,7 +250,7 @@ def to_negate() -> Iterator[Negated]:
 def opposite_of(law: Law) -> Law:
     """Return the negation of a state invariant: under its precondition, it must not hold."""
     speaks = law.speaks
-    assert speaks is not None, f"the law {law.name} does not say when it speaks"
+    assert speaks is not None, f"the invariant {law.name} does not say when it speaks"
 
     def holds(*parts: object) -> bool:
         return not (speaks(*parts) and law.holds(*parts))
@@ -261,7 +261,7 @@ def opposite_of(law: Law) -> Law:
 def opposite_of_steps(law: StepLaw) -> StepLaw:
     """Return the negation of a step invariant: under its precondition, it must not hold."""
     speaks = law.speaks
-    assert speaks is not None, f"the law {law.name} does not say when it speaks"
+    assert speaks is not None, f"the invariant {law.name} does not say when it speaks"
 
     def holds(step: Step, before: Parts, after: Parts) -> bool:
         return not (speaks(step, before, after) and law.holds(step, before, after))

@@ -31,7 +31,9 @@ from malachi_model.checker.world.seeding import Defect
 
 TEMPTING = "it only looks true: the unchanged machine breaks it, so no change is needed to show it"
 PROVED = "the prover alone asks it, of every integer and in no world that is searched"
-MEASURE = "it is a law of FenceCore, the measure of other checkers, which has a defect of its own"
+MEASURE = (
+    "it is an invariant of FenceCore, the measure of other checkers, which has a defect of its own"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,4 +215,4 @@ def refuse_unknown(names: Sequence[str], known: Collection[str], option: str) ->
     """Raise an error for a name that is not among the `known` invariants."""
     for name in names:
         if name not in known:
-            raise unknown_name("law", name, sorted(known), f"malachi-model defects {option}")
+            raise unknown_name("invariant", name, sorted(known), f"malachi-model defects {option}")

@@ -44,7 +44,7 @@ class Kept:
         if not self.kinds:
             yield f"{self.name}: nothing checks it"
         elif self.name.startswith("P") and self.kinds == ("pinned",):
-            yield f"{self.name}: no law and no goal looks at a run, and only tests pin it"
+            yield f"{self.name}: no invariant and no goal looks at a run, and only tests pin it"
 
 
 def table(root: Path = ROOT) -> tuple[Kept, ...]:

@@ -1,1 +1,1 @@
-"""`malachi-model conform`: any broker, in any language, judged against the reference."""
+"""`malachi-model conform`: tests a broker in any language against the reference."""

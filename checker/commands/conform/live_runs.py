@@ -41,13 +41,13 @@ DEMO_LOGINS = 10**6
 ROLL_MS = 3000
 """The server alone rolls seldom: each roll makes the routes of a slow G3 client stale."""
 LONGEST_TEXT = 1000
-"""With this, a page of every range stays below the longest frame that is read."""
+"""The longest `--text`; it keeps a page of every range below the frame size limit."""
 Run = Callable[[BinaryIO, Watcher], Awaitable[Ran]]
 
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """The command line of `conform live`."""
+    """The command-line options of `conform live`."""
 
     addresses: tuple[str, ...]
     seconds: float | None
@@ -109,7 +109,7 @@ class Asked:
         )
 
     def access(self) -> Access:
-        """Return how the nodes are reached. Raises CommandError."""
+        """Return the credentials and connection settings for the nodes. Raises CommandError."""
         if self.user is None and self.cert is None:
             raise CommandError(f"a login is needed: give --user and set {PASSWORD}, or give --cert")
         mapped = {}
@@ -121,7 +121,7 @@ class Asked:
 
 
 def address_of(text: str, where: str = "an address") -> Address:
-    """Return the address `HOST:PORT`. An error does not repeat what may hold a password."""
+    """Parse `HOST:PORT`. The error omits the text, because that may contain a password."""
     found = ADDRESS.fullmatch(text)
     if found is None or int(found[3]) not in PORTS:
         shown = "..." if "@" in text else text[:80]
@@ -139,7 +139,7 @@ def password_of_user() -> str:
 def client_tls(
     ca: Path | None, cert: Path | None = None, key: Path | None = None
 ) -> ssl.SSLContext:
-    """Return a context that verifies servers. Raises CommandError."""
+    """Return a TLS context that verifies servers. Raises CommandError."""
     try:
         context = ssl.create_default_context(cafile=ca)
     except OSError as error:
@@ -148,7 +148,7 @@ def client_tls(
 
 
 def with_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> ssl.SSLContext:
-    """Return a context that shows a certificate. Raises CommandError."""
+    """Load a certificate into a TLS context and return the context. Raises CommandError."""
 
     def refuse() -> NoReturn:
         raise CommandError(f"{key or cert} has a passphrase: give a key without one")
@@ -162,7 +162,7 @@ def with_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> s
 
 
 def server_tls(cert: Path, key: Path | None) -> ssl.SSLContext:
-    """Return the context of a demo node. Raises CommandError."""
+    """Return the TLS context of a demo node. Raises CommandError."""
     return with_certificate(ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), cert, key)
 
 
@@ -190,7 +190,7 @@ def test(asked: Asked) -> Exit:
 
 
 def _recorded(run: Run, history: Path) -> Ran:
-    """Do a run. One that never begins leaves no file."""
+    """Perform a run and record its history; remove the file if the run never began."""
 
     async def watched(file: BinaryIO) -> Ran:
         with progress_line() as show:

@@ -49,7 +49,7 @@ ENDINGS = {
 
 
 class Log:
-    """The file that is written. An older file of its name stays until the header comes."""
+    """The output file of the event log. An existing file is kept until the header arrives."""
 
     def __init__(self, path: Path, node: str, stack: ExitStack) -> None:
         self._path, self._node, self._stack = path, node, stack
@@ -73,7 +73,10 @@ class Log:
 
 
 def cookie_from(path: Path | None) -> bytes:
-    """Return the cookie of a file, or else that of the environment. No error shows it."""
+    """Return the Erlang cookie from a file, or else from the environment.
+
+    Error messages never include it.
+    """
     try:
         cookie = os.environ.get(COOKIE, "") if path is None else read_text(path).strip()
     except UnreadableError:

@@ -1,1 +1,1 @@
-"""Adapters and skeletons that ship: files to copy, which import nothing of this project."""
+"""Sample adapters and skeletons for users to copy; they import nothing from this project."""

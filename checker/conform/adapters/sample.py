@@ -1,7 +1,7 @@
-"""A small broker of its own behind protocol 1: the profiles core, plan, roll and reshape.
+"""A small standalone broker that speaks protocol 1: the profiles core, plan, roll and reshape.
 
-The file imports nothing of this project: copy it, and put your broker where the small one stands.
-It hashes keys and ranks brokers in a way of its own, and so declares both as oracles.
+The file imports nothing from this project: copy it, and replace the small broker with yours. It
+hashes keys and ranks brokers differently from Malachi, and so declares both as oracles.
 """
 
 import base64
@@ -18,26 +18,26 @@ Message = dict[str, Any]
 
 
 class Tag(NamedTuple):
-    """A variant: its tag, and what it carries."""
+    """A tagged value: one alternative of a variant type, with its payload."""
 
     tag: str
     value: Any = ()
 
 
 class Some(NamedTuple):
-    """A value where there might be none, on its way to the wire."""
+    """Wraps an optional value that is present, for encoding."""
 
     value: Any
 
 
 class Table(NamedTuple):
-    """A map, on its way to the wire; a plain dict is a record."""
+    """Wraps a dict that is to be encoded as a map; a plain dict is encoded as a record."""
 
     entries: Mapping[Any, Any]
 
 
 class Written(NamedTuple):
-    """What was written before."""
+    """A value that is already encoded as JSON text."""
 
     text: str
 
@@ -46,17 +46,17 @@ OK = Tag("ok")
 
 
 def error(tag: str, value: object = ()) -> Tag:
-    """A refusal."""
+    """Return an error reply with this tag and value."""
     return Tag("error", Tag(tag, value))
 
 
 def maybe(value: object) -> Some | None:
-    """A value or none, on its way to the wire."""
+    """Wrap an optional value for encoding."""
     return None if value is None else Some(value)
 
 
 def meaning(term: Message) -> Any:  # noqa: ANN401 # any value of the protocol
-    """What an object of the wire stands for, as plain Python."""
+    """Convert a JSON object of the protocol to a plain Python value."""
     if len(term) == 1:
         ((sign, inside),) = term.items()
         made = READERS.get(sign)
@@ -68,7 +68,7 @@ def meaning(term: Message) -> Any:  # noqa: ANN401 # any value of the protocol
 
 
 VARIANT = 2
-"""So many fields a variant has: its tag and its value."""
+"""The number of fields in an encoded variant: its tag and its value."""
 READERS: Mapping[str, Callable[[Any], Any]] = {
     "#tup": tuple,
     "#bytes": base64.b64decode,
@@ -80,26 +80,26 @@ DECODER = json.JSONDecoder(object_hook=meaning)
 
 
 def read(line: bytes) -> Any:  # noqa: ANN401 # any value of the protocol
-    """What a line of the harness says."""
+    """Decode one line from the harness."""
     return DECODER.raw_decode(line.decode())[0]
 
 
 KEPT = 2_000
-"""So many texts of one kind are kept."""
+"""The maximum size of each cache of encoded values."""
 
 
 def write(value: Any) -> str:  # noqa: ANN401 # any value of the protocol
-    """A value of plain Python as it stands in a line."""
+    """Encode a Python value as JSON text for the protocol."""
     return WRITERS[type(value)](value)
 
 
 def write_all(values: Iterable[Any]) -> str:
-    """Values one behind the other."""
+    """Encode several values, separated by commas."""
     return ",".join([WRITERS[type(each)](each) for each in values])
 
 
 def write_tuple(parts: tuple[Any, ...]) -> str:
-    """A tuple. Most are ids, the same few of which come back."""
+    """Encode a tuple, with caching if possible: most tuples are the same few ids."""
     try:
         return write_id(parts)
     except TypeError:  # a part that may change has no hash
@@ -108,17 +108,17 @@ def write_tuple(parts: tuple[Any, ...]) -> str:
 
 @lru_cache(KEPT)
 def write_id(parts: tuple[Any, ...]) -> str:
-    """A tuple of parts that do not change."""
+    """Encode a hashable tuple, with caching."""
     return f'{{"#tup":[{write_all(parts)}]}}'
 
 
 def write_pairs(table: Table) -> str:
-    """The entries of a map, in order."""
+    """Encode the entries of a map, sorted by key."""
     return ",".join(f"[{write(key)},{write(table.entries[key])}]" for key in sorted(table.entries))
 
 
 def write_fields(record: Mapping[str, Any]) -> str:
-    """A record."""
+    """Encode a dict as a JSON object with named fields."""
     fields = [f'"{name}":{WRITERS[type(each)](each)}' for name, each in record.items()]
     return f"{{{','.join(fields)}}}"
 
@@ -141,7 +141,7 @@ WRITERS: Mapping[type, Callable[[Any], str]] = {
 
 
 class Effects:
-    """What a broker asks of the world during one call, and the clock of that call."""
+    """Requests the effects of one call from the harness, and holds the time of that call."""
 
     def __init__(self, call: object, now: int) -> None:
         self.now = now
@@ -157,13 +157,16 @@ class Effects:
 
 
 def say(message: Message) -> None:
-    """One line to the harness. Log on standard error: nothing else may stand here."""
+    """Write one message to the harness on standard output.
+
+    Send logs to standard error: only messages may go to standard output.
+    """
     sys.stdout.buffer.write(write_fields(message).encode() + b"\n")
     sys.stdout.buffer.flush()
 
 
 Call = Callable[[Any, Message, Effects], tuple[Any, Any]]
-"""Takes a broker and arguments; answers the broker after the call, and the reply."""
+"""A function that takes a broker, arguments and effects, and returns the new broker and a reply."""
 
 
 def serve(
@@ -172,7 +175,10 @@ def serve(
     shown: Callable[[Any], Message | Written],
     loaded: Callable[[Message], Any] | None = None,
 ) -> None:
-    """Answer the harness until it says goodbye. Brokers are values, so a fork is another name."""
+    """Serve the harness's messages until it sends `bye`.
+
+    Brokers are immutable, so a fork only stores the same broker under a second name.
+    """
     brokers: dict[str, Any] = {}
     for line in sys.stdin.buffer:
         message = read(line)
@@ -199,7 +205,10 @@ def serve(
 def answered(
     call: Call, brokers: dict[str, Any], message: Message, shown: Callable[[Any], Message | Written]
 ) -> Message:
-    """Make a call. What it raises is a crash, of the kind `argument` where it is a ValueError."""
+    """Execute a call and return the message that answers it.
+
+    An exception becomes a crash message, of the kind `argument` if it is a ValueError.
+    """
     number, name = message["id"], message["broker"]
     effects = Effects(number, message["now"])
     try:
@@ -216,13 +225,13 @@ def answered(
 # ---- broker ---------------------------------------------------------------------------------
 
 View = dict[str, dict[Any, Any]]
-"""Topics, ranges, segments and commits, as one vnode has them."""
+"""The metadata of one vnode: topics, ranges, segments and commits."""
 KINDS = ("topics", "ranges", "segments", "committed", "migrating")
 NOTHING: Message = {**{kind: {} for kind in KINDS}, "migrating": frozenset()}
 
 
 class Broker(NamedTuple):
-    """A frontend. Its parts are never changed in place."""
+    """The state of one frontend. Its fields are never mutated in place."""
 
     options: Message
     view: Message
@@ -234,28 +243,31 @@ class Broker(NamedTuple):
 
 
 def hashed(value: object, size: int) -> int:
-    """Where a value falls: not Erlang's hash, and so an oracle."""
+    """Hash a value to a position below `size`.
+
+    This is not Erlang's hash, so the adapter declares it as an oracle.
+    """
     return zlib.crc32(repr(value).encode()) % size
 
 
 def in_state(view: Message, kind: str, state: str) -> list[Any]:
-    """The ids of ranges or segments in a state, ascending."""
+    """Return the sorted ids of the ranges or segments that are in the given state."""
     return sorted(one for one, found in view[kind].items() if found["state"] == state)
 
 
 def head_of(view: Message, range_id: Any) -> Any:  # noqa: ANN401 # an id, or none
-    """The active segment that a range lists."""
+    """Return the id of a range's active segment in a view, or None."""
     active = in_state(view, "segments", "active")
     return next((one for one in active if one[0] == range_id), None)
 
 
 def changed(view: Message, kind: str, entries: Mapping[Any, Any]) -> Message:
-    """A view with some entries replaced."""
+    """Return a copy of a view with some entries of one kind replaced."""
     return {**view, kind: {**view[kind], **entries}}
 
 
 def create_topic(view: Message, args: Message, _now: int) -> Message:
-    """A topic and its root range."""
+    """Return the view with a new topic and its root range."""
     name, bits = args["topic"], args["bits"]
     is_name = name not in {"", ".", ".."} and not set(name) - NAME
     if not is_name or name in view["topics"] or not 1 <= bits <= BITS:
@@ -267,7 +279,7 @@ def create_topic(view: Message, args: Message, _now: int) -> Message:
 
 
 def register_segment(view: Message, args: Message, now: int) -> Message:
-    """A segment where the sealed ones of its range end."""
+    """Return the view with a new active segment after the sealed segments of its range."""
     owner, new, start = args["range_id"], args["segment_id"], args["start_offset"]
     listed = [one for one in view["segments"].values() if one["range_id"] == owner]
     ends = [one["start_offset"] + one["length"] for one in listed if one["length"] is not None]
@@ -288,7 +300,7 @@ def register_segment(view: Message, args: Message, now: int) -> Message:
 
 
 def seal_segment(view: Message, args: Message, _now: int) -> Message:
-    """A length, once."""
+    """Return the view with a segment sealed; a length that is already set never changes."""
     found = view["segments"].get(args["segment_id"])
     if found is None or found["length"] is not None:
         return view
@@ -297,7 +309,7 @@ def seal_segment(view: Message, args: Message, _now: int) -> Message:
 
 
 def delete_segment(view: Message, args: Message, _now: int) -> Message:
-    """A sealed segment is gone."""
+    """Return the view without a sealed segment."""
     found = view["segments"].get(args["segment_id"])
     if found is None or found["state"] == "active":
         return view
@@ -306,7 +318,7 @@ def delete_segment(view: Message, args: Message, _now: int) -> Message:
 
 
 def split_range(view: Message, args: Message, _now: int) -> Message:
-    """A range is retired for its halves."""
+    """Return the view with a range retired and replaced by its two halves."""
     parent_id = args["range_id"]
     if not is_active(view, parent_id) or head_of(view, parent_id) is not None:
         return view
@@ -321,7 +333,7 @@ def split_range(view: Message, args: Message, _now: int) -> Message:
 
 
 def merge_ranges(view: Message, args: Message, _now: int) -> Message:
-    """Two buddies are retired for their union."""
+    """Return the view with two buddy ranges retired and replaced by their union."""
     ids = [args["first"], args["second"]]
     if not all(is_active(view, one) and head_of(view, one) is None for one in ids):
         return view
@@ -341,7 +353,7 @@ def merge_ranges(view: Message, args: Message, _now: int) -> Message:
 
 
 def succeeded(view: Message, retired: list[Any], children: list[Message]) -> Message:
-    """Ranges are retired, and their children numbered."""
+    """Return the view with some ranges retired and their children added under new ids."""
     name = retired[0][0]
     topic = view["topics"][name]
     first = topic["next_range_seq"]
@@ -352,7 +364,7 @@ def succeeded(view: Message, retired: list[Any], children: list[Message]) -> Mes
 
 
 def is_active(view: Message, range_id: Any) -> bool:  # noqa: ANN401 # an id
-    """Whether a range is there and open."""
+    """Return whether a range exists in the view and is active."""
     return range_id in view["ranges"] and view["ranges"][range_id]["state"] == "active"
 
 
@@ -369,7 +381,7 @@ MACHINE: Mapping[str, Callable[[Message, Message, int], Message]] = {
 
 
 def apply(view: Message, command: Tag, now: int) -> Message:
-    """The view after a command: the same where it is refused, or the topic is being moved."""
+    """Return the view after a command; unchanged if it is refused or its topic is migrating."""
     args = command.value
     owner = args.get("segment_id", (args.get("range_id", args.get("first")),))[0]
     known = view["segments"] if "segment_id" in args and "range_id" not in args else view["ranges"]
@@ -380,7 +392,7 @@ def apply(view: Message, command: Tag, now: int) -> Message:
 
 
 def tell(broker: Broker, tag: str, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Send a command; the broker with the view that came of it, and the reply."""
+    """Send a command to the control plane; return the broker with its new view, and the reply."""
     command = Tag(tag, args)
     answer = effects.ask("command", {"command": command})
     match answer["view"]:
@@ -394,19 +406,19 @@ def tell(broker: Broker, tag: str, args: Message, effects: Effects) -> tuple[Bro
 
 
 def one_vnode(told: Tag) -> Message:
-    """The metadata of a view of one vnode, or of none."""
+    """Return the metadata of the only vnode in a view, or empty metadata if it has no vnode."""
     found: Message = next(iter(told.value["vnodes"].values()), NOTHING)
     return found
 
 
 def ranked(broker: Broker, segment_id: Any) -> list[str]:  # noqa: ANN401 # an id
-    """The brokers for a segment, the best first."""
+    """Return the brokers in order of preference for a segment, the best first."""
     members = set(broker.options["brokers"])
     return sorted(members, key=lambda one: (hashed((segment_id, one), 2**27), one), reverse=True)
 
 
 def placed(broker: Broker, segment_id: Any, effects: Effects) -> Any:  # noqa: ANN401 # set, error
-    """A replica set, or why there is none."""
+    """Choose the replica set for a segment, or return an error if that is impossible."""
     options = broker.options
     spread = options["spread_by"]
     name = broker.view["topics"][segment_id[0][0]]["policy"]
@@ -427,18 +439,21 @@ def placed(broker: Broker, segment_id: Any, effects: Effects) -> Any:  # noqa: A
 
 
 def raised(entries: Message, key: Any, floor: int) -> Message:  # noqa: ANN401 # an id
-    """Entries of which one is at least so high."""
+    """Return the entries with the value of `key` raised to at least `floor`."""
     return entries if entries.get(key, -1) >= floor else {**entries, key: floor}
 
 
 def with_head(broker: Broker, range_id: Any, head: Message) -> Broker:  # noqa: ANN401 # an id
-    """The broker that caches a head."""
+    """Return the broker with `head` cached as the head segment of a range."""
     sequences = raised(broker.sequences, range_id, head["id"][1] + 1)
     return broker._replace(heads={**broker.heads, range_id: head}, sequences=sequences)
 
 
 def adopted(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 # an id
-    """The broker with the head that its view lists, if there is one that somebody holds."""
+    """Return the broker with the active segment from its view cached as the range's head.
+
+    Return None if the view lists no active segment that has replicas.
+    """
     listed = head_of(broker.view, range_id)
     found = broker.view["segments"].get(listed)
     if found is None or not found["replica_set"]:
@@ -450,7 +465,10 @@ def adopted(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 # a
 
 
 def opened(broker: Broker, range_id: Any, effects: Effects) -> Any:  # noqa: ANN401 # or an error
-    """A broker that caches a head of the range, or an error."""
+    """Return the broker with a cached head for the range, or an error.
+
+    If necessary, adopt the listed head or register a new segment.
+    """
     if range_id in broker.heads:
         return broker if broker.heads[range_id]["replica_set"] else error("no_replicas")
     found = adopted(broker, range_id)
@@ -474,7 +492,7 @@ def opened(broker: Broker, range_id: Any, effects: Effects) -> Any:  # noqa: ANN
 
 
 def routed(broker: Broker, args: Message) -> Any:  # noqa: ANN401 # groups, or an error
-    """The records by range, or why there is no range for one."""
+    """Group the records by the range of their key, or return an error if one has no range."""
     topic, view = args["topic"], broker.view
     if topic not in view["topics"]:
         return error("no_such_topic")
@@ -500,13 +518,13 @@ def routed(broker: Broker, args: Message) -> Any:  # noqa: ANN401 # groups, or a
 
 
 def size_of(record: Message) -> int:
-    """The encoded bytes of a record."""
+    """Return the size of an encoded record in bytes."""
     headers = sum(8 + len(name) + len(value) for name, value in record["headers"])
     return 39 + len(record["key"] or b"") + len(record["value"]) + headers
 
 
 def tallied(broker: Broker, range_id: Any, records: list[Message]) -> Broker:  # noqa: ANN401 # an id
-    """The broker that counted the bytes of a batch, and owes a roll where they are many."""
+    """Add a batch's bytes to the range's head, and mark a roll as owed if the head is full."""
     head = broker.heads[range_id]
     total = head["bytes"] + sum(size_of(record) for record in records)
     counted = broker._replace(heads={**broker.heads, range_id: {**head, "bytes": total}})
@@ -517,7 +535,7 @@ def tallied(broker: Broker, range_id: Any, records: list[Message]) -> Broker:  #
 
 
 def roll_of(range_id: Any, segment_id: Any, held: Message) -> Message:  # noqa: ANN401 # ids
-    """The roll of a segment."""
+    """Build the roll request for a segment, with no fence sent yet."""
     return {
         "range_id": range_id,
         "segment_id": segment_id,
@@ -528,17 +546,17 @@ def roll_of(range_id: Any, segment_id: Any, held: Message) -> Message:  # noqa: 
 
 
 def records_out(records: list[Message]) -> list[Message]:
-    """Records on their way to the wire."""
+    """Prepare records for encoding."""
     return [optional_out(each, "key", "offset") for each in records]
 
 
 def roll_out(roll: Message) -> Message:
-    """A roll on its way to the wire."""
+    """Prepare a roll for encoding."""
     return optional_out(roll, "fence_sent_at")
 
 
 def produce(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Replicate each group; the first that fails ends it."""
+    """Replicate the records range by range, and stop at the first batch that fails."""
     groups = routed(broker, args)
     if isinstance(groups, Tag):
         return broker, groups
@@ -564,7 +582,7 @@ def produce(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, An
 
 
 def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Reserve offsets for each group: all of them, or none."""
+    """Reserve offsets for the records of each range: for all ranges, or for none."""
     groups = routed(broker, args)
     if isinstance(groups, Tag):
         return broker, groups
@@ -595,7 +613,10 @@ def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broke
 
 
 def sat_down(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
-    """The broker behind somebody else's seal, if it knew the segment."""
+    """Return the broker after it learns that someone else sealed a segment at `end`.
+
+    Nothing changes unless the segment is its cached head or it owes the segment's roll.
+    """
     head, roll = broker.heads.get(range_id), broker.rolling.get(range_id)
     is_head = head is not None and head["id"] == segment_id
     is_owed = roll is not None and roll["segment_id"] == segment_id
@@ -607,14 +628,14 @@ def sat_down(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker
 
 
 def without(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401
-    """Entries less one, if it is about this segment."""
+    """Return the entries without `key`, if that entry's `field` is this segment id."""
     if key not in entries or entries[key][field] != segment_id:
         return entries
     return {one: each for one, each in entries.items() if one != key}
 
 
 def seated(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
-    """The broker behind the end of a segment."""
+    """Return the broker with a segment's head and roll dropped, and its counter set to `end`."""
     return broker._replace(
         heads=without(broker.heads, range_id, "id", segment_id),
         rolling=without(broker.rolling, range_id, "segment_id", segment_id),
@@ -623,7 +644,7 @@ def seated(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker: 
 
 
 def cleared(broker: Broker, roll: Message) -> Broker:
-    """The broker that owes a roll no more, and awaits no answer to its fence."""
+    """Return the broker with a roll no longer owed and its fence no longer awaited."""
     range_id, segment_id = roll["range_id"], roll["segment_id"]
     return broker._replace(
         rolling=without(broker.rolling, range_id, "segment_id", segment_id),
@@ -632,7 +653,7 @@ def cleared(broker: Broker, roll: Message) -> Broker:
 
 
 def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Record what closing a segment answered: all of it, or nothing."""
+    """Record the end and size that fencing a segment returned, completely or not at all."""
     roll = args["roll"]
     range_id, segment_id = roll["range_id"], roll["segment_id"]
     listed = broker.view["segments"].get(segment_id)
@@ -653,7 +674,7 @@ def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker
 
 
 def is_sealed(broker: Broker, segment_id: Any) -> bool:  # noqa: ANN401 # an id
-    """Whether the view lists a segment as sealed."""
+    """Return whether the broker's view lists a segment as sealed."""
     listed = broker.view["segments"].get(segment_id)
     return listed is not None and listed["state"] == "sealed"
 
@@ -669,7 +690,7 @@ def record_fence(broker: Broker, args: Message, effects: Effects) -> tuple[Broke
 
 
 def fences_to_send(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """The owed rolls whose fence goes out now."""
+    """Return the owed rolls whose fence is due now, and mark these fences as sent."""
     now, sent = args["now"], []
     for _, roll in sorted(broker.rolling.items()):
         before = roll["fence_sent_at"]
@@ -682,7 +703,7 @@ def fences_to_send(broker: Broker, args: Message, _effects: Effects) -> tuple[Br
 
 
 def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Owe rolls for active segments that somebody found too old."""
+    """Mark a roll as owed for each active segment that the caller found too old."""
     for segment_id, segment in args["segments"]:
         range_id = segment["range_id"]
         if (
@@ -697,7 +718,7 @@ def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
 
 
 def active_roll(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """The roll of a range's head: the listed one, else the cached one."""
+    """Return the roll of a range's head: of the listed head, or else of the cached one."""
     range_id = args["range"]
     listed = head_of(broker.view, range_id)
     if listed is not None:
@@ -711,26 +732,26 @@ def active_roll(broker: Broker, args: Message, _effects: Effects) -> tuple[Broke
 
 
 def is_awaited(broker: Broker, range_id: Any, args: Message) -> bool:  # noqa: ANN401 # an id
-    """Whether the fence of a range is awaited still."""
+    """Return whether the fence of a range was sent within the window and is still awaited."""
     mark = broker.fencing.get(range_id)
     return mark is not None and args["now"] - mark["sent_at"] < args["window"]
 
 
 def awaiting_fence(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Whether the fence of this segment is awaited still."""
+    """Return whether the fence of the given segment is still awaited."""
     mark = broker.fencing.get(args["range"])
     is_this = mark is not None and mark["segment_id"] == args["segment"]
     return broker, is_this and is_awaited(broker, args["range"], args)
 
 
 def range_awaiting_fence(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """The lowest range of a topic whose fence is awaited still."""
+    """Return the lowest range of a topic whose fence is still awaited, if any."""
     found = [one for one in sorted(broker.fencing) if one[0] == args["topic"]]
     return broker, maybe(next((one for one in found if is_awaited(broker, one, args)), None))
 
 
 def adopt_offsets(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Take the primary's word, if it speaks of the head."""
+    """Raise the counter past the primary's last offset, if the segment is the cached head."""
     head = broker.heads.get(args["range"])
     if head is None or head["id"] != args["segment"]:
         return broker, OK
@@ -739,7 +760,7 @@ def adopt_offsets(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
 
 
 def serving(broker: Broker, range_id: Any, offset: int) -> Any:  # noqa: ANN401 # or none
-    """The segment that serves an offset, else the next above, and where to read."""
+    """Return the segment that holds an offset, or else the next one, and where to read in it."""
     listed = sorted(
         (one, each) for one, each in broker.view["segments"].items() if each["range_id"] == range_id
     )
@@ -755,7 +776,7 @@ def serving(broker: Broker, range_id: Any, offset: int) -> Any:  # noqa: ANN401 
 
 
 def read_range(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Records of one segment, up to its edge."""
+    """Read records from one segment, up to its sealed end."""
     range_id, offset, most = args["range"], args["offset"], args["max"]
     if most < 1:
         return broker, error("invalid_argument")
@@ -775,14 +796,14 @@ def read_range(broker: Broker, args: Message, effects: Effects) -> tuple[Broker,
 
 
 def open_broker(_broker: Broker | None, args: Message, _effects: Effects) -> tuple[Any, Any]:
-    """A new broker on a view."""
+    """Create a broker with the given options and view."""
     if not args["brokers"] or args["replication_factor"] < 1 or args["segment_max_bytes"] < 1:
         raise ValueError("brokers, replication_factor and segment_max_bytes must not be empty")
     return Broker(args, one_vnode(args["view"]), {}, {}, {}, {}, {}), OK
 
 
 def told(tag: str, *names: str) -> Call:
-    """A call that sends one command and keeps the view that came with the answer."""
+    """Build a call that sends one command and keeps the view that comes with the reply."""
 
     def call(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
         given = {name.removesuffix("_id") if name not in args else name: name for name in names}
@@ -792,7 +813,7 @@ def told(tag: str, *names: str) -> Call:
 
 
 def told_or_stay(tag: str, *names: str) -> Call:
-    """The same, but the broker stays what it was where nothing was created."""
+    """Build a call like `told` that keeps the old broker unless the reply is `created`."""
     send = told(tag, *names)
 
     def call(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
@@ -807,7 +828,7 @@ ONCE: dict[tuple[int, Writer], tuple[Any, Written]] = {}
 
 
 def once(part: Any, out: Writer) -> Written:  # noqa: ANN401 # any part of a state
-    """A part on the wire. Parts are never changed in place, so each is written once."""
+    """Encode a part of the state, cached by identity because parts are never mutated."""
     found = ONCE.get((id(part), out))
     if found is None:
         if len(ONCE) >= KEPT:
@@ -817,12 +838,12 @@ def once(part: Any, out: Writer) -> Written:  # noqa: ANN401 # any part of a sta
 
 
 def topics_out(topics: Message) -> Table:
-    """Topics on their way to the wire."""
+    """Prepare topics for encoding."""
     return Table({name: {**each, "policy": maybe(each["policy"])} for name, each in topics.items()})
 
 
 def segments_out(segments: Message) -> Table:
-    """Segments on their way to the wire."""
+    """Prepare segments for encoding."""
     return Table({one: optional_out(each, *OPTIONAL) for one, each in segments.items()})
 
 
@@ -830,22 +851,22 @@ OPTIONAL = ("length", "byte_size", "opened_at", "sealed_at")
 
 
 def optional_out(record: Message, *names: str) -> Message:
-    """A record of which some fields may be none, on its way to the wire."""
+    """Prepare a dict for encoding, with the named fields wrapped as optional."""
     return {**record, **{name: maybe(record[name]) for name in names}}
 
 
 def committed_out(committed: Message) -> Table:
-    """Commits on their way to the wire."""
+    """Prepare committed positions for encoding."""
     return Table({key: Table(each) for key, each in committed.items()})
 
 
 def rolling_out(rolling: Message) -> Table:
-    """Owed rolls on their way to the wire."""
+    """Prepare owed rolls for encoding."""
     return Table({one: roll_out(each) for one, each in rolling.items()})
 
 
 def view_out(view: Message) -> Message:
-    """A view on its way to the wire."""
+    """Prepare a view for encoding."""
     return {
         "topics": once(view["topics"], topics_out),
         "ranges": once(view["ranges"], Table),
@@ -856,7 +877,7 @@ def view_out(view: Message) -> Message:
 
 
 def shown(broker: Broker) -> Message:
-    """The whole state of a broker on its way to the wire."""
+    """Prepare the whole state of a broker for encoding."""
     return {
         "offsets": once(broker.offsets, Table),
         "heads": once(broker.heads, Table),
@@ -870,42 +891,42 @@ def shown(broker: Broker) -> Message:
 
 
 def loaded(message: Message) -> Broker:
-    """A broker in the state that the harness tells."""
+    """Create a broker in the state that a `load` message gives."""
     state = message["state"]
     names = ("view", "offsets", "heads", "sequences", "rolling", "fencing")
     return Broker(message["options"], *[state[name] for name in names])
 
 
 def active_ids(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """The active ranges of a topic."""
+    """Return the ids of a topic's active ranges."""
     active = in_state(broker.view, "ranges", "active")
     return broker, [one for one in active if one[0] == args["topic"]]
 
 
 def owed(broker: Broker, _args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """The rolls that are owed."""
+    """Return the rolls that the broker owes."""
     return broker, [roll_out(roll) for _, roll in sorted(broker.rolling.items())]
 
 
 def forget_fence(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Await a fence no longer."""
+    """Stop awaiting the fence of a roll."""
     roll = args["roll"]
     fencing = without(broker.fencing, roll["range_id"], "segment_id", roll["segment_id"])
     return broker._replace(fencing=fencing), OK
 
 
 def forget_sealed(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Sit down behind somebody else's seal."""
+    """Move past a segment that someone else has sealed."""
     return sat_down(broker, args["range"], args["segment"], args["end_offset"]), OK
 
 
 def position(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Where a key falls."""
+    """Return the position of a key in the keyspace."""
     return broker, hashed(args["key"], args["size"])
 
 
 def rank(_broker: Broker, args: Message, _effects: Effects) -> tuple[None, Any]:
-    """The brokers for a segment, the best first."""
+    """Return the given brokers in order of preference for a segment, the best first."""
     asked = Broker({"brokers": args["brokers"]}, {}, {}, {}, {}, {}, {})
     return None, ranked(asked, args["segment"])
 

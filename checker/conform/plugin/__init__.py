@@ -1,21 +1,21 @@
-"""The pytest plugin: scenarios as items. It does nothing until it is asked.
+"""The pytest plugin that runs conformance scenarios as test items; inactive unless requested.
 
-PYTEST_DONT_REWRITE: no assertion here is one of a test.
+PYTEST_DONT_REWRITE: this module has no test assertions.
 
-Pytest finds it by its entry point once the project is installed. What judges is loaded
-only in a run that names an adapter, or the configuration file of one.
+Pytest finds the plugin by its entry point once the project is installed. The code that runs
+scenarios is loaded only if the run names an adapter or an adapter's configuration file.
 """
 
 import pytest
 
 JUDGING = "malachi_model.checker.conform.plugin.judging"
 CONFIG = "malachi-conform.toml"
-"""A file of this name is collected where it is named on the command line."""
+"""A file with this name is collected if it is given on the command line."""
 GROUP = "conformance of a broker (malachi-model)"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """The adapter, and its configuration: each as an option, and as a line of the ini file."""
+    """Add the options and the ini keys that name an adapter and its configuration."""
     group = parser.getgroup("malachi-conform", GROUP)
     group.addoption(
         "--conform-adapter",
@@ -32,13 +32,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Bring in what judges, if this run is about an adapter."""
+    """Load the plugin that runs scenarios, if this pytest run names an adapter."""
     if is_asked(config):
         config.pluginmanager.import_plugin(JUDGING)
 
 
 def is_asked(config: pytest.Config) -> bool:
-    """Whether an option, the ini file or an argument names an adapter."""
+    """Return whether an option, the ini file or an argument names an adapter."""
     named = (
         config.getoption("conform_adapter"),
         config.getoption("conform_config"),

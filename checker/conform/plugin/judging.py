@@ -1,6 +1,6 @@
-"""Scenarios as items of pytest, judged as `conform run` does, and told in the same words.
+"""Runs scenarios as pytest items, with the same checks and messages as `conform run`.
 
-PYTEST_DONT_REWRITE: no assertion here is one of a test.
+PYTEST_DONT_REWRITE: this module has no test assertions.
 """
 
 import os
@@ -33,7 +33,7 @@ from malachi_model.checker.wording import counted
 
 
 def scenarios_of(settings: Settings) -> list[Scenario]:
-    """What is played. Raises CommandError where that is nothing."""
+    """Return the selected scenarios. Raises CommandError if there are none."""
     found = settings.chosen(settings.available())
     if not found:
         said = ", ".join([*settings.profiles, *settings.only])
@@ -42,16 +42,16 @@ def scenarios_of(settings: Settings) -> list[Scenario]:
 
 
 def known_of(settings: Settings) -> KnownFailures:
-    """The known failures by what they cover. Raises CommandError."""
+    """Return the known failures, keyed by what each covers. Raises CommandError."""
     known = known_failures(settings.known_path)
     refuse_unmatched(known, settings.available() if settings.files else ())
     return listed(known)
 
 
 def config_paths(config: pytest.Config, *, is_adapter_named: bool) -> list[Path]:
-    """The configuration files of a run: of its arguments, its options, and its ini file.
+    """Return the configuration files named by pytest's arguments, options and ini file.
 
-    The one that stands where the run was started counts where an adapter is named and no file.
+    If an adapter is named but no file, the default file in the start directory is used.
     """
     start = config.invocation_params.dir
     found = [each for each in arguments(config) if each.name == CONFIG]
@@ -65,18 +65,18 @@ def config_paths(config: pytest.Config, *, is_adapter_named: bool) -> list[Path]
 
 
 def arguments(config: pytest.Config) -> list[Path]:
-    """The files and folders among the arguments."""
+    """Return the absolute paths of the files and folders among pytest's arguments."""
     start = config.invocation_params.dir
     return [absolute(start / each.partition("::")[0]) for each in config.args]
 
 
 def absolute(path: Path) -> Path:
-    """A path as pytest writes it: whole, with its links left alone."""
+    """Return an absolute path as pytest forms it, without resolving symbolic links."""
     return Path(os.path.abspath(path))  # noqa: PTH100 # resolve follows links
 
 
 def adapter_named(config: pytest.Config) -> tuple[str, ...]:
-    """The command of the adapter that an option names, else that of the ini file."""
+    """Return the adapter's command from the command-line option, or else the ini file."""
     said = config.getoption("conform_adapter") or config.getini("conform_adapter")
     try:
         return tuple(shlex.split(said or ""))
@@ -85,7 +85,7 @@ def adapter_named(config: pytest.Config) -> tuple[str, ...]:
 
 
 def settings_of(path: Path | None, adapter: tuple[str, ...]) -> Settings:
-    """The settings of a file, with the adapter that is named in place of its own.
+    """Return the settings of a configuration file; a given `adapter` replaces the file's.
 
     Raises CommandError.
     """
@@ -100,30 +100,30 @@ def settings_of(path: Path | None, adapter: tuple[str, ...]) -> Settings:
 
 
 NODE = "conform"
-"""What stands before a scenario's id where no configuration file is collected."""
+"""The prefix of a scenario's node id when no configuration file is collected."""
 ID, JUDGED = "conform_id", "conform_judged"
 LEVEL, PROFILES = "conform_level", "conform_profiles"
-"""Properties of an item's report; other processes read them, and JUnit files hold them."""
+"""Names of user properties on a test report, which other processes and JUnit files read."""
 
 PATHS = pytest.StashKey[list[Path]]()
 """The configuration files that are collected."""
 
 
 class Departure(Exception):  # noqa: N818 # what departs is the broker's mistake, not one of ours
-    """A result that is not as expected; its text is the one of the terminal report."""
+    """Raised for an unexpected result; its message is the text of the terminal report."""
 
 
 class Unstarted(Exception):  # noqa: N818 # a failure of the environment, not of the broker
-    """No adapter could be started; the text says why, and what it last wrote."""
+    """Raised when the adapter cannot be started; the message has the reason and its last output."""
 
 
 def whole(said: str, complaints: bytes) -> str:
-    """A sentence, and below it what the adapter last wrote on standard error."""
+    """Return a message followed by the end of the adapter's standard error."""
     return "\n".join([said, *(f"  {printable(line)}" for line in last_lines(complaints))])
 
 
 class Judge:
-    """One adapter in this process, started when the first scenario is played."""
+    """Plays scenarios against one adapter, which it starts for the first scenario."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -132,7 +132,10 @@ class Judge:
         self._trouble: Departure | Unstarted | None = None
 
     def welcome(self) -> Welcome:
-        """Who answers. Where nobody does, it is not tried again."""
+        """Start the adapter if necessary and return its `Welcome`.
+
+        A failed start is not retried.
+        """
         if self._trouble is None:
             try:
                 return self._bench.welcome()
@@ -145,7 +148,7 @@ class Judge:
         raise self._trouble
 
     def judge(self, scenario: Scenario) -> tuple[Weighed, str]:
-        """Play one scenario; what came of it, and at which level it was judged."""
+        """Play one scenario; return its result and a line with the adapter's name and level."""
         welcome = self.welcome()
         if is_out_of_reach(welcome, scenario):
             pytest.skip("topics are routed by another hash there")
@@ -155,12 +158,12 @@ class Judge:
         return weighed, f"{welcome.implementation}, judged at {level}"
 
     def close(self) -> None:
-        """End the adapter."""
+        """Stop the adapter."""
         self._bench.close()
 
 
 class ScenarioItem(pytest.Item):
-    """One scenario."""
+    """A pytest item that plays one scenario."""
 
     def __init__(self, *, scenario: Scenario, judge: Judge, **given: Any) -> None:  # noqa: ANN401 # pytest's own
         super().__init__(**given)
@@ -170,7 +173,7 @@ class ScenarioItem(pytest.Item):
         self.extra_keyword_matches |= {*scenario.clauses, *scenario.spoken_for}
 
     def setup(self) -> None:
-        """Start the adapter. Where that fails the item is in error: no broker was judged."""
+        """Start the adapter. A failure here is an error of the item, as no broker was tested."""
         said = ""
         try:
             self.judge.welcome()
@@ -182,7 +185,7 @@ class ScenarioItem(pytest.Item):
             pytest.fail(said, pytrace=False)
 
     def runtest(self) -> None:
-        """Play it."""
+        """Play the scenario, and fail if its result is unexpected."""
         weighed, judged = self.judge.judge(self.scenario)
         self.user_properties += [
             (LEVEL, weighed.result.level or ""),
@@ -195,21 +198,24 @@ class ScenarioItem(pytest.Item):
             pytest.xfail(f"known: {weighed.known.reason} ({weighed.known.issue})")
 
     def repr_failure(self, excinfo: pytest.ExceptionInfo[BaseException], style: Any = None) -> Any:  # noqa: ANN401 # pytest's own
-        """What departs, without a trace of our own code."""
+        """Return the description of a mismatch, without a traceback of the plugin's code."""
         if isinstance(excinfo.value, Departure):
             return str(excinfo.value)
         return super().repr_failure(excinfo, style)
 
     def reportinfo(self) -> tuple[Path, int, str]:
-        """What stands above a failure. Pytest needs a line to skip an item by a marker."""
+        """Return the location and heading of a failure.
+
+        Pytest needs a line number in order to skip an item by a marker.
+        """
         return self.path, 0, f"{NODE}: {self.scenario.id}"
 
 
 class ConformFile(pytest.File):
-    """A configuration file: its adapter, and the scenarios that it selects."""
+    """Collects the scenarios that a configuration file selects, for its adapter."""
 
     def collect(self) -> Iterator[ScenarioItem]:
-        """An item for each scenario."""
+        """Yield a test item for each selected scenario."""
         try:
             settings = settings_of(self.path, adapter_named(self.config))
             yield from items_of(self, settings)
@@ -218,15 +224,15 @@ class ConformFile(pytest.File):
 
 
 class ConformNode(pytest.Collector):
-    """An adapter that is named without a file."""
+    """Collects the scenarios for an adapter that is named without a configuration file."""
 
     def collect(self) -> Iterator[ScenarioItem]:
-        """An item for each scenario."""
+        """Yield a test item for each selected scenario."""
         yield from items_of(self, settings_of(None, adapter_named(self.config)))
 
 
 def items_of(parent: pytest.Collector, settings: Settings) -> Iterator[ScenarioItem]:
-    """The items of an adapter, which is ended when pytest is."""
+    """Yield a test item for each scenario; all share one adapter that stops with pytest."""
     judge = Judge(settings)
     parent.config.add_cleanup(judge.close)
     for scenario in scenarios_of(settings):
@@ -243,7 +249,10 @@ class Evidence:
         self._is_asked = any(
             each.startswith("--conform-") or each.endswith(CONFIG) for each in named
         )
-        """Whether the command line names the adapter. With the ini file, `-k` may leave it out."""
+        """Whether the command line names the adapter.
+
+        If only the ini file does, `-k` may deselect all scenarios.
+        """
         options = (
             "collectonly",
             "setuponly",
@@ -255,20 +264,20 @@ class Evidence:
         self._is_judging = not is_idle and not hasattr(config, "workerinput")
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Count a report of this process or of a worker."""
+        """Count the scenario of a test report, which may come from a worker process."""
         if ID in dict(report.user_properties):
             self._selected.add(report.nodeid)
             if report.when == "call" and report.passed:
                 self._passed.add(report.nodeid)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        """Change the exit code to pytest's own for a run that tested nothing."""
+        """Set pytest's exit code for no tests if scenarios were requested and none passed."""
         is_empty = self._is_judging and not self._passed and (self._is_asked or self._selected)
         if is_empty and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED
 
     def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
-        """Say how many scenarios passed."""
+        """Print how many scenarios passed."""
         if self._is_judging:
             selected = counted(len(self._selected), "selected scenario")
             said = f"conform: {len(self._passed):,} of {selected} passed"
@@ -276,7 +285,7 @@ class Evidence:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """See before anything runs that there is something to judge, and have its files collected."""
+    """Validate the adapter's settings before any test runs, and add its files to collection."""
     try:
         adapter = adapter_named(config)
         paths = config_paths(config, is_adapter_named=bool(adapter))
@@ -291,12 +300,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:
-    """Name the configuration files that apply."""
+    """Return a header line for each configuration file in use."""
     return [f"conform: configuration {os.path.relpath(each)}" for each in config.stash[PATHS]]
 
 
 def see_that_it_runs(settings: Settings) -> None:
-    """Raise CommandError where no adapter, no scenario or no program is there."""
+    """Raise CommandError if the adapter, the scenarios or the adapter's program is missing."""
     settings.adapter.connect(settings.limits)
     scenarios_of(settings)
     known_of(settings)
@@ -306,7 +315,7 @@ def see_that_it_runs(settings: Settings) -> None:
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> ConformFile | None:
-    """Collect a configuration file that was asked for; one that is only there is left alone."""
+    """Collect a configuration file, but only if it was explicitly requested."""
     if file_path in parent.config.stash[PATHS]:
         return ConformFile.from_parent(parent, path=file_path)
     return None
@@ -316,13 +325,13 @@ def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> ConformFil
 def pytest_collection_modifyitems(
     session: pytest.Session, config: pytest.Config, items: list[pytest.Item]
 ) -> None:
-    """Add the scenarios of an adapter that is named without a file, before any is left out."""
+    """Add the scenarios of an adapter that has no configuration file, before deselection."""
     if not config.stash[PATHS]:
         items.extend(ConformNode.from_parent(session, name=NODE, nodeid=NODE).collect())
 
 
 def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
-    """Say what was shown, from what all processes judged."""
+    """Print each adapter's conformance claim, based on the reports of all processes."""
     reports = [each for found in terminalreporter.stats.values() for each in found]
     ended = [dict(each.user_properties) for each in reports if is_ended(each)]
     judged = [each for each in ended if JUDGED in each]
@@ -335,7 +344,7 @@ def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None
 
 
 def is_ended(report: object) -> bool:
-    """Whether a report is that of a scenario that was played, or cannot be."""
+    """Return whether a report is the final result of a scenario, played or skipped."""
     return (
         isinstance(report, pytest.TestReport)
         and report.when == "call"

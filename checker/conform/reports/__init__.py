@@ -1,1 +1,1 @@
-"""What came of a run, for people, for CI, and for other tools."""
+"""Reports of a conformance run, for people, for CI and for other tools."""

@@ -1,7 +1,7 @@
-"""A run as a stream of events, one JSON object a line, with a footer.
+"""Writes and reads a run as a stream of events: one JSON object per line, then a footer.
 
-A stream without its footer was cut off, and says nothing of how the run ended. Results are written
-as they come, so that a run that was killed leaves what it found.
+A stream without a footer was cut off, and does not say how the run ended. Results are written as
+they arrive, so a run that is killed still leaves the results that it had.
 """
 
 import json
@@ -18,16 +18,16 @@ from malachi_model.checker.inputs import UnreadableError, read_values
 
 SCHEMA = "malachi-model/conform-events/1"
 RESULT = ("id", "outcome", "signature")
-"""What two runs are compared by."""
+"""The fields of a result by which two runs are compared."""
 
 
 class EventsError(Exception):
-    """The file is no whole stream of events; the text says why."""
+    """Raised for a file that is not a complete stream of events; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """A stream that was read whole."""
+    """The content of a complete event stream."""
 
     results: dict[str, dict[str, Any]]
     footer: dict[str, Any]
@@ -35,15 +35,15 @@ class Stream:
 
 
 class Writer:
-    """Writes a stream to a file: header, results in their order, footer.
+    """Writes an event stream to a file: the header, the results in order, and the footer.
 
-    What fails is raised at the end: a run goes on without its stream.
+    A write error is raised only at the end, so that the run can continue without its stream.
     """
 
     def __init__(self, path: Path | None, implementation: str, level: str) -> None:
         self._path = path
         self._held: dict[int, Weighed] = {}
-        """Results that came before those in front of them."""
+        """Results that arrived out of order and wait for earlier ones, by index."""
         self._next = 0
         self._file: TextIO | None = None
         self._error: OSError | None = None
@@ -54,14 +54,14 @@ class Writer:
         self._write({**header, "implementation": implementation, "level": level})
 
     def add(self, place: int, weighed: Weighed) -> None:
-        """Write a result once all before it are written."""
+        """Write a result as soon as all results with a lower index are written."""
         self._held[place] = weighed
         while (following := self._held.pop(self._next, None)) is not None:
             self._write(result(following))
             self._next += 1
 
     def end(self, summary: Summary) -> None:
-        """Write what is left, and the footer. Raises OSError where the file is not whole."""
+        """Write the remaining results and the footer. Raises OSError if any write failed."""
         for place in sorted(self._held):
             self._write(result(self._held[place]))
         for scope in summary.exhausted:
@@ -73,7 +73,7 @@ class Writer:
             raise self._error
 
     def close(self) -> None:
-        """Leave it as it is."""
+        """Close the file without writing anything more."""
         with self._noting():
             if self._file is not None:
                 self._file.close()
@@ -86,7 +86,7 @@ class Writer:
 
     @contextmanager
     def _noting(self) -> Iterator[None]:
-        """The first error is kept."""
+        """Suppress an OSError in the block, and remember the first one."""
         try:
             yield
         except OSError as error:
@@ -94,7 +94,7 @@ class Writer:
 
 
 def footer(summary: Summary) -> dict[str, object]:
-    """How the run ended."""
+    """Return the footer event, which says how the run ended."""
     return {
         "event": "footer",
         "whole": summary.is_whole,
@@ -109,7 +109,7 @@ def footer(summary: Summary) -> dict[str, object]:
 
 
 def result(weighed: Weighed) -> dict[str, object]:
-    """One result."""
+    """Return the event for the result of one scenario."""
     found = weighed.result
     finding = found.finding
     return {
@@ -130,7 +130,7 @@ def result(weighed: Weighed) -> dict[str, object]:
 
 
 def left_out(scope: str, one: LeftOut) -> dict[str, object]:
-    """One transition that is no case for the adapter."""
+    """Return the event for a transition that cannot be tested with the adapter."""
     return {
         "event": "left out",
         "scope": scope,
@@ -141,7 +141,7 @@ def left_out(scope: str, one: LeftOut) -> dict[str, object]:
 
 
 def read(path: Path) -> Stream:
-    """A stream from a file. Raises EventsError where it is none, or was cut off."""
+    """Read an event stream from a file. Raises EventsError if it is invalid or cut off."""
     try:
         events = [value for _, value, _ in read_values(path)]
     except UnreadableError as error:
@@ -165,7 +165,7 @@ def read(path: Path) -> Stream:
 
 
 def differing(before: Stream, after: Stream) -> Iterator[str]:
-    """What changed from one run to another, a line each."""
+    """Yield a line for each scenario whose result differs between two runs."""
     for name in [*before.results, *(each for each in after.results if each not in before.results)]:
         old, new = before.results.get(name), after.results.get(name)
         was, now = said(old), said(new)
@@ -174,7 +174,7 @@ def differing(before: Stream, after: Stream) -> Iterator[str]:
 
 
 def judged_in_both(before: Stream, after: Stream) -> int:
-    """Counts the scenarios that passed or failed in each of two runs."""
+    """Count the scenarios that have a definite result, pass or fail, in both runs."""
     old, new = (
         {name for name, each in stream.results.items() if each["outcome"] not in UNDETERMINED}
         for stream in (before, after)
@@ -183,5 +183,5 @@ def judged_in_both(before: Stream, after: Stream) -> int:
 
 
 def said(event: dict[str, Any] | None) -> str:
-    """A result in a few words."""
+    """Return a result's failure signature or outcome, or `(absent)` for None."""
     return "(absent)" if event is None else str(event["signature"] or event["outcome"])

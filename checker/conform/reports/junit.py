@@ -1,4 +1,4 @@
-"""A run as JUnit writes it, in the form that Jenkins and others check before they read it."""
+"""Writes a run as JUnit XML that passes the validation of Jenkins and other tools."""
 
 from pathlib import Path
 
@@ -16,7 +16,7 @@ from malachi_model.checker.conform.reports.terminal import told_whole
 
 
 def write(summary: Summary, path: Path) -> None:
-    """Write the file."""
+    """Write the JUnit file for a run."""
     suite = TestSuite("malachi-model conform")
     suite.add_property("implementation", plain(summary.implementation))
     suite.add_property("level", summary.level)
@@ -41,7 +41,7 @@ def write(summary: Summary, path: Path) -> None:
 
 
 def case_of(weighed: Weighed, rerun: Rerun) -> TestCase:
-    """One result."""
+    """Return the JUnit test case for the result of one scenario."""
     result = weighed.result
     case = TestCase(result.scenario.id, classname="+".join(result.scenario.spoken_for))
     case.time = round(result.seconds, 3)
@@ -58,11 +58,11 @@ def case_of(weighed: Weighed, rerun: Rerun) -> TestCase:
 
 
 def message(weighed: Weighed) -> str:
-    """What is wrong: the same for all that come of one cause."""
+    """Return the failure message, which is the same for all results with the same cause."""
     return plain("; ".join(titled(weighed, each) for each in weighed.unknown or (None,)))
 
 
 def with_text(entry: Error | Failure, text: str) -> Error | Failure:
-    """An entry with its text."""
+    """Set the text of a JUnit error or failure, and return that entry."""
     entry.text = text
     return entry

@@ -1,4 +1,4 @@
-"""A run for the summary of a CI, and as annotations of GitHub."""
+"""Formats a run as a Markdown summary for CI, and as GitHub annotations."""
 
 import re
 from collections.abc import Iterator
@@ -15,19 +15,19 @@ from malachi_model.checker.conform.reports.terminal import untested_lines
 from malachi_model.checker.protocol.terms import printable
 
 ANNOTATIONS = 10
-"""So many of a kind does GitHub show."""
+"""The most annotations of one kind that GitHub shows."""
 SPECIAL = re.compile(r"([\\`*_{}\[\]()#+!|<>~&$])")
-"""What begins markup, an entity or a formula."""
+"""Matches the characters that start markup, an HTML entity or a formula in Markdown."""
 MOST_BYTES = 1_024 * 1_024
-"""GitHub takes no larger summary of a step."""
+"""The maximum size of a step summary that GitHub accepts."""
 LEFT_OUT_BYTES = 100
 """Room for the line that says how many rows are left out."""
 WIDTH = 1_000
-"""So long may a text of others be."""
+"""The maximum length of a string from an adapter or a user in the report."""
 
 
 def text(summary: Summary) -> str:
-    """The page, no larger than GitHub takes the summary of a step: the last rows are left out."""
+    """Return the Markdown report, with its last rows dropped to fit GitHub's size limit."""
     above = "".join(f"{line}\n" for line in lines(summary))
     below = "".join(f"\n{escaped(line)}.\n" for line in untested_lines(summary))
     rows = [f"{row(each, summary.rerun)}\n" for each in summary.causes]
@@ -40,7 +40,7 @@ def text(summary: Summary) -> str:
 
 
 def lines(summary: Summary) -> Iterator[str]:
-    """The page, without the rows of its table."""
+    """Yield the lines of the Markdown report that precede the rows of its table."""
     verdict = "as expected" if summary.exit == 0 else f"exit code {int(summary.exit)}"
     yield f"## Conformance: {escaped(summary.implementation)}, {verdict}"
     yield ""
@@ -59,14 +59,14 @@ def lines(summary: Summary) -> Iterator[str]:
 
 
 def row(group: Group, rerun: Rerun) -> str:
-    """One cause."""
+    """Return the table row for one failure cause."""
     command = f"<code>{escaped(rerun.of(group.first.id))}</code>"
     wrong = "<br>".join(map(escaped, (group.title, *group.crashes)))
     return f"| {wrong} | {group.clause} | {len(group.shown):,} | {command} |"
 
 
 def annotations(summary: Summary) -> Iterator[str]:
-    """Commands that GitHub turns into annotations: one for each cause."""
+    """Yield a GitHub annotation command for each failure cause."""
     causes = summary.causes
     for number, group in enumerate(causes[:ANNOTATIONS], 1):
         more = len(causes) - ANNOTATIONS if number == ANNOTATIONS else 0
@@ -79,16 +79,16 @@ def annotations(summary: Summary) -> Iterator[str]:
 
 
 def escaped(text: str) -> str:
-    """Text that Markdown shows as it is, on one line."""
+    """Escape a string so that Markdown shows it literally, on one line."""
     line = printable(" ".join(text.split()))
     return SPECIAL.sub(r"\\\1", line if len(line) <= WIDTH else f"{line[: WIDTH - 3]}...")
 
 
 def data_of(text: str) -> str:
-    """Text of a command."""
+    """Escape a string for the message of a GitHub workflow command."""
     return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
 
 
 def property_of(text: str) -> str:
-    """Text of a command's property."""
+    """Escape a string for a property of a GitHub workflow command."""
     return data_of(text).replace(":", "%3A").replace(",", "%2C")

@@ -1,7 +1,8 @@
-"""A run as SARIF 2.1.0: a rule for each clause, a result for each cause.
+"""Formats a run as SARIF 2.1.0, with a rule for each clause and a result for each cause.
 
-What GitHub asks for beyond the standard is there: every rule is described in three ways, a result
-has the fingerprint that GitHub reads, and lies in a file of the repository, or it would be dropped.
+It also meets GitHub's extra requirements. Every rule has three descriptions. Every result has the
+fingerprint that GitHub reads, and a location in a file of the repository, without which GitHub
+drops it.
 """
 
 import json
@@ -19,11 +20,11 @@ from malachi_model.spec.clauses import clause_of
 
 FORMAT = "https://json.schemastore.org/sarif-2.1.0.json"
 MOST = 5_000
-"""So many results of a run does GitHub show; of more than 25,000 it takes none."""
+"""The most results of a run that GitHub shows; it rejects a run with more than 25,000."""
 UNEXPECTED = "known/passes"
 NOT_TESTED = "unsupported"
 NAMED = 20
-"""So many scenarios of a cause are named."""
+"""The most scenarios that are listed for one cause."""
 RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
     {
         "fail/reply": ("A reply departs", "The broker answers a call as no clause allows."),
@@ -39,11 +40,11 @@ RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
         UNEXPECTED: ("A known failure passes", "Take the scenario off the list of known failures."),
     }
 )
-"""What a result is about where that is no clause: a title, and a sentence."""
+"""The title and description of each SARIF rule that is not a clause."""
 
 
 def text(summary: Summary) -> str:
-    """The file."""
+    """Return the SARIF report of a run as JSON text."""
     wrong = summary.causes[:MOST]
     lacking = [NOT_TESTED] if untested_lines(summary) else []
     rules = sorted({*map(rule_of, wrong), *lacking})
@@ -65,7 +66,7 @@ def text(summary: Summary) -> str:
 
 
 def invocation(summary: Summary) -> dict[str, object]:
-    """How the run ended; one that was interrupted says after how much."""
+    """Return the SARIF invocation: how the run ended, and how far it got if interrupted."""
     left_out = len(summary.causes) - MOST
     said = [{"level": "error", "message": {"text": plain(summary.ending)}}]
     cut = [{"level": "warning", "message": {"text": f"{left_out:,} more results are left out"}}]
@@ -75,14 +76,14 @@ def invocation(summary: Summary) -> dict[str, object]:
 
 
 def rule_of(group: Group) -> str:
-    """The clause that a cause is about; its outcome where it is about none."""
+    """Return the SARIF rule id for a cause: its clause, or else its outcome."""
     if group.finding is None and group.first.weighed.complaint == PASSES:
         return UNEXPECTED
     return group.clause or group.first.weighed.result.outcome
 
 
 def rule(name: str) -> dict[str, object]:
-    """A clause as a rule, or an outcome."""
+    """Return the SARIF rule for a clause id or an outcome."""
     if name in RULES:
         title, sentence = RULES[name]
         why = ""
@@ -100,7 +101,7 @@ def rule(name: str) -> dict[str, object]:
 
 
 def result(group: Group, rules: list[str], summary: Summary) -> dict[str, object]:
-    """One cause."""
+    """Return the SARIF result for one failure cause."""
     return {
         "ruleId": rule_of(group),
         "ruleIndex": rules.index(rule_of(group)),
@@ -112,7 +113,10 @@ def result(group: Group, rules: list[str], summary: Summary) -> dict[str, object
 
 
 def message(group: Group, summary: Summary) -> str:
-    """What is wrong. GitHub shows the first sentence alone where there is little room."""
+    """Return the message of a SARIF result.
+
+    Where space is short, GitHub shows only its first sentence.
+    """
     more = len(group.shown) - NAMED
     names = [each.id for each in group.shown[:NAMED]] + ([f"{more:,} more"] if more > 0 else [])
     lines = [f"{group.title}.", *group.lines(summary.rerun), f"Shown by {', '.join(names)}"]
@@ -120,7 +124,7 @@ def message(group: Group, summary: Summary) -> str:
 
 
 def not_tested(rules: list[str], summary: Summary) -> dict[str, object]:
-    """Returns all that the run could not show, as one result."""
+    """Return one SARIF result that lists everything that the run could not test."""
     said = "; ".join(untested_lines(summary))
     places = [each for each in map(physical, summary.files) if each is not None]
     return {
@@ -134,18 +138,20 @@ def not_tested(rules: list[str], summary: Summary) -> dict[str, object]:
 
 
 def fingerprints(name: str) -> dict[str, str]:
-    """What makes the result the same tomorrow. GitHub reads the hash of a line and no other.
+    """Return the fingerprints that identify a result across runs.
 
-    All results of a run may lie on one line, so what is hashed is what is wrong.
+    GitHub reads only the line hash. All results of a run may be on one line, so the description of
+    the failure is hashed instead of the line.
     """
     hashed = sha256(name.encode(errors="backslashreplace")).hexdigest()[:16]
     return {"primaryLocationLineHash": f"{hashed}:1", "cause": name}
 
 
 def location(group: Group, files: Iterable[Path]) -> dict[str, object]:
-    """The smallest scenario; and the first file of the repository that stands for it.
+    """Return the SARIF location of a cause: its smallest scenario, and a file for it.
 
-    That is the file of the scenario, else the configuration of the run, else the adapter.
+    The file is the first of these that is in the repository: the scenario's file, the run's
+    configuration, the adapter.
     """
     scenario = group.first.weighed.result.scenario
     logical = [{"fullyQualifiedName": scenario.id, "kind": "scenario"}]
@@ -156,13 +162,13 @@ def location(group: Group, files: Iterable[Path]) -> dict[str, object]:
 
 
 def physical(path: Path) -> dict[str, object] | None:
-    """The first line of a file of the repository; none where it lies elsewhere."""
+    """Return the SARIF location of a file's first line; None if it is outside the repository."""
     uri = uri_of(path)
     return None if uri is None else {"artifactLocation": {"uri": uri}, "region": first_line(path)}
 
 
 def uri_of(path: Path) -> str | None:
-    """Where a file lies in the repository; none where it does not."""
+    """Return the URI of a file relative to the repository, or None if it is outside."""
     real, root = path.resolve(), repository(Path.cwd())
     if not real.is_file() or not real.is_relative_to(root):
         return None
@@ -170,13 +176,13 @@ def uri_of(path: Path) -> str | None:
 
 
 def repository(folder: Path) -> Path:
-    """The root of the repository that a folder is in; the folder itself where it is in none."""
+    """Return the root of the repository that contains a folder, or else the folder itself."""
     real = folder.resolve()
     return next((each for each in (real, *real.parents) if (each / ".git").exists()), real)
 
 
 def first_line(path: Path) -> dict[str, int]:
-    """The region of a file's first line, from its first column to behind its last."""
+    """Return the SARIF region that spans the first line of a file."""
     with path.open("rb") as file:
         length = len(file.readline(1 << 16).decode(errors="replace").rstrip("\r\n"))
     return {"startLine": 1, "startColumn": 1, "endLine": 1, "endColumn": length + 1}

@@ -1,1 +1,1 @@
-"""Named scenarios: each file is one, its name is its id, and neither ever means another."""
+"""The named scenarios, one per file. A file's name is the scenario's id, and is never reused."""

@@ -257,13 +257,15 @@ class Report:
         partial = [each for each in self.shares() if each.reason not in {"", IDLE}]
         idle = [each.law for each in self.shares() if each.reason == IDLE]
         if partial and self.events and not self.impossible:
-            yield "The log says too little for these laws:"
+            yield "The log says too little for these invariants:"
             for law, judged, total, reason in partial:
                 share = f"{100 * judged // total}% of {total:,}" if total else "nothing"
                 share = f"only the {total:,} logged" if 0 < total == judged else share
                 yield f"  {law:<11} {share} judged: {reason}"
         if self.events and not self.impossible:
-            yield from [f"No event puts these laws to the test: {', '.join(idle)}"] if idle else ()
+            yield from (
+                [f"No event puts these invariants to the test: {', '.join(idle)}"] if idle else ()
+            )
             nodes = ", ".join(listing(*each) for each in sorted(self.nodes.items()))
             calls = f"; {counted(self.produces, 'produce')}, {self.acknowledged:,} acknowledged"
             yield f"Logged: {nodes}{calls if self.produces else ''}"
@@ -271,7 +273,9 @@ class Report:
         if self.harm:
             said += f"; harm in {counted(self.counts['harm'], 'segment')}"
         if self.events and not self.impossible:
-            said += f"; {len(LAWS) - len(partial) - len(idle)} of {len(LAWS)} laws judged whole"
+            said += (
+                f"; {len(LAWS) - len(partial) - len(idle)} of {len(LAWS)} invariants judged whole"
+            )
         yield said
 
     def content(self) -> dict[str, object]:

@@ -1,4 +1,4 @@
-"""Runs the one cluster in real time: clients and timers begin acts, and messages take a moment."""
+"""Runs the simulated cluster in real time: clients and timers start acts; messages are delayed."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -39,7 +39,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 BROKERS: Mapping[str, Broker] = {f"f{number}": Broker(f"b{number}") for number in (1, 2, 3)}
-"""A node is a frontend and a broker."""
+"""The broker of each frontend; a node consists of one frontend and one broker."""
 BITS = 8
 SETUP = Setup(
     frontends=tuple(BROKERS),
@@ -52,20 +52,23 @@ SETUP = Setup(
     window=Millis(100),
 )
 TICK, DELAY, LATE = 0.03, 0.004, 0.2
-"""In seconds: a round of a node's timers, the longest delay of a message, and of a late one."""
+"""In seconds: the period of a node's timers, the longest message delay, and that of a late one."""
 LOSS = 0.1
 """The share of the messages that get lost while the network is lossy."""
 UNANSWERED = frozenset({"timeout", "lost", "unanswered"})
-"""The cluster's words for silence. On the wire `timeout` would promise that nothing is stored."""
+"""The cluster's errors for a missing reply.
+
+On the wire, `timeout` would mean that nothing is stored.
+"""
 
 
 class RequestError(Exception):
-    """A request fails. The message is the reason that the client is sent."""
+    """Raised when a request fails; the message is the reason that is sent to the client."""
 
 
 @dataclass(slots=True)
 class Producing:
-    """A produce of which some records have no answer yet."""
+    """A produce request in which some records are not yet acknowledged or refused."""
 
     left: int
     answer: asyncio.Future[str]
@@ -73,7 +76,10 @@ class Producing:
 
 
 class RunningCluster(Cluster):
-    """Three nodes. A record's last header is a serial number, which clients do not see."""
+    """A running three-node cluster.
+
+    A record's last header is a serial number that clients never see.
+    """
 
     def __init__(self, rules: Rules, seed: int, roll_ms: int) -> None:
         super().__init__(SETUP, rules, first_parts(SETUP)[:-1])
@@ -86,12 +92,12 @@ class RunningCluster(Cluster):
         """The frontends that are killed or paused."""
         self.is_lossy = False
         self.crash: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        """It gets the first exception of an act, and is cancelled when the cluster ends."""
+        """A future for the first exception of an act; it is cancelled when the cluster ends."""
 
     # Acts
 
     def do(self, act: Callable[..., None], front: str, *given: object) -> None:
-        """Begin an act."""
+        """Start an act of the simulated cluster at a frontend."""
         self._step(Task(act.__name__, front, given))
 
     def _step(self, task: Task) -> None:
@@ -113,7 +119,7 @@ class RunningCluster(Cluster):
         self.is_stale = False
 
     def _send(self) -> None:
-        """Send the messages of a step, and drop what only an observer would read."""
+        """Schedule the messages that a step sent, and discard data that only an observer needs."""
         loop = asyncio.get_running_loop()
         for tasks, longest in ((self.following, DELAY), (self.late, LATE)):
             for each in tasks:
@@ -121,7 +127,7 @@ class RunningCluster(Cluster):
         self.following, self.late, self.possible = [], [], []
 
     async def run_timers(self, front: str) -> None:
-        """Do what a node does by itself: refresh, roll, and repair."""
+        """Run a node's periodic tasks: refresh, roll and repair."""
         for tick in count():
             # A round takes the longer the more topics there are, so there are fewer rounds then.
             topics = list(self._created.items())
@@ -140,11 +146,14 @@ class RunningCluster(Cluster):
                 self.do(coordinating.seal_orphans, front)
 
     def chooses(self, _kind: str) -> bool:
-        """Draw whether a message is lost."""
+        """Decide at random whether a message is lost."""
         return self.is_lossy and self._random.random() < LOSS
 
     def report(self, fact: Fact) -> None:
-        """Answer the produce that a fact ends. No observer listens: clients judge the cluster."""
+        """Complete the pending produce that an acknowledgement or a refusal belongs to.
+
+        No observer is notified, because the clients check this cluster.
+        """
         if isinstance(fact, facts.Acknowledged | facts.Refused):
             for record in fact.records:
                 if request := self._producing.pop(record.headers[-1][1], None):
@@ -155,17 +164,17 @@ class RunningCluster(Cluster):
                         request.answer.set_result(request.error)
 
     def count_copies(self) -> None:
-        """Count nothing: it takes a look at every record, for an observer."""
+        """Skip counting copies, which visits every record and only serves an observer."""
         self._has_lost = False
 
     def is_in_fenced_copy(self, _record: Record) -> bool:
-        """Return False without a look at every record: only an observer would ask."""
+        """Return False without scanning the records; only an observer needs the real answer."""
         return False
 
     # Requests
 
     def listed(self, topic: TopicName) -> Metadata:
-        """Return what the control plane lists of a topic. Raises RequestError."""
+        """Return the control plane's metadata for a topic. Raises RequestError."""
         metadata = vnodes.metadata_of(self.control, topic)
         if topic not in metadata.topics:
             raise RequestError("no_such_topic")
@@ -177,7 +186,7 @@ class RunningCluster(Cluster):
         return sorted(at for at, each in ranges if at.topic == topic and each.state is State.ACTIVE)
 
     def known_ranges(self, front: str, topic: TopicName) -> tuple[RangeId, ...]:
-        """Return the ranges that a frontend takes for active."""
+        """Return the ranges of a topic that a frontend believes to be active."""
         self.turn_to(front)
         return self.rules.active_range_ids(self.front, topic)
 
@@ -189,7 +198,7 @@ class RunningCluster(Cluster):
         self._answer(reply)
 
     def produce(self, front: str, topic: TopicName, records: list[Record]) -> asyncio.Future[str]:
-        """Begin a produce, and return its future error, which is empty for a success."""
+        """Start a produce, and return a future for its error, which is empty on success."""
         request = Producing(len(records), asyncio.get_running_loop().create_future())
         numbered = []
         for each in records:
@@ -231,7 +240,7 @@ class RunningCluster(Cluster):
         return reply
 
     def end_of(self, front: str, range_id: RangeId) -> int:
-        """Return where a frontend thinks that a range ends."""
+        """Return the end offset of a range according to a frontend's counter."""
         self.turn_to(front)
         return self.front.offsets.get(range_id, 0)
 
@@ -253,5 +262,5 @@ class RunningCluster(Cluster):
 
 
 def reason_for(error: str) -> str:
-    """Return the word on the wire for an error of the cluster."""
+    """Translate an error of the simulated cluster to the reason that is sent to clients."""
     return "unreachable" if error in UNANSWERED else error.replace(" ", "_")

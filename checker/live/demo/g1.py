@@ -24,13 +24,13 @@ from malachi_model.spec.vocabulary import START, Cursor, Group, Offset, RangeId,
 
 
 class G1Session(Session):
-    """Serves the keys 1 to 7."""
+    """A session that serves the G1 requests, the API keys 1 to 7."""
 
     _credit: int | None = None
     """How many more records a subscriber may be sent; None without a subscription."""
 
     def handlers(self) -> dict[int, Handler]:
-        """Return what serves each key."""
+        """Return the handler for each API key."""
         return super().handlers() | {
             Key.PRODUCE: self._produce,
             Key.FETCH: self._fetch,
@@ -40,7 +40,7 @@ class G1Session(Session):
         }
 
     def refusal_of(self, key: int) -> str:
-        """Return why a key is not served now. A subscriber may only acknowledge."""
+        """Return why an API key is refused now, if it is. A subscriber may only acknowledge."""
         if self._credit is not None:
             return "" if key == Key.STREAM_ACK else "unexpected_frame"
         return "unknown_api_key" if key == Key.STREAM_ACK else super().refusal_of(key)
@@ -71,7 +71,10 @@ class G1Session(Session):
         return {at.seq: each for at, each in found.items() if isinstance(each, Cursor)}
 
     def _page(self, asked: Fields, positions: Mapping[int, Position], most: int) -> Fields:
-        """Return records of each active range, or of a member's. The cursor keeps retired ones."""
+        """Return a page of records from each active range, or from a group member's ranges.
+
+        The returned cursor keeps the positions of retired ranges.
+        """
         topic, after, records = topic_of(asked), dict(positions), list[Fields]()
         ranges = self.cluster.known_ranges(self.front, topic)
         if asked["group"] is not None and asked["member"] is not None:

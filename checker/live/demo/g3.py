@@ -34,39 +34,39 @@ BEGINNING = Cursor(0, Offset(0))
 
 @dataclass(slots=True)
 class Producer:
-    """A stream of appends."""
+    """The server's state of one producer stream."""
 
     correlation: int
     range_id: RangeId
     window: Fields
     segment: int | None
-    """The segment that it writes to; None until its first append has opened one."""
+    """The segment that the stream writes to; None until its first append has opened one."""
     sequence: int = 0
     answered: int = 0
     """Every sequence below this one has been answered."""
     ended: dict[int, str] = field(default_factory=dict)
-    """The errors of later sequences that have ended; empty for a success."""
+    """The results of appends that finished out of order, by sequence: an error, or empty."""
 
 
 @dataclass(slots=True)
 class Consumer:
-    """A stream of pages."""
+    """The server's state of one consumer stream."""
 
     correlation: int
     range_id: RangeId
     window: int
     unacknowledged: list[tuple[Cursor, int]] = field(default_factory=list)
-    """Where each page ends, and how many records it has."""
+    """The end cursor and the record count of each page that is not yet acknowledged."""
 
 
 def with_version(key: Key, fields: Fields) -> Fields:
-    """Return an answer with its version, which is a hash of the answer itself."""
+    """Return a response with its `version` field set to a hash of the response itself."""
     payload = codec.LAYOUTS[key][1].write({**fields, "version": 0})
     return {**fields, "version": int.from_bytes(sha256(payload).digest()[:8])}
 
 
 class G3Session(Session):
-    """Serves the keys 1, 7 and 24 to 34."""
+    """A session that serves the G3 requests, the API keys 1, 7 and 24 to 34."""
 
     def __init__(self, shared: Shared, front: str, writer: asyncio.StreamWriter) -> None:
         super().__init__(shared, front, writer)
@@ -74,7 +74,7 @@ class G3Session(Session):
         self._numbers = count(1)
 
     def handlers(self) -> dict[int, Handler]:
-        """Return what serves each key."""
+        """Return the handler for each API key."""
         return super().handlers() | {
             Key.CLUSTER_STATE: self._cluster_state,
             Key.TOPIC_ROUTES: self._topic_routes,
@@ -130,13 +130,16 @@ class G3Session(Session):
         return block
 
     def _is_here(self, range_id: RangeId) -> bool:
-        """Return whether this node serves a range: as its primary, or while it has none."""
+        """Return whether this node serves a range: it is the primary, or there is none yet."""
         head = self._head(range_id)
         is_own = head is None or head["primary"] == BROKERS[self.front]
         return is_own and self._block(range_id).state is State.ACTIVE
 
     def _routed(self, asked: Fields) -> RangeId:
-        """Return the range of a request whose routes are right. Raises RequestError."""
+        """Return a request's range after checking its routes version and node.
+
+        Raises RequestError.
+        """
         if asked["routes_version"] != self._routes(asked)["version"]:
             raise RequestError("stale_routes")
         range_id = RangeId(topic_of(asked), Sequence(asked["range"]))
@@ -244,7 +247,10 @@ class G3Session(Session):
         return (*self._block(range_id).parents, range_id)
 
     def _cursor_of(self, range_id: RangeId, token: bytes) -> Cursor:
-        """Return the place in a range of its own token, or of one of an ancestor with its keys."""
+        """Convert a token to a cursor in a range. Raises RequestError.
+
+        The token must come from the range itself, or from an ancestor that covers all its keys.
+        """
         number, (source, offset) = position_in(token, range_id.topic) or (-1, BEGINNING)
         issuer, sources = RangeId(range_id.topic, Sequence(number)), self._sources(range_id)
         if issuer in sources:

@@ -1,4 +1,4 @@
-"""Who is in a consumer group, and which member holds which range. Commits are the cluster's."""
+"""Tracks the members of consumer groups and their assigned ranges; the cluster stores commits."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -7,21 +7,21 @@ from malachi_model.checker.live.clock import monotonic
 
 SESSION_MS = 30_000
 EPOCH = 1 << 32
-"""The high half of a generation counts how often the group was opened anew."""
+"""The unit of a generation's upper 32 bits, which count how often the group was reopened."""
 
 
 @dataclass(slots=True)
 class Membership:
-    """One group of one topic."""
+    """The members and range assignments of one consumer group of one topic."""
 
     generation: int = 0
     heard: dict[str, float] = field(default_factory=dict)
-    """When each member last showed that it lives."""
+    """The time of each member's last heartbeat."""
     holders: dict[int, tuple[str, int]] = field(default_factory=dict)
-    """For each range its member, and the generation in which that got it."""
+    """For each range, the member that holds it and the generation in which it was assigned."""
 
     def join(self, member: str, ranges: Sequence[int]) -> list[int]:
-        """Add a member or note that it lives, and return its ranges."""
+        """Add a member or record its heartbeat, and return its ranges."""
         self.assign(ranges)
         if not self.heard:
             self.generation = (self.generation // EPOCH + 1) * EPOCH
@@ -35,7 +35,7 @@ class Membership:
         self.assign(ranges)
 
     def assign(self, ranges: Sequence[int]) -> None:
-        """Evict silent members, and deal the ranges out among the others."""
+        """Evict members whose session has expired, and distribute the ranges among the others."""
         oldest = monotonic() - SESSION_MS / 1000
         self.heard = {member: at for member, at in self.heard.items() if at > oldest}
         members = sorted(self.heard, reverse=True)
@@ -46,7 +46,7 @@ class Membership:
             self.holders = {at: kept.get(at, (who, self.generation)) for at, who in dealt.items()}
 
     def refusal(self, member: str, generation: int, ranges: Sequence[int]) -> str:
-        """Return why a member may not commit these ranges, or nothing."""
+        """Return why a member may not commit these ranges, or an empty string if it may."""
         if member not in self.heard:
             return "unknown_member"
         held = [self.holders.get(each, (None, 0)) for each in ranges]

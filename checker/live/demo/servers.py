@@ -27,14 +27,14 @@ from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
 HOST = "127.0.0.1"
 SESSIONS: Mapping[str, type[Session]] = {"G1": G1Session, "G3": G3Session}
 FAULTS = 14
-"""About so many faults happen in a run, however long it is: each leaves segments behind."""
+"""The approximate number of faults in a run of any length; each leaves segments behind."""
 RESHAPE_TRIES, RESHAPE_SECONDS = 50, 0.04
 Variables = Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """Which demo is started."""
+    """The settings with which a demo cluster is started."""
 
     generation: str = "G3"
     wrong: str | None = None
@@ -42,7 +42,7 @@ class Wanted:
     login: tuple[str, str] | None = field(default=None, repr=False)
     tls: ssl.SSLContext | None = None
     port: int = 0
-    """That of the first node, and the others follow; 0 for free ones."""
+    """The first node's port, with the other nodes on the next ones; 0 selects free ports."""
     seed: int = 1
     roll_ms: int = 100
     """A segment rolls at this age, plus a tenth of the age of its topic. A short run then has many
@@ -62,7 +62,7 @@ def rules_with(wrong: str | None) -> Rules:
 
 
 class Demo:
-    """Three nodes that listen."""
+    """A demo cluster of three nodes that listen on the loopback."""
 
     def __init__(self, wanted: Wanted) -> None:
         self.cluster = RunningCluster(rules_with(wanted.wrong), wanted.seed, wanted.roll_ms)
@@ -73,13 +73,16 @@ class Demo:
 
     @property
     def addresses(self) -> list[Address]:
-        """Return where the nodes listen."""
+        """The addresses on which the nodes listen."""
         return list(self.shared.addresses.values())
 
     def accept(
         self, front: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Serve a connection. A killed node keeps its port, so that nobody else takes it."""
+        """Serve a new connection, or abort it if the node is killed.
+
+        A killed node keeps listening so that no other process takes its port.
+        """
         if front in self._killed or self.cluster.crash.done():
             writer.transport.abort()
             return
@@ -99,7 +102,7 @@ class Demo:
     # Faults
 
     def plan(self, seconds: float) -> Plan:
-        """Return the faults of a run that lasts so long."""
+        """Return the fault plan for a run of the given duration."""
         faults = (
             Fault("kill", self.kill, self.start),
             Fault("pause", self.pause, self.resume),
@@ -117,13 +120,13 @@ class Demo:
         return next(front for front, each in addresses if str(each) == variables["NODE"])
 
     async def pause(self, variables: Variables) -> None:
-        """Let a node do nothing."""
+        """Pause a node."""
         front = self._front(variables)
         self.cluster.halted.add(front)
         self.cluster.do(coordinating.stop, front, BROKERS[front])
 
     async def resume(self, variables: Variables) -> None:
-        """Let a node and the network work again."""
+        """Resume a node, and restore the network."""
         front = self._front(variables)
         self.cluster.halted.discard(front)
         self.cluster.is_lossy = False
@@ -136,13 +139,13 @@ class Demo:
         self.hang_up(self._front(variables))
 
     async def start(self, variables: Variables) -> None:
-        """Start a node with its disk, and with nothing else."""
+        """Restart a node with its disk intact and its memory lost."""
         await self.resume(variables)
         self.cluster.do(refreshing.restart, self._front(variables))
         self._killed.discard(self._front(variables))
 
     async def cut_off(self, variables: Variables) -> None:
-        """Let a node reach no follower."""
+        """Cut a node off from its followers."""
         front = self._front(variables)
         self.cluster.do(coordinating.isolate, front, BROKERS[front])
 
@@ -156,7 +159,7 @@ class Demo:
         await self._reshape(self._front(variables), (range_id,))
 
     async def merge(self, variables: Variables) -> None:
-        """Merge two buddies, after a split if there are none."""
+        """Merge two buddy ranges, splitting a range first if there are none."""
         topic = TopicName(variables["TOPIC"])
         if len(active := self.cluster.active(topic)) == 1:
             await self._reshape(self._front(variables), tuple(active))
@@ -167,7 +170,10 @@ class Demo:
         raise FaultError("no two ranges are buddies")
 
     async def _reshape(self, front: str, parents: tuple[RangeId, ...]) -> None:
-        """Try until the parents are retired: a producer may open a segment in between."""
+        """Retry a split or merge until the parents are retired.
+
+        A producer may open a segment in between, which makes an attempt fail.
+        """
         for _ in range(RESHAPE_TRIES):
             self.cluster.do(rolling.next_parent, front, parents, ())
             await asyncio.sleep(RESHAPE_SECONDS)
@@ -178,7 +184,10 @@ class Demo:
 
 @asynccontextmanager
 async def started(wanted: Wanted) -> AsyncIterator[Demo]:
-    """Run a demo during the block. Raises CommandError, and what an act of the cluster raised."""
+    """Run a demo cluster within the block.
+
+    Raises CommandError, and re-raises any exception from an act of the cluster.
+    """
     demo = Demo(wanted)
     crash = demo.cluster.crash
     async with AsyncExitStack() as stack:

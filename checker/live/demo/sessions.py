@@ -1,4 +1,4 @@
-"""One client's connection to a demo node: frames, the login, and what both generations serve."""
+"""One client's connection to a demo node: framing, login, and the requests common to G1 and G3."""
 
 import asyncio
 from collections import defaultdict
@@ -20,24 +20,24 @@ from malachi_model.spec.vocabulary import Millis, Record, TopicName
 FRAME_BYTES = 16 << 20
 DEFAULT_PAGE, LARGEST_PAGE, LARGEST_WINDOW, LONGEST_WAIT_MS = 100, 1000, 10_000, 30_000
 FIRST_FRAME: Mapping[int, str] = {Key.AUTH: "", Key.MTLS_AUTH: "mtls_auth_disabled"}
-"""Why a login of each kind is refused."""
+"""For each kind of login request, the reason for which it is refused; empty if it is allowed."""
 POLL = 0.01
-"""Seconds after which a reader that waits looks for records again."""
+"""The interval in seconds at which a waiting reader polls for records."""
 
 Handler = Callable[[Fields], Awaitable[Fields | None]]
-"""Returns the success of a request, or None where it has none. Raises RequestError."""
+"""Handles a request and returns its response, or None if it has none. Raises RequestError."""
 Found = TypeVar("Found")
 
 
 @dataclass(slots=True)
 class Shared:
-    """What all nodes have in common."""
+    """The state that all demo nodes share."""
 
     cluster: RunningCluster
     login: tuple[str, str] | None
     """The user and the password; None lets everybody in."""
     addresses: dict[str, Address] = field(default_factory=dict)
-    """By frontend."""
+    """The address of each node, by the name of its frontend."""
     groups: defaultdict[tuple[str, str], Membership] = field(
         default_factory=lambda: defaultdict(Membership)
     )
@@ -51,20 +51,20 @@ class Session:
         self._writer = writer
         self._tasks: dict[asyncio.Task[None], None] = {}
         self.correlation = 0
-        """That of the request in hand."""
+        """The correlation id of the request that is being handled."""
         self._handlers: Mapping[int, Handler] = {}
-        """Empty until the login has succeeded."""
+        """The handler for each API key; empty until the login has succeeded."""
 
     def handlers(self) -> dict[int, Handler]:
-        """Return what serves each key."""
+        """Return the handler for each API key."""
         return {Key.CREATE_TOPIC: self._create, Key.LEAVE_GROUP: self._leave}
 
     def refusal_of(self, key: int) -> str:
-        """Return why a key is not served now, or nothing."""
+        """Return why an API key is refused now, or an empty string if it is served."""
         return "" if key in self._handlers else "unknown_api_key"
 
     def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Do something beside the requests, for as long as the connection lives."""
+        """Start a background task that is cancelled when the connection closes."""
         task = asyncio.create_task(work)
         self._tasks[task] = None
         task.add_done_callback(self._ended)
@@ -77,13 +77,13 @@ class Session:
             self.cluster.crash.set_exception(error)
 
     def close(self) -> None:
-        """Close the connection, and answer nothing more."""
+        """Close the connection and cancel its background tasks."""
         self._writer.close()
         for each in self._tasks:
             each.cancel()
 
     async def send(self, frame: bytes) -> None:
-        """Send a frame once the node runs."""
+        """Send a frame, after waiting while the node is paused."""
         await self.running()
         self._writer.write(frame)
         await self._writer.drain()
@@ -150,7 +150,7 @@ class Session:
         return self.shared.groups[topic, asked["group"] or ""], active
 
     async def waited(self, wait_ms: int, look: Callable[[], tuple[Found, object]]) -> Found:
-        """Return the first thing that `look` finds along with records, or its last in time."""
+        """Poll `look` until it finds records or `wait_ms` has passed; return its last result."""
         deadline = monotonic() + min(wait_ms, LONGEST_WAIT_MS) / 1000
         while True:
             found, records = look()
@@ -171,7 +171,7 @@ def page_size(asked: Fields) -> int:
 
 
 def record_of(fields: Fields) -> Record:
-    """Return a record of the wire as the cluster's. Raises RequestError."""
+    """Convert a record from the wire format to the cluster's. Raises RequestError."""
     headers = tuple((each["name"], each["value"]) for each in fields["headers"])
     if any(None in each for each in headers):
         raise RequestError("malformed_request")
@@ -179,7 +179,7 @@ def record_of(fields: Fields) -> Record:
 
 
 def fields_of(record: Record) -> Fields:
-    """Return a record of the cluster for the wire, without its serial number."""
+    """Convert a record of the cluster to the wire format, without its serial number."""
     headers = [{"name": name, "value": value} for name, value in record.headers[:-1]]
     return {
         "key": record.key,
