@@ -27,7 +27,8 @@ READS = Freedom(
     "A reader asks any replica of a segment, as often and for as many records as it likes, as long"
     " as its reply is the right one; an end or a failure that one replica answers may be checked"
     " with another before it is believed. A page may end at the frontend's own counter, where the"
-    " next read answers `eof`.",
+    " next read answers `eof`. The cursor of a full page may also pass an ancestor's records of"
+    " other keys.",
     frozenset({"read", "read_consume", "stream_history", "read_history"}),
     ("RDG-1", "RDG-6", "RDG-7", "RDG-8", "RDG-9", "RDG-26"),
 )
@@ -85,7 +86,8 @@ SEATING = Freedom(
 STALE = Freedom(
     "stale",
     "A refresh may keep any cached head that the view does not list as sealed, with its roll or"
-    " without. It may keep a roll that only a head without replicas has overtaken.",
+    " without. It may keep a roll that only a head without replicas has overtaken. It may give a"
+    " cached head the replicas that the view lists.",
     frozenset({"drop_stale_active_segments"}),
     ("RFR-13", "RFR-15", "RFR-17", "RFR-36"),
 )

@@ -84,7 +84,7 @@ def test_a_wrong_broker_is_named_with_every_report(
     assert code == Exit.BROKEN
     assert f"{ONE}: fail/state" in said
     assert "ROL-6: `record_seal` sets the range's counter to the end that was recorded" in said
-    assert "state.offsets[RangeId(topic=t, seq=0)]: 0 is allowed, 1 came" in said
+    assert "state.offsets[t.0]: 0 is allowed, 1 came" in said
     events = [json.loads(line) for line in (tmp_path / "events").read_text().splitlines()]
     assert [event["event"] for event in events] == ["header", "result", "footer"]
     assert events[1]["signature"] == SIGNATURE

@@ -5,6 +5,7 @@ broker in production does.
 """
 
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -16,6 +17,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.known import read_known
 from malachi_model.checker.conform.scenarios import shipped
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.checker.protocol.operations import OPERATIONS
 
 ADAPTER = Path(malachi_model.checker.conform.adapters.__file__).parent / "malachi.exs"
@@ -34,9 +36,9 @@ FAULTS = {
     "core-a-read-without-replicas-fails": "RDG-36",
     "history-without-replicas-nothing-is-an-end": "RDG-36",
     "heal-a-segment-without-a-replica-takes-nothing": "PRD-30",
-    "cross-a-skip-of-unknown-size": "RDG-20",
-    "history-a-hole-before-an-empty-segment-stops-nobody": "RDG-3",
-    "history-an-ancestor-goes-on-behind-an-empty-segment": "RDG-14",
+    "cross-a-skip-of-unknown-size": "RDG-23",
+    "history-a-hole-before-an-empty-segment-stops-nobody": "RDG-5",
+    "history-an-ancestor-goes-on-behind-an-empty-segment": "RDG-5",
     "roll-an-answer-for-a-segment-that-is-gone": "ROL-28",
 }
 """Where the real faults of production show, and the clauses that they break."""
@@ -220,6 +222,36 @@ def test_a_checkout_without_a_module_gets_one_line(module, why, modules, tmp_pat
     assert why in refusal(code, capsys)
 
 
+@pytest.fixture(scope="module")
+def applying(today: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The broker in today's form, with its own `apply_command`."""
+    folder = tmp_path_factory.mktemp("applying") / "ebin"
+    shutil.copytree(today, folder)
+    return compiled(folder, *(TODAY.parent / f"{each}.ex" for each in COMMAND_PATH))
+
+
+COMMAND_PATH = ("metadata_server", "replicated_metadata")
+SWITCHES = {
+    "fetch-topic": "refused-command",
+    "keep-edge": "expired-range",
+    "pass-closed": "closed-head",
+    "new-range-ids": "recreated-topic",
+}
+
+
+@pytest.mark.parametrize("repairs", [(), tuple(SWITCHES)])
+def test_open_and_closed_follow_the_checkouts_code(repairs, applying, monkeypatch, capsys):
+    monkeypatch.setenv("REPAIRS", ",".join(repairs))
+
+    code = judged(applying, "--profile", "plan", "--walks", "1")
+
+    said = capsys.readouterr().out
+    status = dict(re.findall(r"(?m)^  (\S+) +(open|closed|not visible): ", said))
+    assert code == Exit.OK, said
+    assert {status[hole] for hole in SWITCHES.values()} == {"closed" if repairs else "open"}
+    assert status["uncommitted-read"] == "closed", "it reads through consume_view"
+
+
 MOVING = """
 format = "malachi-case/1"
 name = "moving"
@@ -262,7 +294,8 @@ def test_a_broker_as_in_production_fails_for_its_faults_alone(
     events, known = tmp_path / "events.jsonl", tmp_path / "known.toml"
 
     files = ("--events", str(events), "--write-known", str(known))
-    code = judged(production, "--no-shrink", *files)
+    whole = [each for name in (*PROFILES, "defensive") for each in ("--profile", name)]
+    code = judged(production, "--no-shrink", *whole, *files)
 
     said = capsys.readouterr().out
     results = [json.loads(line) for line in events.read_text("utf-8").splitlines()[1:-1]]
@@ -275,11 +308,9 @@ def test_a_broker_as_in_production_fails_for_its_faults_alone(
     assert "A segment without replicas makes the call crash (3 scenarios)" in said
     assert "crashed (argument): ArgumentError: " in said
     assert "A reader in a hole stays there for ever when the next segment is empty (2 scen" in said
-    # Two untold losses differ in the same way, and share one entry.
-    shared = {"cross-a-skip-of-unknown-size": "RDG-20"}
-    assert {each.id: each.clause for each in read_known(known)} | shared == FAULTS
+    assert {name for each in read_known(known) for name in each.scenarios} == FAULTS.keys()
     only = [each for name in (*failed, "core-headers-count") for each in ("--only", name)]
-    assert judged(production, "--no-shrink", "--known", str(known), *only) == Exit.OK
+    assert judged(production, "--no-shrink", "--known", str(known), *whole, *only) == Exit.OK
 
 
 def test_a_broker_as_in_production_is_put_into_every_state_of_a_scope(

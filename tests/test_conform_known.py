@@ -21,20 +21,21 @@ PATIENT = ("--start-ms", "120000", "--turn-ms", "60000", "--no-shrink")
 WRONG = ("--", *SERVE, "--wrong", "D09")
 
 
-def test_written_causes_are_expected_in_every_scenario_and_missed_once_mended(
+def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "known.toml"
     few = ("conform", "run", *PATIENT, "--only", "roll-the-counter-is-set-back*")
-    every = ("conform", "run", *PATIENT, "--only", "roll-*", "--known", str(path))
+    every = (*few, "--only", "core-headers-count", "--known", str(path))
 
     assert run([*few, "--write-known", str(path), *WRONG]) == Exit.BROKEN
-    assert {each.clause for each in read_known(path)} == {"ROL-6", "ROL-44"}
+    assert {each.clause for each in read_known(path)} == {"ROL-6"}
     assert path.read_text().count("[[known]]") == 1, "both come of one mistake"
     path.write_text(path.read_text().replace('reason = "to be explained"', 'reason = "why"'))
     assert run([*every, "--write-known", str(path), *WRONG]) == Exit.OK
     assert {each.reason for each in read_known(path)} == {"why"}
-    capsys.readouterr()
+    assert run([*every, "--only", "roll-a-conflict-converges", *WRONG]) == Exit.BROKEN
+    assert "(known only in other scenarios)" in capsys.readouterr().out
 
     assert run([*every, "--reference"]) == Exit.BROKEN
     said = capsys.readouterr().out
@@ -72,7 +73,7 @@ def test_a_random_run_goes_on_behind_its_first_cause() -> None:
 
     result = run_one(bench, walk("roll", 0), "L3")
 
-    assert {each.finding.clause for each in result.failures} == {"ROL-6", "ROL-44"}
+    assert {each.finding.op for each in result.failures} == {"record_seal", "record_fence"}
 
 
 @pytest.mark.parametrize(

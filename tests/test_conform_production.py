@@ -25,9 +25,9 @@ FAULTS = {
     "core-a-read-without-replicas-fails": "RDG-36",
     "history-without-replicas-nothing-is-an-end": "RDG-36",
     "heal-a-segment-without-a-replica-takes-nothing": "PRD-30",
-    "cross-a-skip-of-unknown-size": "RDG-20",
-    "history-a-hole-before-an-empty-segment-stops-nobody": "RDG-3",
-    "history-an-ancestor-goes-on-behind-an-empty-segment": "RDG-14",
+    "cross-a-skip-of-unknown-size": "RDG-23",
+    "history-a-hole-before-an-empty-segment-stops-nobody": "RDG-5",
+    "history-an-ancestor-goes-on-behind-an-empty-segment": "RDG-5",
     "history-an-empty-segment-behind-an-expired-one": "RDG-11",
     "roll-an-answer-for-a-segment-that-is-gone": "ROL-28",
 }

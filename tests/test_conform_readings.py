@@ -47,6 +47,8 @@ MUTE = f"seed_unrecovered_range {RANGE}, min_seq = 1"
 SWEEPING = ["restart", f"request_rolls {SWEPT}"]
 AHEAD = [*SWEEPING, *told(SEAL, successor()), "put_cache", f"produce {RECORD}"]
 EXPIRED = [*told(SEAL, successor(), DELETE), "refresh"]
+KEYS = ("a", "", "a")
+"""After the first record, one of the other child, one of its own, and one of the other again."""
 RUNS = {
     "guess_is_an_end": ["restart", f"produce_plan {RECORD}", MUTE],
     "counter_set_under_a_head": [*AHEAD, f"forget_sealed {RANGE}, segment = {S0}, end_offset = 1"],
@@ -62,6 +64,13 @@ RUNS = {
     "unlisted_head_kept": EXPIRED,
     "unlisted_head_kept cached_roll_kept": EXPIRED,
     "no_head_without_replicas": [*SWEEPING, *told(SEAL, successor("[]"), DELETE), "refresh"],
+    "heads_follow_the_listing": [*told(f'["set_segment_replicas", {S0}, ["b2"]]'), "refresh"],
+    "whole_pages_asked": [
+        *(f'produce topic = "t", records = [{{key = "{key}", value = "v"}}]' for key in KEYS),
+        *told(f'["seal_segment", {S0}, 4, 160, 7]', SPLIT),
+        "refresh",
+        'read_consume range = ["t", 1], cursor = "start", max = 2',
+    ],
     "cursor_left": [*EXPIRED, consume(0)],
     "waiting_for_ancestors": [*told(SEAL, SPLIT, DELETE), "restart", MUTE, consume(1)],
 }

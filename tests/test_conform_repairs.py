@@ -51,7 +51,7 @@ def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
 def test_a_hole_is_closed_by_its_repairs_alone():
     before, after = statuses(with_repairs()), statuses(with_repairs("keep-edge"))
 
-    assert list(before) == [each.name for each in CAUSES]
+    assert before.keys() == {each.name for each in CAUSES}
     assert "closed" not in before.values()
     closed = {hole for hole, status in after.items() if status != before[hole]}
     assert closed == {"refused-command", "expired-range", "split-ids", "partial-view"}

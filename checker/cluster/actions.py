@@ -173,7 +173,7 @@ class Actions:
         segment_id, segment = dice.pick([*listed, *listed[-1:] * len(listed)])
         replicas, where = segment.replica_set, place(segment_id)
         spare = [each for each in self.cluster.live if each not in replicas]
-        if dice.one_in(4):
+        if dice.one_in(4) and self.cluster.run.schedule.shape.is_defensive:
             self.emptied[segment_id] = replicas
             yield from (f"{name} tries to move {where} to nobody", dice.below(150))
             yield from self.restore(name)

@@ -15,7 +15,8 @@ from typing import Any, NamedTuple
 from malachi_model.checker.cluster.clients import Clients
 from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.judging import judge_events
-from malachi_model.checker.cluster.members import Local, Member
+from malachi_model.checker.cluster.known import place_in
+from malachi_model.checker.cluster.members import Crashed, Local, Member
 from malachi_model.checker.cluster.runs import play
 from malachi_model.checker.cluster.schedule import (
     SEED,
@@ -78,6 +79,14 @@ class Failure:
 def cause_of(run: Run) -> tuple[str, str] | None:
     """What departures of one cause have in common."""
     return run.departure and (run.departure.op, run.departure.mismatch.clause)
+
+
+def signature_of(run: Run) -> tuple[object, ...]:
+    """Return what shrinking has to keep: the departure with its place, or the broken invariant."""
+    if run.departure is None:
+        return (bool(run.known), *(each.invariant for each in run.harm[:1]))
+    reply = getattr(run.steps[run.departure.step], "reply", None)
+    return cause_of(run), place_in(run.departure.mismatch.path), isinstance(reply, Crashed)
 
 
 def alone(run: Run, member: Local, schedule: Schedule | None = None) -> Run:
@@ -204,6 +213,8 @@ class Campaign:
     holes: dict[str, Failure] = field(default_factory=dict)
     """By the kind of harm."""
     unjudged: set[str] = field(default_factory=set)
+    known: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """For each known failure, the runs that showed it. Their harm counts for no hole."""
 
     @property
     def damage(self) -> Damage | None:
@@ -243,13 +254,14 @@ class Campaign:
         self.calls += run.calls
         self.judged.update(run.judged)
         self.unjudged |= run.unjudged
+        self.known.update(run.known)
         if cause := cause_of(run):
             known = self.departures.setdefault(cause, Failure(run, None, 0))
             known.seeds += 1
             if known.damage < (Damage.PROMISE if run.harm else Damage.SERVICE):
                 found = Failure(run, harm_of(run, CONTROLS), known.seeds)
                 self.departures[cause] = max(known, found, key=lambda each: each.damage)
-        elif run.harm:
+        elif run.harm and not run.known:
             self.holes.setdefault(run.harm[0].kind, Failure(run, run.harm[0], 0)).seeds += 1
 
     def add(self, later: "Campaign") -> None:
@@ -259,6 +271,7 @@ class Campaign:
         self.calls += later.calls
         self.judged.update(later.judged)
         self.unjudged |= later.unjudged
+        self.known.update(later.known)
         self.coverage.add(later.coverage)
         for cause, found in later.departures.items():
             known = self.departures.get(cause, Failure(found.run, None, 0))
@@ -276,7 +289,9 @@ class Campaign:
             run = play(schedule, self.members, until_departure=kind is None)
             if cause is None and kind in all_invariants():
                 judge_events(run, self.members)
-            if cause_of(run) != cause or (failure.damage is Damage.PROMISE and not run.harm):
+            if failure.damage is Damage.PROMISE and not run.harm:
+                return False
+            if signature_of(run) != signature_of(failure.run):
                 return False
             harm = None if kind is None else harm_of(run) if cause else run.harm[0]
             if (harm and harm.kind) == kind:

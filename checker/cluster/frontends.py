@@ -3,16 +3,25 @@
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+from malachi_model.checker.cluster.known import CRASH, place_in
 from malachi_model.checker.cluster.members import Crashed, Made, Member
 from malachi_model.checker.cluster.trace import Called, Departure, Exchanged, Harm, Run, Snapshot
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.conform.outcomes import brief, clause_of_call, clause_of_state
+from malachi_model.checker.conform.serving import showing
+from malachi_model.checker.conform.state import state_of
 from malachi_model.checker.conform.steps import EPOCH
 from malachi_model.checker.conform.variants import Repairs, blamed
 from malachi_model.checker.conform.ways import Ahead, planned_after
 from malachi_model.checker.differences import differences
 from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
-from malachi_model.checker.judge.logs.calls import Mismatch, Observed, judge_call, reply_term
+from malachi_model.checker.judge.logs.calls import (
+    Mismatch,
+    Observed,
+    judge_call,
+    reply_term,
+    with_guesses,
+)
 from malachi_model.checker.protocol.calls import CALLS, Answered, Arguments, Kind
 from malachi_model.checker.protocol.environment import (
     Coming,
@@ -29,7 +38,7 @@ from malachi_model.checker.protocol.environment import (
 )
 from malachi_model.checker.protocol.events import Functions
 from malachi_model.checker.protocol.rules import Rules, bring_own
-from malachi_model.checker.protocol.values import blanked
+from malachi_model.checker.protocol.values import LoggedView, blanked
 from malachi_model.checker.system.cluster import TIMEOUT
 from malachi_model.checker.system.state import POLICIES
 from malachi_model.reference import commanding, vnodes
@@ -98,14 +107,8 @@ class Node:
             said = f"{member.name} does not have {op}: actions that need it were left out"
             run.unjudged.add(said)
             raise AbortedError
-        if read is not None and member.takes_logs:
-            log = blanked(read.world.authority, read.world.logged, args.get("unreachable", ()))[1]
-        elif "view" in args and member.takes_logs:
-            # No log leads to a view that a caller has mixed (REP-2). The newest read does as well.
-            view, log = blanked(
-                host.world.authority, host.world.logged, args.get("unreachable", ())
-            )
-            args = {**args, "view": view}
+        if "view" in args and member.takes_logs:
+            args, log = with_log(args, read, host.world)
         if front is not self.given and self.shown is self.given is not None:
             self.shown, self.allowed = front, [front] * bool(self.allowed)  # a caller changed it
         if host.happenings:
@@ -127,7 +130,12 @@ class Node:
         run.calls += 1
         allowed = self.allowed
         if found := self._judge(run, called, made, effects.authorities):
-            run.departure = Departure(at, self.name, op, found)
+            key = op, CRASH if is_crashed else place_in(found.path)
+            if key in run.schedule.shape.known:
+                run.known.add(key)
+                self._go_on(run, op, allowed, made)
+            else:
+                run.departure = Departure(at, self.name, op, found)
         elif member.own and allowed and self.allowed:
             self.planned = planned_after(op, args, allowed[0], self.allowed[0], self.planned)
         if is_crashed:
@@ -159,6 +167,21 @@ class Node:
             self.shown = self.given = after
             self.allowed = [after] if self.allowed else []
         return after, reply
+
+    def _go_on(self, run: Run, op: str, before: list[Frontend], made: Made) -> None:
+        """Judge on after a known failure, from the state that the frontend shows."""
+        if CALLS[op].is_query or isinstance(made.reply, Crashed):
+            self.allowed = before
+        elif made.front is not None and self.member.is_local:
+            self.allowed = [made.front]
+        elif made.front is not None and before:
+            shown = showing(before[0], state_of(made.front))
+            self.allowed = with_guesses(shown, {*shown.offsets} - {*before[0].offsets})
+            self.allowed = [replace(e, guessed=e.guessed | shown.guessed) for e in self.allowed]
+        else:
+            run.unjudged.add(
+                f"{self.name} does not show its state, so a known failure ends its run"
+            )
 
     def _crash(self, run: Run, op: str, crashed: Crashed) -> AbortedError:
         """Note the harm of a crash, and return the exception that ends the act."""
@@ -224,6 +247,16 @@ class Node:
             is_shown = made.front is not None and made.front in outcome
             self.allowed = [made.front] if made.front and is_shown else outcome
         return None
+
+
+def with_log(args: Arguments, read: Snapshot | None, now: World) -> tuple[Arguments, LoggedView]:
+    """Return the arguments of a call that takes a view, and the log that leads to that view.
+
+    No log leads to a view that a caller has mixed (REP-2), so the newest read replaces that one.
+    """
+    world = now if read is None else read.world
+    view, log = blanked(world.authority, world.logged, args.get("unreachable", ()))
+    return {**args, "view": view} if read is None else args, log
 
 
 def written_reply(called: Called) -> Any:  # noqa: ANN401 # a term

@@ -59,6 +59,10 @@ class Shape:
     first_offset: int = 0
     """Where the first segment of each topic begins."""
     repairs: tuple[str, ...] = ()
+    is_defensive: bool = True
+    """Whether frontends also get inputs that no caller and no control plane produce."""
+    known: frozenset[tuple[str, str]] = frozenset()
+    """The departures that are known failures, each as its call and its place."""
 
 
 class Settings(NamedTuple):

@@ -289,6 +289,8 @@ class Simulation(Traced):
         """Draw whether a fault happens, and note it for the story."""
         if kind not in CHANCES or not self._dice.hits(*CHANCES[kind]):
             return False
+        if phrase.endswith("garbled answer") and not self.run.schedule.shape.is_defensive:
+            return False
         self.write_down(is_in_call=self._is_in_call)
         self.note(f"at {self.name}, {phrase}")
         self.scripted.append(phrase)

@@ -1,30 +1,20 @@
 """A run for people: what happened, without the calls that changed nothing."""
 
 from collections.abc import Iterator
-from typing import Any
 
-from malachi_model.checker.cluster.clients import Clients, cursor_of
+from malachi_model.checker.cluster.clients import Clients
 from malachi_model.checker.cluster.frontends import written_reply
 from malachi_model.checker.cluster.runs import CALM
 from malachi_model.checker.cluster.trace import Called, Entry, Note, Run, Step, Stored
+from malachi_model.checker.conform import phrases
 from malachi_model.checker.judge.logs.events import KIND_OF
 from malachi_model.checker.judge.logs.stamps import FIELDS, held_of
 from malachi_model.checker.protocol.codecs import key_text
-from malachi_model.checker.protocol.forms import form_of
 from malachi_model.checker.protocol.recorded import answer
 from malachi_model.checker.system.cluster import values_of
 from malachi_model.checker.wording import in_brief
-from malachi_model.spec.commands import Command, RegisterSegment
-from malachi_model.spec.replies import Ok, Planned, Produced, Refusal
-from malachi_model.spec.vocabulary import (
-    Cursor,
-    Fencing,
-    Head,
-    RangeId,
-    Record,
-    Roll,
-    SegmentId,
-)
+from malachi_model.spec.commands import RegisterSegment
+from malachi_model.spec.replies import Refusal
 
 UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "view", "min_seq"})
 """Arguments that a story leaves out."""
@@ -105,19 +95,9 @@ def call_in_words(step: Called) -> str:
         for name, each in step.args.items()
         if name not in left_out
     )
-    reply = step.reply
-    if isinstance(reply, Planned):
-        said = ", ".join(f"{key_text(one.segment_id)} at {one.first}" for one in reply.dispatches)
-    elif isinstance(reply, Produced):
-        said = ", ".join(f"{key_text(one.range_id)} at {one.first}" for one in reply.placements)
-    elif hasattr(reply, "records"):
-        said = values_of(reply.records)
-        said += f", next {cursor_of(reply.cursor)}" if hasattr(reply, "cursor") else ""
-        said += "".join(f", skips {one.offsets or 'some'}" for one in getattr(reply, "skips", ()))
-    elif type(reply) is tuple or isinstance(reply, Roll):
-        said = value(reply)
-    else:
-        said = "" if reply == Ok() else in_brief(written_reply(step), 120)
+    said = phrases.reply_in_words(step.reply, values_of)
+    if said is None:
+        said = in_brief(written_reply(step), 120)
     return "; ".join([f"{step.node} {step.op}({args})" + (said and f": {said}"), *changes(step)])
 
 
@@ -136,22 +116,6 @@ def changes(step: Called) -> Iterator[str]:
             yield f"{key_text(one)} now has {', '.join(said)}"
 
 
-def value(one: Any) -> str:  # noqa: ANN401, PLR0911 # one case for each sort of argument
-    """A value in a few words."""
-    match one:
-        case Head(id=segment) | Roll(segment_id=segment) | Fencing(segment_id=segment):
-            return key_text(segment)
-        case RangeId() | SegmentId():
-            return key_text(one)
-        case Cursor():
-            return str(list(one))
-        case (SegmentId() as segment, _):
-            return key_text(segment)
-        case tuple():
-            return " ".join(map(value, one)) or "none"
-        case Record():
-            return values_of([one])
-        case _ if hasattr(one, "items"):
-            return ", ".join(f"{value(key)} {value(one[key])}" for key in sorted(one))
-        case _:
-            return in_brief(form_of(Command).encode(one) if isinstance(one, Command) else one)
+def value(one: object) -> str:
+    """Return a value in a few words."""
+    return phrases.value(one, values_of)

@@ -154,6 +154,8 @@ class Run:
     """The planned batches that a frontend heard to be stored, each with its last offset."""
     departure: Departure | None = None
     harm: list[Harm] = field(default_factory=list)
+    known: set[tuple[str, str]] = field(default_factory=set)
+    """The known failures that it showed."""
     opened: frozenset[str] = frozenset()
     """The holes that had opened when clients were first harmed."""
     unjudged: set[str] = field(default_factory=set)

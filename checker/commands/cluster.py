@@ -20,6 +20,7 @@ from malachi_model.checker.cluster.campaign import (
     ranges_of,
     remedies_for,
 )
+from malachi_model.checker.cluster.known import departures_of
 from malachi_model.checker.cluster.members import Local, Member, Remote
 from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.runs import history_of
@@ -27,7 +28,7 @@ from malachi_model.checker.cluster.saving import case_of_departure, case_of_hole
 from malachi_model.checker.cluster.schedule import FAULTS, SEED, Shape
 from malachi_model.checker.cluster.stories import story_of
 from malachi_model.checker.cluster.trace import Run
-from malachi_model.checker.commands.conform.run import misspoken, repair_arguments, unstarted
+from malachi_model.checker.commands.conform.run import misspoken, repair_arguments, today, unstarted
 from malachi_model.checker.commands.options import (
     FILE,
     FOLDER,
@@ -45,6 +46,7 @@ from malachi_model.checker.conform.messages import Limits
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.conform.processes import StartError
 from malachi_model.checker.conform.reports.summary import pasted
+from malachi_model.checker.conform.selection import known_failures
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.distribution.shards import Shard
 from malachi_model.checker.exits import PROGRAM, CommandError, Exit, unknown_name, worst
@@ -111,6 +113,8 @@ class Asked:
     address: str | None = None
     shard: Shard | None = None
     parts: int | None = None
+    known: Path | None = None
+    defensive: bool = False
 
     @property
     def names(self) -> list[str]:
@@ -164,9 +168,10 @@ class Asked:
         """The command that plays one seed."""
         words = [PROGRAM, "cluster", "--seed", seed]
         defaults = {"actions": Shape().actions, "mode": Shape().mode}
-        for name in ("frontends", "config", "actions", "mode", "faults"):
+        for name in ("frontends", "config", "actions", "mode", "faults", "known"):
             if getattr(self, name) != defaults.get(name):
                 words += [f"--{name}", str(getattr(self, name))]
+        words += ["--defensive"] if self.defensive else []
         words += repair_arguments(self.repairs) if self.repairs else []
         return pasted([*words, *(("--", *self.argv) if self.argv else ())])
 
@@ -185,6 +190,12 @@ class Asked:
 @number("--actions", default=Shape().actions, most=20_000, said="The length of a run.")
 @click.option("--mode", type=click.Choice(MODES), default=Shape().mode, help="[default: raft]")
 @click.option("--faults", metavar="A,B,...", help=f"Only these of {', '.join(FAULTS)}; or `none`.")
+@click.option(
+    "--defensive",
+    is_flag=True,
+    help="Give every adapter the inputs that no caller and no control plane produce.",
+)
+@click.option("--known", type=FILE, help="Put up with these known failures of `conform run`.")
 @click.option("--keep-going", is_flag=True, help="Go on after a departure has broken a promise.")
 @click.option("--strict", is_flag=True, help="Fail also on harm that the protocol itself allows.")
 @click.option(
@@ -219,10 +230,13 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
     asked.check_sharing()
     asked.check_files()
     adapter, limits = adapter_of(asked)
+    known = departures_of(known_failures(known_path_of(asked)), today())
     with ExitStack() as stack, rarely_collecting():
         remotes = remotes_of(asked, adapter, limits, stack)
         repairs = repairs_of(asked, remotes)
         shape = Shape(len(asked.names), asked.actions, asked.mode, faults, repairs=repairs)
+        are_defensive = (each.bench().welcome().capabilities.defensive for each in remotes)
+        shape = replace(shape, known=known, is_defensive=asked.defensive or all(are_defensive))
         campaign = Campaign(list(members_of(asked.names, remotes, repairs)), shape)
         try:
             code = played(asked, campaign, kinds)
@@ -260,6 +274,13 @@ def adapter_of(asked: Asked) -> tuple[Adapter, Limits]:
         each: settings[each] for each in ("argv", "address", "tcp", "folder") if each in settings
     }
     return Adapter(asked.argv) if asked.argv else Adapter(**named), replace(Limits(), **limits)
+
+
+def known_path_of(asked: Asked) -> Path | None:
+    """Return the list of known failures: that of `--known`, or else that of the configuration."""
+    if asked.known is not None or asked.config is None:
+        return asked.known
+    return configuration.read(asked.config).get("known_path")
 
 
 def remotes_of(asked: Asked, adapter: Adapter, limits: Limits, stack: ExitStack) -> list[Remote]:
@@ -444,6 +465,10 @@ def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str
             content_of(asked, campaign, each, is_told=are_holes_told and not is_brief)
             for _, each in sorted(campaign.holes.items())
         ],
+        "known": [
+            {"call": op, "place": place, "runs": runs}
+            for (op, place), runs in sorted(campaign.known.items())
+        ],
         "unjudged": [*sorted(campaign.unjudged), *undecided],
         "coverage": {
             "branches": len(coverage.reached),
@@ -515,6 +540,8 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
         what = "an invariant is broken" if is_unharmed else "clients are harmed"
         yield f"HOLE OF THE PROTOCOL: every call is allowed, and {what} ({runs})"
         yield from details_of(each, "run")
+    for each in report["known"]:
+        yield f"known failure: {each['call']}, {each['place']} ({counted(each['runs'], 'run')})"
     yield from report["unjudged"]
     reached = report["coverage"]
     branches, clauses = reached["unreached_branches"], reached["unreached_clauses"]

@@ -9,8 +9,9 @@ from dataclasses import dataclass, replace
 
 from malachi_model.checker.conform.channel import InProcess
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, FaultyBroker
-from malachi_model.checker.conform.known import CauseKey, Mistake, Mistakes, key_of
+from malachi_model.checker.conform.known import Mistake, Mistakes, key_of
 from malachi_model.checker.conform.messages import LEVELS, Level, Limits
+from malachi_model.checker.conform.outcomes import CauseKey
 from malachi_model.checker.conform.running import Bench, Played, Result, made_small
 from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.conform.shrinking import Shrinker

@@ -1,19 +1,20 @@
 """Failures that are known: each with its reason and the day until which it may stay.
 
-An entry covers a cause in every scenario, or one scenario alone. The list is strict both ways: a
-known failure that does not show is as wrong as an unknown one.
+An entry covers a cause in the fixed scenarios that it lists, and in every random run. The list is
+strict both ways: a known failure that does not show is as wrong as an unknown one.
 """
 
 from collections import Counter
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from pathlib import Path
-from typing import NamedTuple
 
 from malachi_model.checker.cases.files import quoted
-from malachi_model.checker.conform.outcomes import Finding, sentence
+from malachi_model.checker.conform.outcomes import CauseKey, Finding, sentence
 from malachi_model.checker.conform.running import WALK, Failure, Result
+from malachi_model.checker.conform.scenarios import Scenario
 from malachi_model.checker.inputs import UnreadableError, read_toml
 from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import counted
@@ -24,18 +25,11 @@ OF_CAUSE = ("clause", "rule")
 ALSO = "also"
 """Other causes of the same mistake, each with its scenario: reason, issue and day hold for all."""
 OF_ALSO = (*FIELDS[:2], *OF_CAUSE)
+SCENARIOS = "scenarios"
 
 
 class KnownError(Exception):
     """The list cannot be used; the text says where and why."""
-
-
-class CauseKey(NamedTuple):
-    """What names a cause in a list. The signature holds the call, and the place that differs."""
-
-    clause: str
-    signature: str
-    rule: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +46,18 @@ class Known:
     clause: str = ""
     rule: str = ""
     """In which way the place differs. Without it the entry is about its scenario alone."""
+    scenarios: frozenset[str] | None = None
+    """The fixed scenarios that fail with its cause. None covers the cause in all of them."""
+
+    def covers(self, scenario: str) -> bool:
+        """Return whether its cause is expected, or put up with, in a scenario."""
+        return self.scenarios is None or scenario in self.scenarios or scenario.startswith(WALK)
+
+    def expects(self, scenario: Scenario) -> bool:
+        """Return whether its cause has to show in a scenario."""
+        if self.scenarios is None:
+            return bool(self.rule) and self.id == scenario.id and not scenario.is_tamed
+        return scenario.id in {self.id, *self.scenarios}
 
     @property
     def key(self) -> str | CauseKey:
@@ -82,7 +88,7 @@ class Weighed:
 
 def key_of(finding: Finding) -> CauseKey:
     """The cause of a finding, as a list names it."""
-    return CauseKey(finding.clause, finding.signature, finding.cause.rule)
+    return finding.key
 
 
 def read_known(path: Path) -> tuple[Known, ...]:
@@ -115,24 +121,49 @@ def entries(where: str, found: object) -> Iterator[Known]:
         raise KnownError(f"{where}: {ALSO} is no list")
     yield entry(where, shared)
     for each in found[ALSO]:
-        if not isinstance(each, dict) or each.keys() != set(OF_ALSO):
+        if not isinstance(each, dict) or each.keys() - {SCENARIOS} != set(OF_ALSO):
             raise KnownError(f"{where}: each of {ALSO} needs exactly {', '.join(OF_ALSO)}")
-        yield entry(where, {**shared, **each})
+        yield entry(where, {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **each})
 
 
 def entry(where: str, found: object) -> Known:
     """One entry, whole."""
-    if not isinstance(found, dict) or found.keys() - set(OF_CAUSE) != set(FIELDS):
+    if not isinstance(found, dict) or found.keys() - {*OF_CAUSE, SCENARIOS} != set(FIELDS):
         raise KnownError(f"{where} needs exactly {', '.join(FIELDS)}")
     if 0 < len(found.keys() & set(OF_CAUSE)) < len(OF_CAUSE):
         raise KnownError(f"{where} needs both or none of {' and '.join(OF_CAUSE)}")
     until = found["until"]
     if type(until) is not date:
         raise KnownError(f"{where}: until is no date such as 2027-01-31")
-    for name in found.keys() - {"until"}:
+    for name in found.keys() - {"until", SCENARIOS}:
         if not isinstance(found[name], str) or not (found[name] or name == "clause"):
             raise KnownError(f"{where}: {name} is no text")
-    return Known(**found)
+    if SCENARIOS not in found:
+        return Known(**found)
+    names = found[SCENARIOS]
+    if not isinstance(names, list) or not all(isinstance(each, str) for each in names):
+        raise KnownError(f"{where}: {SCENARIOS} is no list of names")
+    if "rule" not in found:
+        raise KnownError(f"{where}: {SCENARIOS} needs {' and '.join(OF_CAUSE)}")
+    own = [] if found["id"].startswith(WALK) else [found["id"]]
+    return Known(**{**found, SCENARIOS: frozenset(names + own)})
+
+
+def loose_lines(entries: Iterable[Known]) -> Iterator[str]:
+    """Yield how to tighten a list whose entries cover their causes in every scenario."""
+    if loose := sum(bool(each.rule) and each.scenarios is None for each in entries):
+        yield (
+            f"known failures without `scenarios`, which may hide a new failure: {loose:,}"
+            " (`conform run --write-known` on the same file adds them, and keeps the reasons)"
+        )
+
+
+def entry_for(finding: Finding, known: KnownFailures) -> Known | None:
+    """Return the entry with a finding's cause. One without `scenarios` may name it by its place."""
+    if finding.key in known:
+        return known[finding.key]
+    older = (known.get(each) for each in (finding.key_by_place, *sorted(finding.near)))
+    return next((each for each in older if each is not None and each.scenarios is None), None)
 
 
 def listed(entries: Iterable[Known]) -> KnownFailures:
@@ -147,7 +178,7 @@ def weigh(result: Result, known: KnownFailures, today: date) -> Weighed:
         return weigh_causes(result, known, today)
     seen = "" if result.finding is None else result.finding.signature
     if result.outcome == "pass":
-        return Weighed(result, entry, PASSES)
+        return Weighed(result) if result.scenario.is_tamed else Weighed(result, entry, PASSES)
     if today > entry.until:
         return Weighed(result, entry, expired(entry), result.failures)
     if seen != entry.signature:
@@ -157,6 +188,7 @@ def weigh(result: Result, known: KnownFailures, today: date) -> Weighed:
 
 
 PASSES = "passes, and is listed as a known failure"
+ELSEWHERE = "known only in other scenarios"
 
 
 def expired(entry: Known) -> str:
@@ -166,7 +198,7 @@ def expired(entry: Known) -> str:
 
 def weigh_causes(result: Result, known: KnownFailures, today: date) -> Weighed:
     """Hold each cause that a result shows against the list, and what is listed to show there."""
-    entries = [(each, known.get(key_of(each.finding))) for each in result.failures]
+    entries = [(each, entry_for(each.finding, known)) for each in result.failures]
     found = [entry for _, entry in entries if entry is not None]
     first = next(iter(found), None)
     unknown = tuple(each for each, entry in entries if entry is None)
@@ -174,10 +206,12 @@ def weigh_causes(result: Result, known: KnownFailures, today: date) -> Weighed:
         outcome = unknown[0].finding.outcome if unknown and result.behind else result.outcome
         return Weighed(result, first, outcome, unknown)
     for each, entry in entries:
+        if entry is not None and not entry.covers(result.scenario.id):
+            return Weighed(result, entry, ELSEWHERE, (each,))
         if entry is not None and today > entry.until:
             return Weighed(result, entry, expired(entry), (each,))
     for entry in known.values():
-        if entry.rule and entry.id == result.scenario.id and entry not in found:
+        if entry.expects(result.scenario) and entry not in found:
             said = f"no longer shows {entry.signature}, a known failure"
             return Weighed(result, entry, PASSES if result.outcome == "pass" else said)
     return Weighed(result, first)
@@ -191,6 +225,9 @@ class Mistake:
     """That of the faulty broker which does the same: `D09`."""
     text: str
     """What it does, in a sentence."""
+    clause: str = ""
+    """The clause that it breaks, where that is not the one that its failures name."""
+    cure: str = ""
 
 
 Mistakes = Mapping[CauseKey, Mistake]
@@ -211,26 +248,48 @@ def known_failures_of(
     What an earlier list says of the same cause is kept, and so is what it says of scenarios that
     were not played.
     """
-    lists = tuple(before)
+    lists = listed(before)
     played = {each.result.scenario.id for each in results}
-    entries = [each for each in lists if each.id not in played]
-    taken = {each.key for each in entries}
+    left = dict(lists)
     lines = ["# malachi-model conform run --known FILE expects these failures, and no others.\n"]
-    for found in together(results, mistakes, taken):
-        old = next(filter(None, (earlier(each, lists) for each in found)), None)
-        reason, issue = (UNSAID, UNSAID) if old is None else (old.reason, old.issue)
-        until = today + timedelta(DAYS) if old is None else old.until
-        first, *others = (
-            Known(
-                each.name, each.key.signature, reason, issue, until, each.key.clause, each.key.rule
-            )
-            for each in found
-        )
+    for found in together(results, mistakes):
+        olds = [earlier(each, lists) for each in found]
+        shared = next(filter(None, olds), None)
+        new = []
+        for each, old in zip(found, olds, strict=True):
+            if old is not None:
+                left.pop(old.key, None)
+            new.append(entry_of(each, old, shared, played, today))
+        first, *others = new
         mistake = mistakes.get(found[0].key)
         said = sentence(found[0].failure.finding) if mistake is None else mistake.text
         count = counted(len(frozenset().union(*(each.shown_by for each in found))), "scenario")
         lines.append(f"\n# {printable(f'{said} ({count})')}\n{written(first, others)}")
-    return "".join([*lines, *(f"\n{written(each)}" for each in entries)])
+    rest = filter(None, (unplayed(each, played) for each in left.values()))
+    return "".join([*lines, *(f"\n{written(each)}" for each in rest)])
+
+
+def entry_of(
+    found: "Found", old: Known | None, shared: Known | None, played: AbstractSet[str], today: date
+) -> Known:
+    """Return the entry for a cause, with what `old` says of scenarios that were not played."""
+    reason, issue = (UNSAID, UNSAID) if shared is None else (shared.reason, shared.issue)
+    until = today + timedelta(DAYS) if shared is None else shared.until
+    kept = old and unplayed(old, played)
+    names = {*found.shown_by, *((kept.scenarios or {kept.id}) if kept else ())}
+    fixed = frozenset(each for each in names if not each.startswith(WALK))
+    clause, signature, rule = found.key
+    return Known(found.name, signature, reason, issue, until, clause, rule, fixed)
+
+
+def unplayed(entry: Known, played: AbstractSet[str]) -> Known | None:
+    """Return what an entry says of the scenarios that were not played, or None."""
+    if entry.scenarios is None:
+        return None if entry.id in played else entry
+    names = entry.scenarios - played
+    if entry.id in played and not names:
+        return None
+    return replace(entry, id=min(names) if entry.id in played else entry.id, scenarios=names)
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,14 +304,11 @@ class Found:
     """All scenarios that show it."""
 
 
-def together(
-    results: Iterable[Weighed], mistakes: Mistakes, taken: Container[object]
-) -> Iterable[Sequence[Found]]:
-    """The causes that are not taken, those of one mistake together and the shortest run first."""
+def together(results: Iterable[Weighed], mistakes: Mistakes) -> Iterable[Sequence[Found]]:
+    """The causes, those of one mistake together and the shortest run first."""
     by_mistake: dict[object, list[Found]] = {}
     for each in causes(results):
-        if each.key not in taken:
-            by_mistake.setdefault(mistakes.get(each.key, each.key), []).append(each)
+        by_mistake.setdefault(mistakes.get(each.key, each.key), []).append(each)
     for several in by_mistake.values():
         several.sort(key=lambda one: (one.name.startswith(WALK), len(one.failure.steps)))
     return by_mistake.values()
@@ -269,12 +325,11 @@ def causes(results: Iterable[Weighed]) -> Iterator[Found]:
         yield Found(key, *best, frozenset(name for name, _ in several))
 
 
-def earlier(found: Found, lists: Iterable[Known]) -> Known | None:
+def earlier(found: Found, lists: KnownFailures) -> Known | None:
     """What an earlier list says of a cause, or of this failure of the scenario alone."""
-    by_key: Mapping[object, Known] = {each.key: each for each in lists}
-    alone = by_key.get(found.name)
+    alone = lists.get(found.name)
     is_this = alone is not None and alone.signature == found.key.signature
-    return by_key.get(found.key) or (alone if is_this else None)
+    return entry_for(found.failure.finding, lists) or (alone if is_this else None)
 
 
 def written(entry: Known, others: Iterable[Known] = ()) -> str:
@@ -282,8 +337,16 @@ def written(entry: Known, others: Iterable[Known] = ()) -> str:
     fields = (*FIELDS[:2], *(OF_CAUSE if entry.rule else ()), *FIELDS[2:4])
     lines = [f"{name} = {quoted(getattr(entry, name))}" for name in fields]
     lines.append(f"until = {entry.until}")
+    if entry.scenarios is not None:
+        lines += [
+            f"{SCENARIOS} = [",
+            *(f"  {quoted(each)}," for each in sorted(entry.scenarios)),
+            "]",
+        ]
     also = [
-        ", ".join(f"{name} = {quoted(getattr(each, name))}" for name in OF_ALSO) for each in others
+        ", ".join(f"{name} = {quoted(getattr(each, name))}" for name in OF_ALSO)
+        + f", {SCENARIOS} = [{', '.join(map(quoted, sorted(each.scenarios or ())))}]"
+        for each in others
     ]
     if also:
         lines += [f"{ALSO} = [", *(f"  {{ {each} }}," for each in also), "]"]

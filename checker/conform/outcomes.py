@@ -1,12 +1,13 @@
 """How a run ends: the first message that is not allowed, what would have been, and the clause."""
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from functools import cache
 from typing import Literal, NamedTuple, get_args
 
 from malachi_model.checker.cases.clauses import CALLS, OF_CALL, READS, SENT, STATE, VIEWS
+from malachi_model.checker.conform.phrases import act_in_words, compact, with_short_ids
 from malachi_model.checker.differences import ABSENT, Difference, differences, shown, single
 from malachi_model.checker.inputs import shipped_toml
 from malachi_model.checker.protocol.environment import (
@@ -55,6 +56,14 @@ class Cause(NamedTuple):
     """In which way: `expected no_replicas, got a crash`."""
 
 
+class CauseKey(NamedTuple):
+    """What names a cause in a list. The signature holds the call, and the place that differs."""
+
+    clause: str
+    signature: str
+    rule: str
+
+
 @dataclass(frozen=True, slots=True)
 class Finding:
     """The first message that is not allowed, and what would have been."""
@@ -73,6 +82,27 @@ class Finding:
     """Where the observed differs from the nearest allowed."""
     messages: int = 0
     """Messages exchanged until then."""
+    clause_of_place: str = ""
+    """The clause that the call and the place suggest, where the circumstances name another."""
+    replies: Mapping[int, object] = field(default_factory=dict, compare=False)
+    """What the calls before it answered, by the index of their steps."""
+    near: frozenset[CauseKey] = field(default=frozenset(), compare=False)
+    """The causes that smaller runs showed at the same place."""
+
+    @property
+    def key(self) -> CauseKey:
+        """Its cause, as a list of known failures names it."""
+        return CauseKey(self.clause, self.signature, self.cause.rule)
+
+    @property
+    def key_by_place(self) -> CauseKey:
+        """Its cause, as a list without `scenarios` names it."""
+        return self.key._replace(clause=self.clause_of_place or self.clause)
+
+    @property
+    def raised(self) -> str:
+        """The kind of its crash, without the message; empty if it is none."""
+        return self.text.partition(":")[0] if self.outcome == "fail/crash" else ""
 
     @property
     def signature(self) -> str:
@@ -99,12 +129,13 @@ class Finding:
         yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
         if self.clause:
             yield f"  {self.clause}: {sentence_of(self.clause)}"
+            yield f"  {suffering_of(self.clause)}"
         if self.outcome == "fail/state":
             yield f"  states allowed here: {len(self.allowed)}; from the nearest it differs in"
         else:
             yield from self._messages()
         for place in self.places[:PLACES]:
-            yield f"  {place.path}: {brief(place.before)} is allowed, {brief(place.after)} came"
+            yield f"  {difference_in_words(place)}"
         if len(self.places) > PLACES:
             yield f"  and {len(self.places) - PLACES} more places"
 
@@ -128,9 +159,16 @@ def kind_of(value: object, other: object) -> str:
     return type(value).__name__
 
 
+def difference_in_words(place: Difference) -> str:
+    """Return a place with what is allowed there, and what came."""
+    return (
+        f"{with_short_ids(place.path)}: {brief(place.before)} is allowed, {brief(place.after)} came"
+    )
+
+
 def brief(value: object) -> str:
     """A value in one line that is not too long."""
-    text = worded(value)
+    text = compact(value) or with_short_ids(worded(value))
     return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
 
 
@@ -165,8 +203,24 @@ def sentence(finding: Finding) -> str:
     expected, is_compared, got = cause.rule.partition(", got ")
     if not is_compared:
         return f"{call}: {cause.rule}, {finding.text}"
+    if finding.outcome == "fail/effect" and cause.path == "effect" and finding.places:
+        due, came = finding.places[0].before, finding.places[0].after
+        return f"{call}: it should {act_in_words(due)}, and not {act_in_words(came)}"
     where = "" if cause.path in {"", "reply", "effect"} else f" in {cause.path}"
     return f"{call}: {expected}{where}, got {got}"
+
+
+def suffering_of(clause: str) -> str:
+    """Return what a user may suffer from a broker that breaks a clause."""
+    found = sufferings()
+    return f"A user may see: {found.get(clause) or found[clause.partition('-')[0]]}."
+
+
+@cache
+def sufferings() -> Mapping[str, str]:
+    """Return the harm by the id of a clause, or by the prefix of a chapter."""
+    listed = shipped_toml("malachi_model.checker.conform", "sufferings.toml")
+    return {name: text for text, names in listed.items() for name in names.split()}
 
 
 OPENED = "PLC-2"

@@ -2,14 +2,16 @@
 
 import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Any
 
 from malachi_model.checker.conform.channel import Channel, ChannelError, Line, Recorder
+from malachi_model.checker.conform.defensive import tamed
 from malachi_model.checker.conform.messages import Level, Limits, Welcome
 from malachi_model.checker.conform.oracles import OracleAnswers
-from malachi_model.checker.conform.outcomes import Finding, Outcome
+from malachi_model.checker.conform.outcomes import CauseKey, Finding, Outcome
 from malachi_model.checker.conform.probes import Probe, Probed, Seen, probed, probes
 from malachi_model.checker.conform.processes import StartError
 from malachi_model.checker.conform.scenarios import Scenario
@@ -228,6 +230,9 @@ def run_one(bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = Tr
     Raises StartError where no adapter can be started for it.
     """
     began = time.monotonic()
+    with suppress(ChannelError):  # the trial reports it
+        if scenario.may_be_tamed and not bench.welcome().capabilities.defensive:
+            scenario = tamed(scenario)
     result = Trial(bench, scenario, level, shrink).result()
     return replace(result, seconds=time.monotonic() - began)
 
@@ -320,16 +325,25 @@ class Trial:
         if found.outcome.startswith("error/"):
             self.bench.fatal.add(found.signature)
             return self._ended(first, found)
-        small = self._small(self.scenario.steps, found) if self.is_shrunk else self.scenario.steps
+        small, near = self._small(self.scenario.steps, found)
         shown = self._play(small)
         behind = tuple(self._found_behind(found))
-        finding = self._blamed(shown.finding or found, small)
+        finding = replace(self._blamed(shown.finding or found, small), near=near)
         level = self._passed_level(finding.outcome)
         more = {"steps": small, "lines": shown.lines, "behind": behind}
         return self._result(first, finding.outcome, level, finding=finding, **more)
 
-    def _small(self, steps: tuple[Step, ...], finding: Finding) -> tuple[Step, ...]:
-        return made_small(self.bench, replace(self.scenario, steps=steps), finding, self.level)
+    def _small(
+        self, steps: tuple[Step, ...], finding: Finding
+    ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
+        """Return the smallest run that fails alike, and the causes that were met on the way."""
+        if not self.is_shrunk:
+            return steps[: finding.step + 1], frozenset()
+        near: set[CauseKey] = set()
+        small = made_small(
+            self.bench, replace(self.scenario, steps=steps), finding, self.level, near
+        )
+        return small, frozenset(near)
 
     def _found_behind(self, first: Finding) -> Iterator[Failure]:
         """What a random run comes to when it goes on without the steps that failed.
@@ -352,12 +366,11 @@ class Trial:
                 steps = without(steps, found, is_op_left_out=True)
                 continue
             causes.add(found.cause)
-            if self.is_shrunk:
-                small = self._small(steps, found)
+            small, near = self._small(steps, found)
             shown = self._play(small).finding
             if shown is None or shown.signature != found.signature:
                 return
-            yield Failure(shown, small)
+            yield Failure(replace(shown, near=near), small)
             steps = without(steps, found)
 
     def _passed_level(self, outcome: Outcome) -> Level | None:
@@ -391,12 +404,21 @@ def signature(played: Played) -> str:
 
 
 def made_small(
-    bench: Bench, scenario: Scenario, finding: Finding, level: Level
+    bench: Bench,
+    scenario: Scenario,
+    finding: Finding,
+    level: Level,
+    near: set[CauseKey] | None = None,
 ) -> tuple[Step, ...]:
-    """The smallest run that fails alike."""
+    """Return the smallest run with the same failure. Other causes at its place go into `near`."""
 
     def fails(steps: tuple[Step, ...]) -> bool:
-        return signature(bench.play(scenario, steps, level)) == finding.signature
+        other = bench.play(scenario, steps, level).finding
+        if other is None or other.signature != finding.signature:
+            return False
+        if near is not None:
+            near.add(other.key_by_place)
+        return other.key == finding.key and other.raised == finding.raised
 
     return Shrinker(fails).shrink(scenario.steps[: finding.step + 1])
 

@@ -54,6 +54,8 @@ class Scenario:
     """The file of the user's that it was read from."""
     demanded: frozenset[str] = frozenset()
     """The repairs that a broker has to follow in it."""
+    may_be_tamed: bool = False
+    """Whether an adapter that is not defensive plays it without its impossible inputs."""
     is_tamed: bool = False
     """Whether inputs were taken out of it that no caller and no control plane produce."""
 
@@ -185,7 +187,7 @@ def of_text(name: str, text: str) -> Scenario:
 def of_paths(paths: Iterable[Path]) -> Iterator[Scenario]:
     """Scenarios of files and folders: cases of calls, and recordings. Raises MalformedError.
 
-    In a folder other files are passed over.
+    In a folder other files are passed over. A run that was saved in several forms is played once.
     """
     for path in paths:
         if not path.exists():
@@ -193,9 +195,21 @@ def of_paths(paths: Iterable[Path]) -> Iterator[Scenario]:
         if not path.is_dir() and path.suffix not in {SUFFIX, RECORDED}:
             raise MalformedError(f"{path}: no case or recording, which end in .toml and .jsonl")
         inside = path.rglob("*") if path.is_dir() else [path]
-        for file in sorted(inside):
-            if file.suffix in {SUFFIX, RECORDED}:
-                yield of_file(file)
+        saved = (each for each in sorted(inside) if each.suffix in {SUFFIX, RECORDED})
+        for file, named in {as_calls(each, is_named=each == path): each for each in saved}.items():
+            yield replace(of_file(file), path=named)
+
+
+def as_calls(path: Path, *, is_named: bool) -> Path:
+    """Return the recording that `findings --out` wrote beside a case, or else the file itself."""
+    stem = path.stem if is_named else path.stem.removesuffix(".calls")
+    recording = path.with_name(stem + RECORDED)
+    if path == recording or not recording.is_file():
+        return path
+    try:
+        return path if stem == path.stem and isinstance(parse(read(path)), CallCase) else recording
+    except MalformedError:
+        return path  # `of_file` reports it with its place
 
 
 def of_file(path: Path) -> Scenario:

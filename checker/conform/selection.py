@@ -7,6 +7,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from malachi_model.checker.conform.configuration import Adapter
+from malachi_model.checker.conform.defensive import DEFENSIVE, tamed
 from malachi_model.checker.conform.known import Known, KnownError, read_known
 from malachi_model.checker.conform.messages import Level, Limits
 from malachi_model.checker.conform.probes import probes
@@ -82,13 +83,19 @@ class Settings:
 
     def chosen(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
         """Returns the scenarios that are played. One without calls is kept, to be reported."""
-        wanted = frozenset(profiles_named(self.profiles))
+        wanted, is_defensive = frozenset(profiles_named(self.profiles)), DEFENSIVE in self.profiles
+        has_others = {*self.profiles} != {DEFENSIVE}
+
+        def is_in_a_profile(one: Scenario) -> bool:
+            is_spoken_for = bool(wanted.intersection(one.spoken_for)) or not one.spoken_for
+            if has_others and is_spoken_for and wanted | FOUNDATION >= one.called_profiles:
+                return True
+            return is_defensive and tamed(one) is not one
+
         return [
-            one
+            one if is_defensive or one.path else replace(one, may_be_tamed=True)
             for one in scenarios
-            if wanted.union(FOUNDATION) >= one.called_profiles
-            and (wanted.intersection(one.spoken_for) or not one.spoken_for)
-            and is_named(one, self.only)
+            if is_named(one, self.only) and is_in_a_profile(one)
         ]
 
 
@@ -101,10 +108,13 @@ def known_failures(path: Path | None) -> tuple[Known, ...]:
 
 
 def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
-    """The profiles that were asked for; all where none was."""
+    """The profiles of calls that were asked for; all where none was."""
+    names = [each for each in names if each != DEFENSIVE]
     for name in names:
         if name not in PROFILES:
-            raise unknown_name("profile", name, PROFILES, "malachi-model conform list")
+            raise unknown_name(
+                "profile", name, [*PROFILES, DEFENSIVE], "malachi-model conform list"
+            )
     return tuple(one for one in PROFILES if not names or one in names)
 
 
@@ -115,8 +125,9 @@ def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> N
     """
     names = {*(one.id for one in scenarios), *shipped_names(), *(e.scenario.id for e in probes())}
     for one in known:
-        if one.id not in names and not one.id.startswith(("walk-", "local-")):
-            raise CommandError(f"no scenario is called {one.id!r}, which the known failures name")
+        for name in (one.id, *sorted(one.scenarios or ())):
+            if name not in names and not name.startswith(("walk-", "local-")):
+                raise CommandError(f"no scenario is called {name!r}, which the known failures name")
 
 
 def may_draw(only: Sequence[str]) -> bool:

@@ -15,7 +15,7 @@ from malachi_model.checker.conform import messages
 from malachi_model.checker.conform.channel import AnswerFun
 from malachi_model.checker.conform.messages import Message
 from malachi_model.checker.conform.processes import HOST, PORT, TOKEN
-from malachi_model.checker.conform.state import BLANK, State, options, state, written
+from malachi_model.checker.conform.state import BLANK, PARTS, State, options, state, written
 from malachi_model.checker.conform.variants import FETCH, with_repairs
 from malachi_model.checker.protocol.calls import Kind
 from malachi_model.checker.protocol.environment import (
@@ -205,20 +205,16 @@ def frontend_told(message: Message, hashing: Options) -> Frontend:
     given = options.decode(message["options"], "options")
     tokens = ring.decode(message["ring"], "ring")
     empty = vnodes.sharded((vnode, token) for token, vnode in tokens)
-    owners = {
-        vnode: owned(found.view, vnode, empty, found.view.migrating) for vnode in empty.vnodes
-    }
-    return Frontend(
-        replace(given, position_fun=hashing.position_fun, rank_fun=hashing.rank_fun),
-        View(empty.ring, empty.vnodes.update(owners)),
-        found.offsets,
-        found.heads,
-        found.sequences,
-        found.rolling,
-        found.fencing,
-        found.unrecovered,
-        found.journal,
-    )
+    hashed = replace(given, position_fun=hashing.position_fun, rank_fun=hashing.rank_fun)
+    return showing(Frontend(hashed, empty), found)
+
+
+def showing(front: Frontend, found: State) -> Frontend:
+    """Return a frontend with the options and the ring of another, that shows a state."""
+    view = front.view
+    owners = {each: owned(found.view, each, view, found.view.migrating) for each in view.vnodes}
+    parts = {name: getattr(found, name) for name in PARTS}
+    return replace(front, **parts | {"view": replace(view, vnodes=view.vnodes.update(owners))})
 
 
 def reference_adapter(

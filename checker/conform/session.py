@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from malachi_model.checker.conform import messages
+from malachi_model.checker.conform.breaches import with_clause
 from malachi_model.checker.conform.channel import Channel, ChannelError, Due
 from malachi_model.checker.conform.comparison import StateComparison
 from malachi_model.checker.conform.logged_views import log_of
@@ -82,6 +83,8 @@ class Session:
         self._number = 0
         self._later: Step | None = None
         """The step behind the one that is being played."""
+        self._replies: dict[int, object] = {}
+        self._at = 0
         self.calls = 0
 
     def run(self, steps: Sequence[Step]) -> Finding | None:
@@ -90,13 +93,14 @@ class Session:
         if (found := self._ready()) is not None:
             return found
         for at, step in enumerate(steps):
+            self._at = at
             self._later = steps[at + 1] if at + 1 < len(steps) else None
             try:
                 found = self._play(step)
             except (ChannelError, MalformedError) as error:
                 found = broken_off(error, step.op if isinstance(step, Call) else "")
             if found is not None:
-                return replace(found, step=at, messages=self._number)
+                return replace(found, step=at, messages=self._number, replies=self._replies)
         found = self._ready()
         return None if found is None else replace(found, step=len(steps))
 
@@ -174,8 +178,10 @@ class Session:
         ended = turn.end(received)
         self.calls += 1
         self._outside.world = ended.world
+        if turn.replies:
+            self._replies[self._at] = turn.replies[0]
         if turn.finding is not None:
-            return replace(turn.finding, broker=step.broker)
+            return with_clause(replace(turn.finding, broker=step.broker), branches[0].front, ours)
         if not ended.branches:
             # It took what it need not take, and nothing is said of what came of it.
             self._branches.pop(step.broker, None)
@@ -193,7 +199,8 @@ class Session:
             found = None if is_none else self._judge_state(step.broker, step.op)
         if found is None:
             self._tell_holes(step.broker)
-        return found
+            return None
+        return with_clause(found, branches[0].front, ours, *turn.replies)
 
     def _tell_holes(self, broker: str) -> None:
         """Note what all that is left says of a hole, and forget how it came to be known."""

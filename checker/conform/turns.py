@@ -110,6 +110,8 @@ class Turn:
         self._is_typed = is_documented(asked.operation.name, asked.args)
         """Whether anything is promised for the arguments."""
         self.finding: Finding | None = None
+        self.replies: tuple[object, ...] = ()
+        """The reply that came, unless the call crashed or was refused before it."""
 
     def due(self) -> Due | None:
         """What the first way does next, as it should come."""
@@ -226,6 +228,8 @@ class Turn:
     def end(self, message: Message) -> Ended:
         """Judge what ends the call: the states that still fit, or a finding."""
         is_due = self._due is not None and message is self._due[0]
+        if is_due and self._due is not None:
+            self.replies = (self._due[1],)
         if not is_due:
             self._read_end(message)
         elif len(self._alive) > 1:
@@ -253,7 +257,8 @@ class Turn:
             else:
                 operation = self._asked.operation
                 observed = operation.reply.decode(message["value"], "reply")
-                self._replied(operation.settle(observed))
+                self.replies = (operation.settle(observed),)
+                self._replied(*self.replies)
 
     def _crashed(self, message: Message) -> None:
         """A crash that speaks of an argument is how some languages refuse one."""

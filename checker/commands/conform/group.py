@@ -15,9 +15,10 @@ from malachi_model.checker.commands.runs import replay
 from malachi_model.checker.conform.channel import ChannelError
 from malachi_model.checker.conform.configuration import Adapter
 from malachi_model.checker.conform.coverage import coverage
+from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.diagnosis import caught as where_caught
 from malachi_model.checker.conform.faulty import FAULTY_BROKERS, faulty_broker_named
-from malachi_model.checker.conform.known import KnownError, read_known
+from malachi_model.checker.conform.known import KnownError, loose_lines, read_known
 from malachi_model.checker.conform.messages import PROTOCOL, Limits
 from malachi_model.checker.conform.processes import StartError
 from malachi_model.checker.conform.reports.events import (
@@ -141,6 +142,7 @@ def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
     for profile in PROFILES:
         ops = [each.name for each in OPERATIONS.values() if each.profile == profile]
         say(f"{profile}: {', '.join(ops)}")
+    say(f"{DEFENSIVE}: the scenarios with inputs that no caller and no control plane produce")
     say(f"{len(shipped())} scenarios; walks are drawn by run --walks")
     return Exit.OK
 
@@ -200,6 +202,8 @@ def known_command(path: Path) -> int:
     for each in found:
         until = f"until {each.until}" if day <= each.until else f"EXPIRED on {each.until}"
         say(printable(f"{each.id}: {each.signature} {until}, {each.issue}: {each.reason}"))
+    for line in loose_lines(found):
+        say(line)
     if not found:
         raise CommandError(f"{path} lists no failure", Exit.NOTHING)
     expired = sum(day > each.until for each in found)

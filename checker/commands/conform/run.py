@@ -21,10 +21,13 @@ from malachi_model.checker.conform.configuration import (
     is_file,
     read,
 )
+from malachi_model.checker.conform.defensive import DEFENSIVE
 from malachi_model.checker.conform.exhaustive import SOURCES, exhaustive
+from malachi_model.checker.conform.hashes import foreign_hashes
 from malachi_model.checker.conform.known import (
     Known,
     KnownFailures,
+    Mistake,
     Weighed,
     known_failures_of,
     listed,
@@ -345,7 +348,9 @@ def rerun_of(given: dict[str, Any], adapter: Adapter) -> Rerun:
 
     The scenarios of a scope are numbered among those of the profiles that were asked for.
     """
-    deciding = DECIDING | ({"profiles"} if given["scopes"] else set())
+    deciding = DECIDING | (
+        {"profiles"} if given["scopes"] or DEFENSIVE in given["profiles"] else set()
+    )
 
     options = [] if given["config"] is None else ["--config", str(given["config"])]
     for each in click.get_current_context().command.params:
@@ -411,7 +416,7 @@ def judged(
     found: dict[int, Weighed] = {}
     stream = events.Writer(asked.reports.events_path, welcome.implementation, level)
     trouble: KeyboardInterrupt | WorkerError | StartError | None = None
-    probed = None
+    probed, hashes = None, list[Mistake]()
     try:
         scenarios = demanding(asked, bench, scenarios, level)
         with progress_line() as show:
@@ -422,6 +427,7 @@ def judged(
                     show(f"{len(found)}/{len(scenarios)} {result.scenario.id}")
         if not asked.only and any(each.result.outcome == "pass" for each in found.values()):
             probed = bench.probe(level)
+        hashes += foreign_hashes(bench, [each.result for each in found.values()], level)
     except (KeyboardInterrupt, WorkerError, StartError) as error:
         trouble = error
     weighed = tuple(found[place] for place in sorted(found))
@@ -439,6 +445,8 @@ def judged(
         asked.unmatched([*available, *every]) if scenarios else (),
         asked.repairs,
         probed,
+        tuple(hashes),
+        tuple(known.values()),
     )
     return Judged(summary, stream, trouble)
 

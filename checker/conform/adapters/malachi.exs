@@ -1651,6 +1651,7 @@ defmodule Conform.Serve do
           opaque: Write.many(checkout.opaque, &Write.text/1),
           brokers: "64",
           unseen: if(Checkout.applies?(), do: "[]", else: ~s(["fetch-topic"])),
+          defensive: "false",
           fork: "true",
           show: "true",
           load: Write.flag(checkout.patterns != nil)

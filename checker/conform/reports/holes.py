@@ -7,7 +7,8 @@ from typing import Literal, NamedTuple
 from malachi_model.checker.conform.probes import Probe, Probed, Seen, probes
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.protocol.repairs import OF_PLANE, REPAIRS, with_needs
-from malachi_model.checker.world.causes import CAUSES, Cause
+from malachi_model.checker.world.causes import Cause
+from malachi_model.checker.world.today import HOLES, VERSION, status_of
 
 Status = Literal["open", "closed", "not visible"]
 OUTSIDE: Mapping[str, str] = {
@@ -39,8 +40,8 @@ class Verdict(NamedTuple):
 
 
 def verdicts(found: Probed) -> tuple[Verdict, ...]:
-    """Return a verdict for each hole, the most important hole first."""
-    return tuple(_verdict(cause, found) for cause in CAUSES)
+    """Return a verdict for each hole, first for those that Malachi's callers reach."""
+    return tuple(_verdict(cause, found) for cause in HOLES)
 
 
 def _verdict(cause: Cause, found: Probed) -> Verdict:
@@ -87,7 +88,11 @@ def hole_lines(found: Probed) -> Iterator[str]:
         f" {counts['not visible']} not visible from here"
     )
     width = max(len(each.hole) for each in every)
-    yield from (f"  {each.hole:<{width}}  {each.status}: {each.reason}" for each in every)
+    unreachable = next((each for each in HOLES if not status_of(each).is_reachable), None)
+    for cause, each in zip(HOLES, every, strict=True):
+        if cause is unreachable:
+            yield f"  the callers of Malachi {VERSION} do not reach these:"
+        yield f"  {each.hole:<{width}}  {each.status}: {each.reason}"
 
 
 def demand_lines(asked: Collection[str]) -> Iterator[str]:

@@ -7,7 +7,7 @@ from importlib.resources import files
 from malachi_model.checker.conform.channel import Line
 from malachi_model.checker.conform.outcomes import brief
 from malachi_model.checker.conform.reports.summary import Summary, causes_line, counted_line, plain
-from malachi_model.checker.conform.reports.terminal import last_lines, story, untested_lines
+from malachi_model.checker.conform.reports.terminal import last_lines, story_of, untested_lines
 from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.spec.clauses import sentence_of
 
@@ -52,7 +52,7 @@ def html(summary: Summary) -> str:
         brief=brief,
         last_lines=last_lines,
         sentence_of=sentence_of,
-        story=story,
+        story=story_of,
     )
 
 

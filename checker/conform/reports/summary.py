@@ -12,9 +12,17 @@ from pathlib import Path
 
 from malachi_model.checker.conform.diagnosis import diagnosed
 from malachi_model.checker.conform.exhaustive import Exhaustive
-from malachi_model.checker.conform.known import Mistake, Mistakes, Weighed, key_of
+from malachi_model.checker.conform.hashes import explains
+from malachi_model.checker.conform.known import Known, Mistake, Mistakes, Weighed, key_of
 from malachi_model.checker.conform.messages import LEVELS
-from malachi_model.checker.conform.outcomes import OUTCOMES, Finding, Outcome, brief, sentence
+from malachi_model.checker.conform.outcomes import (
+    OUTCOMES,
+    Finding,
+    Outcome,
+    difference_in_words,
+    sentence,
+    suffering_of,
+)
 from malachi_model.checker.conform.probes import Probed
 from malachi_model.checker.conform.running import WALK, Failure
 from malachi_model.checker.conform.scenarios import (
@@ -150,6 +158,7 @@ class Group:
     """What is wrong, in a sentence."""
     shown: tuple[Shown, ...]
     """The scenarios that show it, the one with the fewest steps first."""
+    mistake: Mistake | None = None
 
     @property
     def first(self) -> Shown:
@@ -163,8 +172,16 @@ class Group:
 
     @property
     def clause(self) -> str:
-        """The clause that it breaks; nothing where it is about none."""
-        return "" if self.finding is None else self.finding.clause
+        """The clause that most of its failures break; nothing where it is about none."""
+        if self.mistake is not None and self.mistake.clause:
+            return self.mistake.clause
+        named = Counter(each.failure.finding.clause for each in self.shown if each.failure)
+        return max(named, key=named.__getitem__, default="")
+
+    @property
+    def cure(self) -> str:
+        """What to do about it, if that is known."""
+        return "" if self.mistake is None else self.mistake.cure
 
     @property
     def counted(self) -> str:
@@ -188,16 +205,14 @@ class Group:
             yield f"It was known as `{known.signature}`. {MENDED}"
         if self.clause:
             yield f"{self.clause}: {sentence_of(self.clause)}"
+            yield self.cure or suffering_of(self.clause)
         if self.first.weighed.result.note:
             yield self.first.weighed.result.note
         if finding is not None and not self.title.startswith(said := sentence(finding)):
             yield f"here: {said}"
         yield from self.crashes
         if finding is not None:
-            yield from (
-                f"{each.path}: {brief(each.before)} is allowed, {brief(each.after)} came"
-                for each in finding.places[:PLACES]
-            )
+            yield from map(difference_in_words, finding.places[:PLACES])
         yield f"See it again: {rerun.of(self.first.id)}"
 
 
@@ -222,7 +237,7 @@ def grouped(weighed: Iterable[Weighed], mistakes: Mistakes) -> tuple[Group, ...]
             title = f"{key.text} ({said})" if said else key.text
         else:
             title = titled(shown[0].weighed, shown[0].failure)
-        groups.append(Group(title, shown))
+        groups.append(Group(title, shown, key if isinstance(key, Mistake) else None))
     return tuple(sorted(groups, key=lambda each: -len(each.shown)))
 
 
@@ -270,12 +285,18 @@ class Summary:
     """The repairs that were asked for."""
     probed: Probed | None = None
     """What the probes found, if the run reports the holes."""
+    hashes: tuple[Mistake, ...] = ()
+    """The hashes in which the broker differs from what its adapter claims."""
+    listed: tuple[Known, ...] = ()
+    """The known failures."""
 
     @cached_property
     def mistakes(self) -> Mistakes:
         """What one mistake explains of all that was found, also of what is known."""
         level = next(each for each in LEVELS if each == self.level)
-        return diagnosed((each.result for each in self.weighed), level)
+        findings = [failure.finding for each in self.weighed for failure in each.result.failures]
+        hashed = {e.key: hash_ for hash_ in self.hashes for e in findings if explains(hash_, e)}
+        return {**diagnosed((each.result for each in self.weighed), level), **hashed}
 
     @cached_property
     def causes(self) -> tuple[Group, ...]:

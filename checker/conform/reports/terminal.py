@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator, Sequence
 
-from malachi_model.checker.conform.known import Weighed
-from malachi_model.checker.conform.outcomes import worded
+from malachi_model.checker.conform.known import Weighed, loose_lines
+from malachi_model.checker.conform.outcomes import Finding
+from malachi_model.checker.conform.phrases import story
 from malachi_model.checker.conform.reports.holes import demand_lines, hole_lines
 from malachi_model.checker.conform.reports.summary import (
     Rerun,
@@ -13,13 +14,12 @@ from malachi_model.checker.conform.reports.summary import (
     profile_lines,
 )
 from malachi_model.checker.conform.running import Result
-from malachi_model.checker.conform.steps import Call, Step
+from malachi_model.checker.conform.steps import Step
 from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.spec.clauses import sentence_of
 
 COMPLAINTS = 2_000
 """Bytes of the adapter's standard error that are told."""
-WIDTH = 160
 NAMED = 6
 """So many calls that are lacking are named; of more, their profiles."""
 
@@ -47,6 +47,12 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
         names = ", ".join(summary.left_out) if is_verbose else "-v names them"
         number = len(summary.left_out)
         yield f"left out, as topics are routed by another hash there: {number:,} ({names})"
+    if tamed := sum(each.result.scenario.is_tamed for each in summary.weighed):
+        yield (
+            f"played without inputs that no caller and no control plane produce: {tamed:,}"
+            " (--profile defensive plays them whole)"
+        )
+    yield from loose_lines(summary.listed)
     if summary.interruption:
         yield summary.interruption
     if summary.probed is not None:
@@ -63,6 +69,8 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
     yield f"{causes_line(summary)}:"
     for number, group in enumerate(summary.causes, 1):
         yield f"{number}. {group.title} ({group.counted})"
+        if is_short and group.cure:
+            yield f"     {group.cure}"
         if not is_short:
             yield from (f"     {line}" for line in group.lines(summary.rerun))
             if group.first.weighed.result.complaints:
@@ -114,10 +122,12 @@ def told(weighed: Weighed) -> Iterator[str]:
     if result.finding is not None:
         yield from (f"  {line}" for line in result.finding.lines())
         yield from (f"  {line}" for line in meant(result.scenario.clauses, result.finding.clause))
-        yield from (f"  {line}" for line in story(result.steps))
+        yield from (f"  {line}" for line in story_of(result.finding, result.steps))
     for each in result.behind:
         yield "  and without the steps that failed:"
-        yield from (f"  {line}" for line in (*each.finding.lines(), *story(each.steps)))
+        yield from (
+            f"  {line}" for line in (*each.finding.lines(), *story_of(each.finding, each.steps))
+        )
     if result.complaints:
         yield "  it last wrote on standard error:"
         yield from (f"    {line}" for line in last_lines(result.complaints))
@@ -144,26 +154,6 @@ def meant(clauses: Sequence[str], found: str) -> Iterator[str]:
         yield from (f"the scenario is of {each}: {sentence_of(each)}" for each in clauses)
 
 
-def story(steps: tuple[Step, ...]) -> Iterator[str]:
-    """The run that fails, a line a step."""
-    width = len(str(len(steps)))
-    for number, step in enumerate(steps, 1):
-        yield f"{number:>{width}}. {phrase(step)}"
-
-
-def phrase(step: Step) -> str:
-    """A step in a line."""
-    if not isinstance(step, Call):
-        return f"meanwhile {cut(worded(step))}"
-    args = ", ".join(f"{name}={worded(value)}" for name, value in step.args.items())
-    faults = "".join(
-        f"; its {fault.kind} is answered {worded(fault.answer)}"
-        + (", and happens" if fault.is_applied else "")
-        for fault in step.faults
-    )
-    return f"{step.broker} {cut(f'{step.op}({args})')}{faults}"
-
-
-def cut(text: str) -> str:
-    """A text that is not too long."""
-    return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
+def story_of(finding: Finding, steps: Sequence[Step]) -> Iterator[str]:
+    """Yield the run that fails, a line for each step."""
+    return story(steps, finding.replies, finding.step)

@@ -16,14 +16,26 @@ from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec import freedoms
 from malachi_model.spec.commands import Command, SealSegment
 from malachi_model.spec.maps import Map
-from malachi_model.spec.replies import CommandReply, MetadataUnavailable, Ok, Refusal, Sealed
+from malachi_model.spec.replies import (
+    CommandReply,
+    MetadataUnavailable,
+    Ok,
+    ReadFun,
+    ReadReply,
+    Records,
+    Refusal,
+    Sealed,
+)
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
+    Broker,
+    Count,
     Cursor,
     Offset,
     Page,
     RangeId,
+    Record,
     Roll,
     Segment,
     SegmentId,
@@ -163,6 +175,17 @@ def no_head_without_replicas(original: Moving, front: Frontend) -> Frontend:
     return after
 
 
+def heads_follow_the_listing(original: Moving, front: Frontend) -> Frontend:
+    """[HEA-2] Give each cached head the replicas that the view lists for it, as Malachi does."""
+    after = original(front)
+    for range_id, head in after.heads.items():
+        segment = listed(after, head.id)
+        if segment and segment.replica_set and segment.replica_set != head.replica_set:
+            moved = replace(head, replica_set=segment.replica_set)
+            after = replace(after, heads=after.heads.set(range_id, moved))
+    return after
+
+
 def cursor_left(original: Paging, front: Frontend, *given: object) -> Page | Refusal:
     """[RDG-19] Stay in front of what has expired until a record is read behind it."""
     page = original(front, *given)
@@ -173,6 +196,41 @@ def cursor_left(original: Paging, front: Frontend, *given: object) -> Page | Ref
     if last.from_offset + (last.offsets or 0) != page.cursor.offset:
         return page
     return Page(page.records, Cursor(page.cursor.source, last.from_offset), page.skips[:-1])
+
+
+def whole_pages_asked(
+    original: Paging,
+    front: Frontend,
+    range_id: RangeId,
+    cursor: object,
+    most: Count,
+    read_fun: ReadFun,
+) -> Page | Refusal:
+    """[RDG-11] Ask an ancestor for whole pages, and pass the other keys that follow a full one."""
+    block = metadata_of(front.view, range_id.topic).ranges.get(range_id)
+    rest: dict[SegmentId, tuple[Record, ...]] = {}
+
+    def read(broker: Broker, segment_id: SegmentId, offset: Offset, budget: Count) -> ReadReply:
+        segment, held = listed(front, segment_id), rest.pop(segment_id, ())
+        edge = None if segment is None else edge_of(segment)
+        rest.clear()
+        if segment_id.range_id == range_id or edge is None:
+            return read_fun(broker, segment_id, offset, budget)
+        whole = Count(min(most, edge - offset))
+        reply = Records(held) if held else read_fun(broker, segment_id, offset, whole)
+        if not isinstance(reply, Records):
+            return reply
+        rest[segment_id] = reply.records[budget:]
+        return Records(reply.records[:budget])
+
+    page = original(front, range_id, cursor, most, read)
+    left = next(iter(rest.values()), ())
+    if not (left and block and isinstance(page, Page) and isinstance(page.cursor, Cursor)):
+        return page
+    positions = (front.options.position_fun(each.key, block.keyspace_size) for each in left)
+    if any(block.key_start <= each < block.key_end for each in positions):
+        return page
+    return replace(page, cursor=Cursor(page.cursor.source, Offset((left[-1].offset or 0) + 1)))
 
 
 def waiting_for_ancestors(
@@ -210,6 +268,8 @@ READINGS = (
     Reading(freedoms.STALE, DROP, unlisted_head_kept, "heads"),
     Reading(freedoms.STALE, DROP, cached_roll_kept, "rolling"),
     Reading(freedoms.STALE, DROP, no_head_without_replicas, "rolling"),
+    Reading(freedoms.STALE, DROP, heads_follow_the_listing, "heads"),
+    Reading(freedoms.READS, ("read_consume",), whole_pages_asked),
     Reading(freedoms.WAITING, ("read_consume",), cursor_left),
     Reading(freedoms.WAITING, ("read_consume",), waiting_for_ancestors, "unrecovered"),
 )

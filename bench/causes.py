@@ -1,0 +1,79 @@
+"""How well `conform run` explains the faulty brokers that ship, and how tight its lists are.
+
+`python -m bench.causes` prints for how many the first cause names the clause of the defect. It then
+writes a list of known failures for each, and counts the brokers with a second defect that pass it.
+"""
+
+import re
+import tempfile
+from collections.abc import Sequence
+from datetime import date
+from pathlib import Path
+
+from malachi_model.checker.conform.channel import InProcess
+from malachi_model.checker.conform.diagnosis import diagnosed
+from malachi_model.checker.conform.faulty import FAULTY_BROKERS, PLAYED_AS, FaultyBroker
+from malachi_model.checker.conform.known import known_failures_of, listed, read_known, weigh
+from malachi_model.checker.conform.messages import Limits
+from malachi_model.checker.conform.reports.summary import grouped
+from malachi_model.checker.conform.running import Bench, Result, run_one
+from malachi_model.checker.conform.scenarios import shipped
+from malachi_model.checker.world.defects import FAULTS
+
+TODAY = date(2027, 1, 1)
+BROKERS = tuple(each for each in FAULTY_BROKERS if not each.hole)
+OTHER = {"D02": "ROL-3 ROL-36", "P1": "RDG-9", "P2": "RDG-5", "P5": "RDG-23", "P6": "RDG-36 PRD-30"}
+"""The clauses of the brokers that have no seeded defect, and of a seal without a fence."""
+
+
+def clauses_of(broker: FaultyBroker) -> list[str]:
+    """Return the clauses that a broker's defect cites."""
+    fault = FAULTS.get(PLAYED_AS.get(broker.name, broker.name))
+    cited = OTHER.get(broker.name) or (fault and fault.function.__doc__) or ""
+    return re.findall(r"[A-Z]{3}-\d+", cited.partition("]")[0])
+
+
+def results_of(broker: FaultyBroker) -> list[Result]:
+    """Play the fixed scenarios that make a faulty call of a broker."""
+    adapter = broker.adapter()
+    bench = Bench(lambda: InProcess(adapter), Limits())
+    telling = (each for each in shipped() if each.ops & broker.calls.keys())
+    return [run_one(bench, each, "L3", shrink=False) for each in telling]
+
+
+def first_clause(results: Sequence[Result]) -> str:
+    """Return the clause of the first cause in the report."""
+    weighed = [weigh(each, {}, TODAY) for each in results]
+    return grouped(weighed, diagnosed(results, "L3"))[0].clause
+
+
+def passes(first: Sequence[Result], second: Sequence[Result]) -> bool:
+    """Return whether the list of one run puts up with the failures of another."""
+    text = known_failures_of([weigh(each, {}, TODAY) for each in first], {}, (), TODAY)
+    with tempfile.TemporaryDirectory() as folder:
+        (path := Path(folder) / "known.toml").write_text(text, "utf-8")
+        known = listed(read_known(path))
+    return all(weigh(each, known, TODAY).is_expected for each in second if each.finding)
+
+
+def main() -> None:
+    """Print both figures."""
+    results = {each.name: results_of(each) for each in BROKERS}
+    missed = [
+        each.name for each in BROKERS if first_clause(results[each.name]) not in clauses_of(each)
+    ]
+    print(f"the first cause names the clause: {len(BROKERS) - len(missed)} of {len(BROKERS)}")
+    print(f"another clause: {', '.join(missed)}")
+    # Where the first defect does not show, a broker with both behaves as one with the second.
+    pairs = passed = 0
+    for one in results.values():
+        failed = {each.scenario.id for each in one if each.finding}
+        for other in results.values():
+            if further := [e for e in other if e.finding and e.scenario.id not in failed]:
+                pairs += 1
+                passed += passes(one, further)
+    print(f"pairs whose second defect fails a further scenario: {pairs}; passed: {passed}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,30 @@
+"""The known failures of `conform run`, as a cluster recognises them: by the call and the place."""
+
+import re
+from collections.abc import Iterable
+from datetime import date
+
+from malachi_model.checker.conform.known import Known
+from malachi_model.checker.conform.outcomes import REPLY_PARTS
+
+CRASH = "crash"
+PLACE = re.compile(r"state\.\w+|reply(\.\w+)?|effect")
+PARTS = frozenset(f"reply.{name}" for parts in REPLY_PARTS.values() for name in parts)
+
+
+def place_in(path: str) -> str:
+    """Return as much of a path as both commands name alike: `state.heads`, `reply.skips`."""
+    found = PLACE.search(path)
+    if found is None or (found[0].startswith("reply") and found[0] not in PARTS):
+        return "reply"
+    return found[0]
+
+
+def departures_of(entries: Iterable[Known], today: date) -> frozenset[tuple[str, str]]:
+    """Return the call and the place of each entry that has not expired."""
+    found = set()
+    for each in entries:
+        outcome, op, path, *_ = (*each.signature.split(), "", "")
+        if outcome.startswith("fail/") and today <= each.until:
+            found.add((op, CRASH if outcome == "fail/crash" else place_in(path or outcome)))
+    return frozenset(found)

@@ -1,0 +1,220 @@
+"""Which clause a failed call breaks, by its circumstances.
+
+The place that differs suggests a clause (`outcomes.py`). Most calls have a clause for each of
+several cases, though, and the state before the call says which case this is.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from malachi_model.checker.conform.outcomes import Finding, place_of
+from malachi_model.checker.differences import ABSENT
+from malachi_model.checker.protocol.calls import Arguments
+from malachi_model.checker.protocol.environment import CommandEffect
+from malachi_model.reference import rolling, vnodes
+from malachi_model.reference.controlplane import Metadata, active_segment, segments_of
+from malachi_model.reference.frontend import Frontend
+from malachi_model.spec.commands import SealSegment
+from malachi_model.spec.replies import Produced, Refusal
+from malachi_model.spec.truth import edge_of
+from malachi_model.spec.vocabulary import DONE, Cursor, Head, RangeId, Record, Segment, Skip, State
+
+
+class Breach(NamedTuple):
+    """A failed call with its circumstances."""
+
+    finding: Finding
+    before: Frontend
+    args: Arguments
+    reply: object
+    """The reply that came, if only the state is wrong."""
+    place: str
+    """The first place that differs, as `state.heads`."""
+    due: Any
+    """What is allowed there."""
+    came: Any
+
+    @property
+    def listed(self) -> Metadata:
+        """What the frontend's view listed before the call."""
+        return vnodes.merged(self.before.view)
+
+    def differs_in(self, place: str) -> bool:
+        """Return whether some place that differs begins with this."""
+        return any(each.path.startswith(place) for each in self.finding.places)
+
+
+Clauses = Iterator[str]
+"""The clauses that fit, the closest first."""
+
+
+def with_clause(
+    finding: Finding, before: Frontend, args: Arguments, reply: object = None
+) -> Finding:
+    """Return a finding with the clause that its circumstances name."""
+    if finding.outcome not in {"fail/reply", "fail/effect", "fail/state"}:
+        return finding
+    whole = next(iter(finding.allowed), ABSENT), finding.observed
+    due, came = next(((each.before, each.after) for each in finding.places), whole)
+    it = Breach(finding, before, args, reply, place_of(finding.places), due, came)
+    rules = (*_of_any_call(it), *(BY_CALL[finding.op](it) if finding.op in BY_CALL else ()))
+    return replace(finding, clause=rules[0], clause_of_place=finding.clause) if rules else finding
+
+
+def _of_any_call(it: Breach) -> Clauses:
+    sealing = {"record_fence", "record_seal", "apply_heal", "apply_heal_reply"}
+    is_seal = isinstance(it.came, CommandEffect) and isinstance(it.came.command, SealSegment)
+    if is_seal and it.finding.op not in sealing:
+        yield "ROL-3"
+    if it.place.startswith("state.view.ranges.parents"):
+        yield "RNG-12"
+
+
+def _of_a_produce(it: Breach) -> Clauses:
+    options = it.before.options
+    if it.place == "effect.command.replica_set" and isinstance(it.finding.observed, CommandEffect):
+        chosen = getattr(it.finding.observed.command, "replica_set", ())
+        if not {*chosen} <= {*options.brokers}:
+            yield "PLC-15"
+        yield "PLC-6" if options.spread_by is None else "PLC-8"
+    if it.place == "state.heads" and isinstance(it.due, Head) and it.came is ABSENT:
+        yield "ROL-12" if it.due.bytes >= options.segment_max_bytes else "PRD-33"
+    if it.place == "state.heads.bytes":
+        yield "PRD-26"
+    if it.place == "state.offsets" and isinstance(it.reply, Refusal):
+        refused = "PRD-22" if it.reply.name == "sealed" else "PRD-28"
+        yield refused if it.finding.op == "produce" else "PRD-17"
+    if it.place == "reply" and isinstance(it.due, Produced):
+        yield "PRD-19"
+
+
+def _of_an_answer(it: Breach) -> Clauses:
+    head = it.before.heads.get(it.args["range"])
+    if head is None or head.id != it.args["segment"]:
+        yield "PRD-24"
+
+
+def _of_a_seal(it: Breach) -> Clauses:
+    roll = it.args["roll"]
+    segment = it.listed.segments.get(roll.segment_id)
+    if it.place == "effect.command.length":
+        is_from_a_start = it.came == it.args["end_offset"] - roll.start_offset
+        yield "ROL-9" if is_from_a_start else "ROL-3"
+    if it.place == "effect" and isinstance(it.due, CommandEffect):
+        yield "ROL-27" if segment is None else "ROL-25"
+    is_sealed = segment is not None and segment.state is State.SEALED
+    if it.finding.op == "record_fence" and is_sealed:
+        yield "ROL-26"
+    if it.place.startswith(("state.heads", "state.rolling")):
+        yield "ROL-5"
+    if it.place == "state.offsets":
+        yield "ROL-6"
+
+
+def _of_a_refusal(it: Breach) -> Clauses:
+    range_id, segment_id = it.args["range"], it.args["segment"]
+    head, roll = it.before.heads.get(range_id), it.before.rolling.get(range_id)
+    if segment_id not in {head and head.id, roll and roll.segment_id}:
+        yield "ROL-7"
+
+
+def _of_the_active_roll(it: Breach) -> Clauses:
+    if active_segment(it.listed, it.args["range"]) is not None:
+        yield "ROL-23"
+
+
+def _of_a_sweep(it: Breach) -> Clauses:
+    if it.differs_in("state.rolling"):
+        is_owed = any(each.range_id in it.before.rolling for _, each in it.args["segments"])
+        is_missing = any(each.after is ABSENT for each in it.finding.places)
+        yield "ROL-13" if is_owed and not is_missing else "ROL-15"
+
+
+def _of_stale_heads(it: Breach) -> Clauses:
+    if it.place.startswith(("state.heads", "state.offsets")):
+        if any(rolling.is_sealed(it.before, head.id) for head in it.before.heads.values()):
+            yield "RFR-12"
+        yield "RFR-14" if it.came is ABSENT else "RFR-13"
+    if it.place == "state.rolling" and it.came is ABSENT:
+        yield "RFR-16"
+
+
+def _of_a_replay(it: Breach) -> Clauses:
+    """A replay that shows the view at its first refusal has stopped there."""
+    view = it.before.view
+    for command in it.args["commands"] if it.place.startswith("state.view") else ():
+        after, reply = vnodes.command(view, command)
+        if isinstance(reply, Refusal):
+            shown = getattr(it.finding.observed, "view", None)
+            is_there = shown is not None and {*shown.segments} == {*vnodes.merged(view).segments}
+            yield from ["RFR-9"] if is_there else []
+            return
+        view = after
+
+
+def _of_a_mute_recovery(it: Breach) -> Clauses:
+    if it.place == "state.unrecovered":
+        yield "RFR-22" if it.came is ABSENT else "RFR-23"
+
+
+def _of_a_read(it: Breach) -> Clauses:
+    page, most = it.finding.observed, it.args.get("max")
+    records = getattr(page, "records", ())
+    if most is not None and len(records) > most:
+        yield "RDG-9"
+    own = it.listed.ranges.get(it.args["range"])
+    sources = (*(own.parents if own else ()), it.args["range"])
+    if isinstance(it.came, Record) and it.due is ABSENT:
+        yield from _past_an_edge(it, sources, it.came.offset or 0)
+    if isinstance(it.due, Skip) and it.due.offsets is None:
+        yield "RDG-23"
+    cursor = getattr(page, "cursor", None)
+    if it.finding.op == "stream_history" and not records and cursor not in {None, DONE}:
+        yield from ["RDG-27"] if _place(cursor) <= _place(it.args["cursor"]) else []
+    if it.finding.op == "read_consume" and _place(cursor).source >= len(sources):
+        yield from ["RDG-18"] if _place(it.args["cursor"]).source < len(sources) else []
+    missed = it.due if isinstance(it.due, Record) else next(iter(getattr(it.due, "records", ())), 0)
+    if isinstance(missed, Record) and not isinstance(page, Refusal):
+        yield from _before_a_record(it, sources, records, missed.offset or 0)
+
+
+def _place(cursor: object) -> Cursor:
+    return cursor if isinstance(cursor, Cursor) else Cursor(0, 0)  # type: ignore[arg-type] # the start
+
+
+def _segments(it: Breach, sources: tuple[RangeId, ...]) -> list[Segment]:
+    return [segment for each in sources for _, segment in segments_of(it.listed, each)]
+
+
+def _past_an_edge(it: Breach, sources: tuple[RangeId, ...], offset: int) -> Clauses:
+    """A record that is not due lies past an edge if a sealed segment ends at its offset."""
+    if any(edge_of(each) == offset for each in _segments(it, sources)):
+        yield "RDG-6"
+
+
+def _before_a_record(
+    it: Breach, sources: tuple[RangeId, ...], got: tuple[Record, ...], missed: int
+) -> Clauses:
+    """A reader that misses a record has stopped at an empty segment, or in a hole."""
+    start = it.args.get("offset", _place(it.args.get("cursor")).offset)
+    stands = max([start, *((each.offset or 0) + 1 for each in got if (each.offset or 0) < missed)])
+    if any(e.length == 0 and stands <= e.start_offset <= missed for e in _segments(it, sources)):
+        yield "RDG-5"
+    if stands < missed and any(each.start_offset == missed for each in _segments(it, sources)):
+        yield "RDG-4"
+
+
+BY_CALL: Mapping[str, Callable[[Breach], Clauses]] = {
+    **dict.fromkeys(("produce", "produce_plan"), _of_a_produce),
+    **dict.fromkeys(("record_fence", "record_seal"), _of_a_seal),
+    **dict.fromkeys(("read", "read_consume", "stream_history", "read_history"), _of_a_read),
+    "adopt_offsets": _of_an_answer,
+    "forget_sealed": _of_a_refusal,
+    "forget_fence": lambda _: iter(["ROL-22"]),
+    "active_roll": _of_the_active_roll,
+    "request_rolls": _of_a_sweep,
+    "drop_stale_active_segments": _of_stale_heads,
+    "replay_journal": _of_a_replay,
+    "seed_unrecovered_range": _of_a_mute_recovery,
+}

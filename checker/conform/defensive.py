@@ -1,0 +1,55 @@
+"""Inputs that no caller and no control plane produce: the profile `defensive`.
+
+A careful broker refuses them. One that does not harms no client, so an adapter may opt out.
+"""
+
+from dataclasses import replace
+from typing import Any
+
+from malachi_model.checker.conform.scenarios import Scenario
+from malachi_model.checker.conform.steps import Call, Step
+from malachi_model.checker.protocol.environment import Fault
+from malachi_model.checker.protocol.recorder import OuterEvent
+from malachi_model.spec.commands import BeginMigration, EndMigration
+from malachi_model.spec.replies import Created, Ok, Unexpected
+
+DEFENSIVE = "defensive"
+CREATING = frozenset({"create_topic", "split_range", "merge_ranges"})
+"""The calls whose command is answered with range ids where it succeeds."""
+
+
+def tamed(scenario: Scenario) -> Scenario:
+    """Return a scenario without its impossible inputs; the same object if it has none."""
+    steps = tuple(each for each in map(_tamed, scenario.steps) if each is not None)
+    return scenario if steps == scenario.steps else replace(scenario, steps=steps, is_tamed=True)
+
+
+def _tamed(step: Step) -> Step | None:
+    if isinstance(step, OuterEvent):
+        return None if _lacks_replicas(step.args.get("command")) else step
+    if not isinstance(step, Call):
+        return step
+    args = dict(step.args)
+    if "segments" in args:
+        args["segments"] = tuple(each for each in args["segments"] if not _lacks_replicas(each[1]))
+    if "commands" in args:
+        args["commands"] = tuple(each for each in args["commands"] if _is_sent(step.op, each))
+    faults = tuple(each for each in step.faults if _is_answered(step.op, each))
+    possible = replace(step, args=args, faults=faults)
+    return step if possible == step else possible
+
+
+def _lacks_replicas(value: Any) -> bool:  # noqa: ANN401 # a command or a segment
+    return getattr(value, "replica_set", None) == ()
+
+
+def _is_sent(op: str, command: object) -> bool:
+    """Return whether a caller may hand this command to a call. No frontend journals a migration."""
+    is_migration = op == "replay_journal" and isinstance(command, BeginMigration | EndMigration)
+    return not is_migration and not _lacks_replicas(command)
+
+
+def _is_answered(op: str, fault: Fault) -> bool:
+    """Return whether a control plane may give this answer to the command of a call."""
+    wrong_success = Ok if op in CREATING else Created
+    return fault.kind != "command" or not isinstance(fault.answer, Unexpected | wrong_success)

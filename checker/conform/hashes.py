@@ -1,0 +1,84 @@
+"""Finds out whether a broker that claims Erlang's `phash2` has another hash.
+
+Such a broker fails most scenarios, in many calls. That is one mistake, with one cure.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from malachi_model.checker.conform import probes
+from malachi_model.checker.conform.known import Mistake
+from malachi_model.checker.conform.messages import Level
+from malachi_model.checker.conform.outcomes import Finding
+from malachi_model.checker.conform.running import Bench, Result
+from malachi_model.checker.conform.scenarios import Scenario
+from malachi_model.checker.conform.steps import Call, Step, by_others
+from malachi_model.checker.protocol.environment import world_of
+from malachi_model.spec.commands import CreateTopic, SplitRange
+from malachi_model.spec.vocabulary import RangeId, Record, TopicName
+
+CURE = (
+    'Declare `"{name}": "oracle"` among the capabilities of its welcome and answer the call'
+    " `{call}` (checker/conform/protocol.md); or port `phash2` from reference/hashing.py."
+)
+PLACEMENT = Mistake(
+    "placement",
+    "It does not rank brokers by Erlang's phash2, which the adapter claims",
+    "PLC-6",
+    CURE.format(name="placement", call="rank"),
+)
+POSITION = Mistake(
+    "position",
+    "It does not hash keys with Erlang's phash2, which the adapter claims",
+    "PRD-2",
+    CURE.format(name="position", call="position"),
+)
+PLACES = {
+    PLACEMENT: re.compile(r"\b(primary|replica_set)\b"),
+    POSITION: re.compile(r"\b(range_id|placements|records)\b|^effect$"),
+}
+"""The places in which each hash shows."""
+
+
+def explains(mistake: Mistake, finding: Finding) -> bool:
+    """Return whether a finding differs in a place that a hash decides."""
+    is_produced = mistake is PLACEMENT or finding.op.startswith("produce")
+    return is_produced and any(PLACES[mistake].search(each.path) for each in finding.places)
+
+
+def foreign_hashes(bench: Bench, results: Sequence[Result], level: Level) -> Iterator[Mistake]:
+    """Yield each hash that explains a failure, and that the broker also fails with alone."""
+    findings = [failure.finding for each in results for failure in each.failures]
+    for mistake, steps in ((PLACEMENT, _placing()), (POSITION, _hashing())):
+        if not any(explains(mistake, each) for each in findings):
+            continue
+        scenario, welcome = Scenario(mistake.name, world_of("raft"), steps), bench.welcome()
+        if getattr(welcome.capabilities, mistake.name) == "phash2":
+            played = tuple(e for e in steps if not isinstance(e, Call) or e.op in welcome.ops)
+            found = bench.play(scenario, played, level).finding
+            if found is not None and explains(mistake, found) and found.places[0].path != "effect":
+                yield mistake
+
+
+def _placing() -> tuple[Step, ...]:
+    """Return steps that put the first segments of some topics on all of three brokers."""
+    topics = [TopicName(f"t{number}") for number in range(6)]
+    options = {"brokers": (probes.B1, probes.B2, probes.B3), "replication_factor": 3}
+    return (
+        *(by_others("authority_command", command=CreateTopic(each, 1)) for each in topics),
+        replace(probes.OPEN, args={**probes.OPEN.args, **options}),
+        *(Call("f1", "produce", {"topic": each, "records": probes.RECORDS}) for each in topics),
+        probes.LISTED,
+    )
+
+
+def _hashing() -> tuple[Step, ...]:
+    """Return steps that produce one key to each of some topics of two ranges, on one broker."""
+    keys = {TopicName(key): (Record(key.encode(), b"v"),) for key in "abcdefghijkl"}
+    made = (e for t in keys for e in (CreateTopic(t, 2), SplitRange(RangeId(t, probes.ROOT.seq))))
+    return (
+        *(by_others("authority_command", command=each) for each in made),
+        probes.OPEN,
+        *(Call("f1", "produce", {"topic": topic, "records": keys[topic]}) for topic in keys),
+    )

@@ -1,0 +1,188 @@
+"""Values, calls and steps in a few words, as the reports of `conform run` and `cluster` have them.
+
+`t.0` is a range, and `t.0.1` one of its segments.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf
+from malachi_model.checker.protocol.codecs import key_text
+from malachi_model.checker.protocol.environment import (
+    CommandEffect,
+    Fault,
+    ReadEffect,
+    ReplicateEffect,
+)
+from malachi_model.checker.protocol.forms import form_of
+from malachi_model.checker.protocol.recorded import answer
+from malachi_model.checker.protocol.recorder import OuterEvent
+from malachi_model.checker.wording import counted, in_brief
+from malachi_model.reference.controlplane import Metadata
+from malachi_model.spec.commands import Command
+from malachi_model.spec.replies import CommandReply, Eof, Ok, Planned, Produced, Records, Refusal
+from malachi_model.spec.vocabulary import (
+    Cursor,
+    Fencing,
+    Head,
+    Page,
+    RangeId,
+    Record,
+    Roll,
+    SegmentId,
+)
+
+Naming = Callable[[Iterable[Record]], str]
+"""Returns some records in words."""
+SHORT = 12
+"""A longer key or value is given by its length."""
+RANGE = re.compile(r"RangeId\(topic=([^,()]*), seq=(\d+)\)")
+SEGMENT = re.compile(r"SegmentId\(range_id=([^,()]*), seq=(\d+)\)")
+
+
+def with_short_ids(text: str) -> str:
+    """Return a text in which each range and each segment is written as `t.0` and `t.0.1`."""
+    return SEGMENT.sub(r"\1.\2", RANGE.sub(r"\1.\2", text))
+
+
+def compact(one: object) -> str | None:
+    """Return an effect, a record, or a reply with records in words; None for any other value."""
+    match one:
+        case Record():
+            return keyed([one])
+        case CommandEffect(command):
+            return value(command, keyed)
+        case ReplicateEffect(primary, segment, replicas, base, records):
+            where = f"{key_text(segment)} from {base}, at {primary} of {' '.join(replicas)}"
+            return f"the batch {keyed(records)} for {where}"
+        case _:
+            return reply_in_words(one, keyed) if isinstance(one, Records | Page) else None
+
+
+def keyed(records: Iterable[Record]) -> str:
+    """Return records as `key=value@offset`, without what they lack."""
+
+    def text(raw: bytes) -> str:
+        return repr(raw)[2:-1] or "''" if len(raw) <= SHORT else f"<{len(raw)} bytes>"
+
+    said = (
+        ("" if each.key is None else f"{text(each.key)}=")
+        + text(each.value)
+        + ("" if each.offset is None else f"@{each.offset}")
+        for each in records
+    )
+    return " ".join(said) or "nothing"
+
+
+def value(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911 # one case for each sort
+    """Return a value in a few words."""
+    match one:
+        case Head(id=segment) | Roll(segment_id=segment) | Fencing(segment_id=segment):
+            return key_text(segment)
+        case RangeId() | SegmentId():
+            return key_text(one)
+        case Cursor():
+            return str(list(one))
+        case (SegmentId() as segment, _):
+            return key_text(segment)
+        case tuple():
+            return " ".join(value(each, naming) for each in one) or "none"
+        case Record():
+            return naming([one])
+        case _ if hasattr(one, "items"):
+            return ", ".join(f"{value(e, naming)} {value(one[e], naming)}" for e in sorted(one))
+        case _:
+            return in_brief(form_of(Command).encode(one) if isinstance(one, Command) else one)
+
+
+def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # of any call
+    """Return the reply of a produce, a read or a roll in words, and None for any other."""
+    if isinstance(reply, Planned):
+        return ", ".join(f"{key_text(one.segment_id)} at {one.first}" for one in reply.dispatches)
+    if isinstance(reply, Produced):
+        return ", ".join(f"{key_text(one.range_id)} at {one.first}" for one in reply.placements)
+    if hasattr(reply, "records"):
+        said = naming(reply.records)
+        said += f", next {value(reply.cursor, naming)}" if hasattr(reply, "cursor") else ""
+        skips = getattr(reply, "skips", ())
+        return said + "".join(f", skips {one.offsets or 'some'}" for one in skips)
+    if type(reply) is tuple or isinstance(reply, Roll):
+        return value(reply, naming)
+    return "" if reply == Ok() else None
+
+
+def act_in_words(one: object) -> str:
+    """Return what a broker does that has this effect, or gives this reply."""
+    match one:
+        case CommandEffect(command):
+            return f"send {command.tag}"
+        case ReplicateEffect():
+            return "send a batch"
+        case ReadEffect():
+            return "read from a store"
+        case _:
+            return f"answer {one.name}" if isinstance(one, Refusal) else "answer"
+
+
+def story(steps: Sequence[Step], replies: Mapping[int, object], wrong: int) -> Iterator[str]:
+    """Yield a line for each step of a scenario. `wrong` is the index of the one that failed."""
+    for at, step in enumerate(steps):
+        said = _answered(replies[at]) if at in replies else ""
+        mark = "  <- not allowed" if at == wrong else ""
+        faults = "".join(map(_fault, step.faults)) if isinstance(step, Call) else ""
+        yield f"{at + 1:>{len(str(len(steps)))}}. {_step(step)}{said and f': {said}'}{faults}{mark}"
+
+
+def _step(step: Step) -> str:
+    match step:
+        case Call(broker, op, args):
+            told = (_argument(name, each) for name, each in args.items())
+            return f"{broker} {op}({', '.join(filter(None, told))})"
+        case Load(broker) | Look(broker):
+            return f"{broker} is {'put into a state' if isinstance(step, Load) else 'looked at'}"
+        case Fork(broker, source):
+            return f"{broker} becomes a copy of {source}"
+        case OuterEvent(call, args):
+            return _by_others(call, args)
+
+
+def _by_others(call: str, args: Mapping[str, Any]) -> str:
+    if call == "snapshot":
+        return f"the control plane is read, as {args['name']}"
+    if call == "authority_command":
+        return f"somebody else sends {value(args['command'], keyed)}"
+    segment = key_text(args["segment"])
+    if "records" in args:
+        forced = ", past its fence" if call == "store_force" else ""
+        return f"the replicas store {keyed(args['records'])} in {segment}{forced}"
+    return f"the replicas {'fence' if call == 'store_fence' else 'delete'} {segment}"
+
+
+def _argument(name: str, one: Any) -> str:  # noqa: ANN401 # of any call
+    """Return an argument in words; nothing for the current view, or for an unset option."""
+    if name == "view":
+        is_older = isinstance(one, ViewOf) and one.remembered is not None
+        return f"the read {one.remembered}" if is_older else ""
+    said = "" if one is None else value(one, keyed)
+    if name in {"topic", "range", "segment", "records", "commands", "roll", "first", "second"}:
+        return said
+    return said and f"{name} {said}"
+
+
+def _fault(fault: Fault) -> str:
+    what = {"replicate": "batch"}.get(fault.kind, fault.kind)
+    if fault.followers is not None:
+        return f"; its batch reaches {' '.join(sorted(fault.followers)) or 'no follower'}"
+    happens = ", and takes effect" if fault.is_applied else ""
+    return f"; its {what} is answered {_answered(fault.answer) or 'ok'}{happens}"
+
+
+def _answered(reply: Any) -> str:  # noqa: ANN401 # of any call or effect
+    if (said := reply_in_words(reply, keyed)) is not None:
+        return said
+    if isinstance(reply, Metadata):
+        return f"{counted(len(reply.ranges), 'range')}, {counted(len(reply.segments), 'segment')}"
+    if isinstance(reply, CommandReply | Eof | Records) or hasattr(reply, "last"):
+        return in_brief(answer(reply), 120)
+    return value(reply, keyed)
