@@ -147,7 +147,7 @@ def write_table(outcome: Outcome, *, is_long: bool) -> None:
             write_steps(outcome, row.law)
 
 
-def write_text(outcome: Outcome, asked: Asked, *, is_long: bool, is_verbose: bool) -> None:
+def write_text(outcome: Outcome, asked: Asked, *, is_long: bool, is_verbose: bool = False) -> None:
     """Print the report of the proof in the mode `authoritative`."""
     rows = outcome.rows.values()
     word = "proved" if outcome.verdict == "proved" else "NOT PROVED"
