@@ -146,7 +146,7 @@ def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys):
 
     assert "never reached: " in said
     assert "Harm, position" in said
-    assert "F64" in said
+    assert "It belongs to the hole refused-command" in said
     assert "committed_offsets" in case.read_text("utf-8")
     assert ("finds no invariant broken" in said) == (run(["run", str(case)]) == Exit.OK)
 
