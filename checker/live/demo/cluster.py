@@ -6,13 +6,14 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from random import Random
+from typing import Concatenate
 
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.invariants.facts import Fact
 from malachi_model.checker.live.clock import monotonic
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.system import coordinating, producing, refreshing, rolling
-from malachi_model.checker.system.cluster import ARRIVING, Cluster, error_of
+from malachi_model.checker.system.cluster import ARRIVING, Cluster, Given, error_of
 from malachi_model.checker.system.consuming import read_copy
 from malachi_model.checker.system.state import Request, Setup, Task
 from malachi_model.checker.system.stepping import first_parts
@@ -96,7 +97,13 @@ class RunningCluster(Cluster):
 
     # Acts
 
-    def do(self, act: Callable[..., None], front: str, *given: object) -> None:
+    def do(
+        self,
+        act: Callable[Concatenate[Cluster, Given], None],
+        front: str,
+        *given: Given.args,
+        **_: Given.kwargs,
+    ) -> None:
         """Start an act of the simulated cluster at a frontend."""
         self._step(Task(act.__name__, front, given))
 

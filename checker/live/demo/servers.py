@@ -175,7 +175,7 @@ class Demo:
         A producer may open a segment in between, which makes an attempt fail.
         """
         for _ in range(RESHAPE_TRIES):
-            self.cluster.do(rolling.next_parent, front, parents, ())
+            self.cluster.do(rolling.next_parent, front, parents, (), False)
             await asyncio.sleep(RESHAPE_SECONDS)
             if parents[0] not in self.cluster.active(parents[0].topic):
                 return
