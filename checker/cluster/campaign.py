@@ -34,6 +34,7 @@ from malachi_model.checker.conform.faulty import FaultyBroker
 from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.invariants.bindings import all_invariants
+from malachi_model.checker.invariants.harm import INVARIANTS
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world.causes import CAUSES, Cause
 from malachi_model.spec.values import replace
@@ -136,7 +137,9 @@ def is_worse(one: Served, other: Served) -> bool:
 
 def holes_in(run: Run) -> list[Cause]:
     """Return the listed holes that have opened in a run and are known to do its first harm."""
-    return [it for it in CAUSES if it.name in run.opened and run.harm[0].invariant in it.breaks]
+    broken = run.harm[0].invariant
+    opened = (each for each in CAUSES if each.name in run.opened)
+    return [each for each in opened if broken in each.breaks or broken not in INVARIANTS]
 
 
 def remedies_for(run: Run) -> list[str]:

@@ -1,5 +1,6 @@
 """Judges the events of a run by the invariants of the table, as `check` and `run` do."""
 
+import re
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 
@@ -11,6 +12,7 @@ from malachi_model.checker.invariants.history import Moment
 from malachi_model.checker.invariants.runs import RunJudge, why_not_judged
 from malachi_model.checker.protocol.events import Event
 from malachi_model.checker.system.events import ABORTED
+from malachi_model.checker.world.causes import cause_of
 from malachi_model.spec.premises import clause_cited, in_words, is_tempting
 
 NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
@@ -38,6 +40,8 @@ def judge_events(run: Run, members: Sequence[Member]) -> None:
     if not (run.departure or run.harm or run.schedule.shape.repairs):
         references = [f"f{at}" for at, each in enumerate(members, 1) if not each.own]
         run.harm += islice(violations_in(run, references), 1)
+        named = re.findall(r"\bF\d+", "".join(each.text for each in run.harm))
+        run.opened = frozenset(hole.name for each in named if (hole := cause_of(each)))
 
 
 def violations_in(run: Run, references: Collection[str]) -> Iterator[Harm]:
