@@ -139,7 +139,7 @@ def is_minimal(bench: Bench, result: Result) -> bool:
     for at in range(len(result.steps)):
         rest = result.steps[:at] + result.steps[at + 1 :]
         finding = bench.play(result.scenario, rest, "L3").finding
-        if finding is not None and finding.signature == result.finding.signature:
+        if finding is not None and finding.key == result.finding.key:
             return False
     return True
 
