@@ -163,7 +163,7 @@ def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys):
 
     out, err = capsys.readouterr()
     assert out.startswith("NOT PROVED: in the documented protocol, in the mode raft,")
-    assert all(f"HOLE {need.hole}, closed by " in out for need in NEEDED.values())
+    assert all(f"HOLE {need.hole} (F" in out for need in NEEDED.values())
     assert "REFUTED" not in out
     assert "steps to prove" in err
     assert "not cached" not in err

@@ -10,6 +10,7 @@ from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.prove.durability.holes import NEEDED, lacking
 from malachi_model.checker.prove.durability.proof import functions_of_reference
 from malachi_model.checker.wording import counted
+from malachi_model.checker.world.causes import CAUSES
 from malachi_model.spec.premises import in_words
 
 Refuted = Sequence[tuple[str, Mapping[str, Any]]]
@@ -101,9 +102,15 @@ def write_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool)
     holes = holes_in(refuted, repairs)
     for each in holes:
         closed = " and ".join(each["repairs"])
-        _wrapped(f"HOLE {each['hole']}, closed by {closed}; it fails where {_or(each['steps'])}")
+        finding = next(next(iter(it.variants)) for it in CAUSES if it.name == each["hole"])
+        _wrapped(
+            f"HOLE {each['hole']} ({finding}), closed by {closed};"
+            f" it fails where {_or(each['steps'])}"
+        )
     if holes:
-        say("`malachi-model findings HOLE` shows a run into a hole, and -v a state for each step")
+        say(
+            "`malachi-model findings NAME` shows the run of a finding, and -v a state for each step"
+        )
     for step, law in refuted:
         if shows_all or not lacking(step, repairs):
             shown = law["refuted"]
