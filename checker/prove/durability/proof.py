@@ -24,7 +24,7 @@ from malachi_model.checker.prove.durability.formulas import (
     text_of,
     written,
 )
-from malachi_model.checker.prove.durability.invariant import Part
+from malachi_model.checker.prove.durability.invariant import Part, of_segment
 from malachi_model.checker.prove.durability.judging import Judge, Valuation, unknowns_in
 from malachi_model.checker.prove.durability.scenes import Scene, Step, any_integer, history_of
 from malachi_model.checker.prove.durability.values import unknown_ids, unknown_records
@@ -104,10 +104,19 @@ class _Judged:
             self.is_taken = self.judge.counterexample(facts, [False]) is not None
         for part in dict(scene.claims):
             self.paths[part] += 1
-        while value_of := self.judge.counterexample(
-            facts, (claim for part, claim in scene.claims if part not in self.refuted)
-        ):
-            label = name if error is None else f"{name}, and raises {error!r}"
+        if self._doubt(facts, scene) is not None:
+            self._refute(name if error is None else f"{name}, and raises {error!r}", path, facts)
+
+    def _doubt(self, facts: dict[str, None], scene: Scene) -> Valuation | None:
+        left = (claim for part, claim in scene.claims if part not in self.refuted)
+        return self.judge.counterexample(facts, left)
+
+    def _refute(self, label: str, path: Path[Any], facts: dict[str, None]) -> None:
+        scene: Scene = path.outcome[0]
+        # A step assumes only what it needs. A counterexample should fulfil the rest too.
+        for seq in scene.named.values():
+            facts |= dict.fromkeys(written(each) for _, each in of_segment(history_of(seq)))
+        while value_of := self._doubt(facts, scene):
             for part, claim in scene.claims:
                 if part not in self.refuted and not value_of(written(claim)):
                     self.refuted[part] = _shown(label, path, [*facts, written(claim)], value_of)
