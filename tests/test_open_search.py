@@ -200,7 +200,7 @@ def test_the_report_counts_the_breaches_of_each_hole(capsys):
         (["open-pair", "--repairs", "keep-latsh"], "keep-latch"),
         (["open-pair", "--repaired", "--repairs", "keep-latch"], "--repaired for all"),
         (["open-pair:kinds=dance"], "kinds=all or some of kinds=produce+roll"),
-        (["client-roll:acts=2"], "may come faults=N, repairs="),
+        (["client-roll:acts=2"], "may come faults=N, "),
         (["open-pair:without=keep-latch"], "without=NAME after -repaired"),
     ],
 )

@@ -1,7 +1,7 @@
-"""Turns each action of a schedule into acts of the one cluster.
+"""Turns each action of a schedule into script lines for the cluster of `checker.system`.
 
-An action looks at the cluster when it begins, and yields lines as a script would write them. A
-number between the lines is a pause in milliseconds.
+An action looks at the cluster when it begins, and yields lines as a script would write them. An
+integer between the lines is a pause in milliseconds.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -23,11 +23,11 @@ KEYS = "01234_"
 CONSUMERS = ("consumer 1", "consumer 2")
 SLOW = "consumer 3"
 RANGES = 12
-"""A topic is split and merged until it has had so many ranges."""
+"""A topic is no longer split or merged once its range numbers reach this limit."""
 
 
 class Actions:
-    """The actions of one run. Each method is given a frontend's name, and the action's dice."""
+    """The actions of one run. Each method takes a frontend's name and a random generator."""
 
     def __init__(self, cluster: Simulation) -> None:
         self.cluster = cluster
@@ -35,11 +35,11 @@ class Actions:
         self._listed = cluster.control, vnodes.merged(cluster.control)
         self._troubled: set[Broker] = set()
         self.emptied: dict[SegmentId, tuple[Broker, ...]] = {}
-        """The replicas that an operator took from segments."""
+        """The former replicas of each segment whose replica set an operator emptied."""
 
     @property
     def listed(self) -> Metadata:
-        """All that the control plane lists."""
+        """The control plane's metadata, merged over all vnodes."""
         if (control := self.cluster.control) is not self._listed[0]:
             self._listed = control, vnodes.merged(control)
         return self._listed[1]
@@ -154,7 +154,7 @@ class Actions:
             yield f"{name} merges {dice.pick(pairs)}"
 
     def configure(self, name: str, dice: Dice) -> Lines:
-        """Change racks or policies, or create a topic that exists."""
+        """Change the racks or a topic's policy, or try to create a topic that already exists."""
         topic = dice.pick(self.cluster.setup.topics)
         racks = dice.pick(("a a a a", "a b a b", RACKS, RACKS))
         policy = dice.pick((*sorted(POLICIES), "x", "nothing"))
@@ -162,7 +162,7 @@ class Actions:
         yield f"{name} {dice.pick((*lines, f'creates {topic} in vain'))}"
 
     def inspect(self, name: str, _dice: Dice) -> Lines:
-        """Let a dashboard ask what a frontend knows."""
+        """Query a frontend's state, as a dashboard would."""
         yield from (f"{name} is inspected", f"{name} is asked")
 
     def move(self, name: str, dice: Dice) -> Lines:
@@ -183,7 +183,7 @@ class Actions:
             yield f"{name} tries to move {where} to {' '.join((*replicas[:-1], spare[0]))}"
 
     def restore(self, name: str) -> Iterator[str]:
-        """Give back the replicas that segments were left without."""
+        """Give replicas back to the segments whose replica sets were emptied."""
         for each, old in list(self.emptied.items()):
             if (segment := self.listed.segments.get(each)) and not segment.replica_set:
                 holders = sorted(
@@ -193,7 +193,7 @@ class Actions:
                 yield f"{name} tries to move {place(each)} to {' '.join(replicas)}"
 
     def migrate(self, _name: str, dice: Dice) -> Lines:
-        """Hold a topic for a move to another vnode, and call that off."""
+        """Mark a topic as migrating to another vnode, and later cancel the migration."""
         topic = dice.pick(self.cluster.setup.topics)
         yield f"{topic} is held by its vnode"
         yield from (dice.below(80), f"{topic} is released by its vnode")
@@ -207,7 +207,7 @@ class Actions:
         yield from (1 + dice.below(12), f"{name} fences")
 
     def expire(self, name: str, dice: Dice) -> Lines:
-        """[HEA-23] Remove what has expired. Somebody may then read where it was."""
+        """[HEA-23] Remove the expired segments, and then perhaps read at their former offsets."""
         limit = dice.pick(("older than 100", "older than 400", "more than 5 records"))
         before = self.listed.segments
         yield f"{name} expires what is {limit}"
@@ -221,7 +221,7 @@ class Actions:
             yield from (reads, f"{name} expires what is older than 0", f"{name} restarts", reads)
 
     def heal(self, name: str, dice: Dice) -> Lines:
-        """[HEA-29] Do one round of the coordinator."""
+        """[HEA-29] Run one round of the coordinator: failover, orphaned fences and healing."""
         is_any_down = bool(self.cluster.surroundings.down)
         yield from (f"{name} fails over", 15) if is_any_down else ()
         yield f"{name} looks for orphaned fences"
@@ -231,7 +231,10 @@ class Actions:
             yield f"{name} cuts overruns"
 
     def stop(self, name: str, dice: Dice) -> Lines:
-        """Stop a broker, mostly a primary. It may lose its followers first, and comes back."""
+        """Stop a broker, usually a primary, and bring it back later.
+
+        It may first be cut off from its followers.
+        """
         primaries = dict(coordinating.orphaned_fence_candidates(self.listed, BROKERS))
         broker = dice.pick([*BROKERS, *list(primaries) * len(BROKERS)])
         is_told, is_healed, alone = dice.one_in(3), dice.one_in(2), dice.pick((0, 30, 100))
@@ -255,7 +258,7 @@ class Actions:
             yield from self._reinstate(name, broker, each, dice)
 
     def _reinstate(self, name: str, broker: Broker, segment_id: SegmentId, dice: Dice) -> Lines:
-        """Put an old primary first again if it holds more than the sealed segment, and read it."""
+        """Make a former primary the primary again and read it, if its copy outgrew the seal."""
         segment, log = (
             self.listed.segments.get(segment_id),
             self.cluster.copies(segment_id).get(broker),

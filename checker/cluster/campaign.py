@@ -1,8 +1,8 @@
-"""Many seeds: which to play next, whose fault a failure is, and the shortest run that shows it.
+"""Plays many seeds: chooses the next seed, attributes each failure, and shrinks its run.
 
-A frontend is at fault only where one of its calls departs from the specification. The harm of that
-is what the same schedule does not show with the reference in every place. Harm without a departure
-is a hole of the documented protocol.
+A frontend is blamed only if one of its calls is a mismatch with the specification. The harm of a
+mismatch is the harm that the same schedule does not show when all frontends are the reference. Harm
+without a mismatch is a hole in the documented protocol.
 """
 
 from collections import Counter
@@ -40,45 +40,45 @@ from malachi_model.checker.world.causes import CAUSES, Cause
 from malachi_model.spec.values import replace
 
 TRIALS = 400
-"""So many runs are tried to shrink a failure."""
+"""The most runs that are tried to shrink a failure."""
 WARM = 8
-"""So many new seeds are played before any is mutated."""
+"""The number of new seeds that are played before any seed is mutated."""
 CONTROLS = 4
 LATE = 20
-"""So many milliseconds more are a delay; a message takes up to six."""
+"""The extra milliseconds after which a request counts as delayed. A message takes up to six."""
 SERVICE = "worse service"
 OF_RECORDS = frozenset({"lost", "duplicated", "reordered", "phantom", "false skip", "no skip"})
 
 
 class Damage(IntEnum):
-    """What a departure was seen to do to clients."""
+    """How badly a call that the specification forbids was seen to affect clients."""
 
     NONE = 0
     SERVICE = 1
-    """The first request that ends otherwise than with the reference ends worse."""
+    """The first request whose outcome differs from the reference's has a worse outcome."""
     PROMISE = 2
-    """A promise is broken, which the reference keeps."""
+    """A guarantee to clients is broken that the reference keeps."""
 
 
 @dataclass(slots=True)
 class Failure:
-    """One cause, and the run that shows it best."""
+    """One cause of failure, with the run that shows it best."""
 
     run: Run
     harm: Harm | None
     seeds: int = 1
-    """How many runs showed it."""
+    """The number of runs that showed this failure."""
 
     @property
     def damage(self) -> Damage:
-        """How bad its harm is."""
+        """The severity of the failure's harm."""
         if self.harm is None:
             return Damage.NONE
         return Damage.SERVICE if self.harm.kind == SERVICE else Damage.PROMISE
 
 
 def cause_of(run: Run) -> tuple[str, str] | None:
-    """What departures of one cause have in common."""
+    """Return the call name and the clause of a run's mismatch, or None if it has none."""
     return run.departure and (run.departure.op, run.departure.mismatch.clause)
 
 
@@ -91,16 +91,16 @@ def signature_of(run: Run) -> tuple[object, ...]:
 
 
 def alone(run: Run, member: Local, schedule: Schedule | None = None) -> Run:
-    """The schedule of a run, or another, with one implementation behind all frontends."""
+    """Replay a run's schedule, or `schedule`, with one implementation for all frontends."""
     member.blank = run.blank
     return play(schedule or run.schedule, [member] * run.schedule.shape.frontends)
 
 
 def harm_of(run: Run, controls: int = 0) -> Harm | None:
-    """What clients suffer in a run with a departure, and not with the reference in its place.
+    """Return the harm that clients suffer in a run, but not when the reference replays it.
 
-    Any departure shifts later events, and may so hit a hole of the protocol by chance. Each control
-    plays the reference with slightly other times, and must not show the same harm.
+    Any mismatch shifts later events, and so may hit a hole of the protocol by chance. Each of the
+    `controls` plays the reference with slightly different times, and must not show the same harm.
     """
     reference = Local(repairs=run.schedule.shape.repairs)
     twin = alone(run, reference)
@@ -130,20 +130,20 @@ def harm_of(run: Run, controls: int = 0) -> Harm | None:
 
 
 def is_worse(one: Served, other: Served) -> bool:
-    """Whether a request ends worse, or succeeds much later."""
+    """Return whether request `one` has a worse outcome than `other`, or succeeds much later."""
     is_late = one.rank == other.rank and any(one.rank) and one.time - other.time >= LATE
     return one.rank < other.rank or is_late
 
 
 def holes_in(run: Run) -> list[Cause]:
-    """Return the listed holes that have opened in a run and are known to do its first harm."""
+    """Return the known holes that a run triggered, and that can cause its first harm."""
     broken = run.harm[0].invariant
     opened = (each for each in CAUSES if each.name in run.opened)
     return [each for each in opened if broken in each.breaks or broken not in INVARIANTS]
 
 
 def remedies_for(run: Run) -> list[str]:
-    """The findings whose remedy, in every frontend, lets the schedule of a hole do no harm."""
+    """Return the findings whose remedy, applied to every frontend, removes a run's harm."""
     calls: dict[tuple[str, ...], dict[str, Any]] = {}
     for op, several in remedied().items():
         for each in several:
@@ -171,11 +171,14 @@ class Parent:
     seed: str
     worth: float
     departs: int
-    """Where a frontend departs in it. Mutations keep that, and look for its harm."""
+    """The percentage of the seed's actions before its mismatch; 0 if it has none.
+
+    Mutations keep those actions, and search for resulting harm.
+    """
 
 
 def share_before_departure(run: Run) -> int:
-    """The percentage of a run's actions that began before its departure; 0 where it has none."""
+    """Return the percentage of a run's actions that began before its mismatch, or 0 if none."""
     if run.departure is None:
         return 0
     time, actions = run.steps[run.departure.step].time, run.schedule.actions
@@ -201,31 +204,34 @@ def ranges_of(first: str, runs: int, number: int) -> list[Seeds]:
 
 @dataclass(slots=True)
 class Campaign:
-    """The seeds that were played on some frontends, and what they showed."""
+    """Plays many seeds on a set of frontends, and collects their failures and coverage."""
 
     members: Sequence[Member]
     shape: Shape
     coverage: Coverage = field(default_factory=Coverage)
     seed: str = ""
-    """The seed that is played or shrunk just now."""
+    """The seed that is currently being played or shrunk."""
     runs: int = 0
     calls: int = 0
     judged: Counter[str] = field(default_factory=Counter)
     """The sum of `Run.judged`."""
     departures: dict[tuple[str, str], Failure] = field(default_factory=dict)
     holes: dict[str, Failure] = field(default_factory=dict)
-    """By the kind of harm."""
+    """The failures that have harm but no mismatch, by the kind of harm."""
     unjudged: set[str] = field(default_factory=set)
     known: Counter[tuple[str, str]] = field(default_factory=Counter)
     """For each known failure, the runs that showed it. Their harm counts for no hole."""
 
     @property
     def damage(self) -> Damage | None:
-        """The worst that a departure did; none where there was no departure."""
+        """The worst damage that any mismatch caused; None if there was no mismatch."""
         return max((each.damage for each in self.departures.values()), default=None)
 
     def played(self, first: str, number: int, *, is_steered: bool = True) -> Iterator[Run]:
-        """Play so many seeds. Every second one mutates a seed that reached something new."""
+        """Play `number` seeds, and yield each run.
+
+        If steered, every second seed is a mutation of a seed that reached new coverage.
+        """
         corpus: list[Parent] = []
         fresh = int(first.partition(".")[0])
         for turn in range(number):
@@ -284,7 +290,7 @@ class Campaign:
             self.holes.setdefault(kind, Failure(found.run, found.harm, 0)).seeds += found.seeds
 
     def shrunk(self, failure: Failure) -> Failure:
-        """The same cause and the same kind of harm, in as few actions and faults as are found."""
+        """Shrink a failure to as few actions and faults as possible, keeping its cause and harm."""
         cause, kind, best = cause_of(failure.run), failure.harm and failure.harm.kind, failure
 
         def fails(schedule: Schedule) -> bool:

@@ -1,6 +1,6 @@
-"""What a seed stands for: the settings of a cluster, and who does what when.
+"""Expands a seed into a schedule: the cluster's settings, and the timed actions.
 
-Each action draws the fates of its messages from its own seed. Leaving one out changes nothing of
+Each action draws the faults of its messages from its own seed. Removing one action does not change
 the others, so a schedule can be shrunk and mutated.
 """
 
@@ -14,7 +14,7 @@ from malachi_model.spec.values import replace
 
 Choice = TypeVar("Choice")
 SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")
-"""A number, and behind each dot the number of a mutation."""
+"""Matches a seed: an integer, followed by the number of each mutation after a dot."""
 WORD, MIX = (1 << 64) - 1, 0xBF58476D1CE4E5B9
 TIMES, PLUS = 6364136223846793005, 1442695040888963407
 """The constants of Knuth's generator for MMIX."""
@@ -45,19 +45,19 @@ WORK: Mapping[str, float] = {
     "configure": 1.5,
     "inspect": 1,
 }
-"""The other actions, with their weights."""
+"""The actions that are not faults, with their weights."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """What the user chooses for all seeds."""
+    """The user's options for a campaign, which apply to all seeds."""
 
     frontends: int = 3
     actions: int = 80
     mode: Mode = "raft"
     faults: tuple[str, ...] = FAULTS
     first_offset: int = 0
-    """Where the first segment of each topic begins."""
+    """The offset at which the first segment of each topic starts."""
     repairs: tuple[str, ...] = ()
     is_defensive: bool = True
     """Whether frontends also get inputs that no caller and no control plane produce."""
@@ -66,7 +66,7 @@ class Shape:
 
 
 class Settings(NamedTuple):
-    """What a seed chooses of its cluster."""
+    """The settings of a cluster that are drawn from the seed."""
 
     topics: int
     replicas: int
@@ -76,19 +76,19 @@ class Settings(NamedTuple):
 
 
 class Action(NamedTuple):
-    """Something that begins at a frontend at a time."""
+    """An action of a schedule, with its start time, its frontend and its own seed."""
 
     at: int
     name: str
     frontend: int
     seed: int
     faults: frozenset[str]
-    """What may happen to its messages."""
+    """The faults that the action's messages may suffer."""
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """One run."""
+    """The plan of one run: its seed, its settings and its timed actions."""
 
     seed: str
     shape: Shape
@@ -97,9 +97,9 @@ class Schedule:
 
 
 class Dice:
-    """Random choices, from the high bits of a linear congruential generator.
+    """A random generator that uses the high bits of a linear congruential generator.
 
-    A run makes thousands of dice, so seeding has to be cheap.
+    A run creates thousands of them, so seeding has to be cheap.
     """
 
     __slots__ = ("_faults", "_rate", "_state", "seed")
@@ -110,7 +110,7 @@ class Dice:
         self._state = mixed ^ mixed >> 29
 
     def below(self, bound: int) -> int:
-        """Draw an integer from 0 up to a bound, without the bound."""
+        """Draw a random integer from 0 to `bound - 1`."""
         self._state = state = (self._state * TIMES + PLUS) & WORD
         return state * bound >> 64
 
@@ -119,23 +119,26 @@ class Dice:
         return choices[self.below(len(choices))]
 
     def one_in(self, many: int) -> bool:
-        """Return True with a chance of one in so many."""
+        """Return True with a probability of 1 in `many`."""
         return self.below(many) == 0
 
     def hits(self, fault: str, times: float = 1) -> bool:
-        """Whether a fault happens. It draws also for a fault that is off, unless all are."""
+        """Draw whether a fault happens.
+
+        A disabled fault also uses up a draw, unless all are off.
+        """
         if not self._faults:
             return False
         self._state = state = (self._state * TIMES + PLUS) & WORD
         return fault in self._faults and state < self._rate * times * WORD
 
     def fork(self) -> "Dice":
-        """The dice of a process that this one starts."""
+        """Return a new generator that is seeded from this one, with the same faults and rate."""
         return Dice(self.below(1 << 48), self._faults, self._rate)
 
 
 def schedule_of(seed: str, shape: Shape) -> Schedule:
-    """The schedule of a seed."""
+    """Return the schedule that a seed generates, with the seed's mutations applied."""
     first, *mutations = map(int, seed.split("."))
     dice = Dice(first)
     settings = Settings(
@@ -158,7 +161,10 @@ def schedule_of(seed: str, shape: Shape) -> Schedule:
 
 
 def drawn(dice: Dice, shape: Shape, number: int, at: int) -> Iterator[Action]:
-    """Actions of one mix: some faults are off, and some actions much more frequent than others."""
+    """Yield `number` random actions after the time `at`, from one randomly weighted mix.
+
+    In each mix some faults are off, and some actions are much more frequent than others.
+    """
     faults = [each for each in FAULTS if not dice.one_in(3) and each in shape.faults]
     weights = {**WORK, **{name: weight for name, weight in OF_NODES.items() if name in faults}}
     names = [
@@ -174,14 +180,14 @@ def drawn(dice: Dice, shape: Shape, number: int, at: int) -> Iterator[Action]:
 
 
 def jittered(schedule: Schedule, seed: int) -> Schedule:
-    """The schedule with each action a little later."""
+    """Return the schedule with each action delayed by a small random time."""
     dice = Dice(seed)
     actions = [each._replace(at=each.at + dice.below(20)) for each in schedule.actions]
     return replace(schedule, actions=tuple(sorted(actions, key=lambda each: each.at)))
 
 
 def calmer(action: Action) -> Iterator[Action]:
-    """The action with fewer faults."""
+    """Yield variants of an action with fewer faults, for shrinking."""
     if action.faults:
         yield action._replace(faults=frozenset())
     for fault in sorted(action.faults) if len(action.faults) > 1 else ():
@@ -189,7 +195,7 @@ def calmer(action: Action) -> Iterator[Action]:
 
 
 def simpler(schedule: Schedule) -> Iterator[Schedule]:
-    """The schedule on a simpler cluster."""
+    """Yield variants of a schedule with one topic, one replica or no racks, for shrinking."""
     settings = schedule.settings
     for each in (
         settings._replace(topics=1),

@@ -1,4 +1,4 @@
-"""A run for people: what happened, without the calls that changed nothing."""
+"""Describes a run as readable text, leaving out the calls that changed nothing."""
 
 from collections.abc import Iterator
 
@@ -21,9 +21,9 @@ UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "v
 
 
 def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
-    """The steps of a run, or those up to its departure.
+    """Yield the lines that describe a run, or only its steps up to the mismatch.
 
-    Of the time after the faults it tells what is registered and stored, and each different page.
+    After the faults end, only registrations, appends and each distinct page are listed.
     """
     wrong = -1 if run.departure is None else run.departure.step
     is_calm, pages, notes = False, set(), Clients(run).notes
@@ -53,7 +53,7 @@ def is_write(step: Step) -> bool:
 
 
 def in_words(step: Step) -> str:
-    """A step; nothing for one that a story leaves out."""
+    """Describe a step in one line, or return an empty string if stories leave it out."""
     if isinstance(step, Note):
         return step.text
     if isinstance(step, Entry):
@@ -73,7 +73,7 @@ def in_words(step: Step) -> str:
 
 
 def stored_in_words(step: Stored) -> str:
-    """What a store did."""
+    """Describe a store's append, fence, drop or copy in one line."""
     name, broker, end = key_text(step.segment_id), step.broker, step.log and step.log.end
     if step.name == "append":
         if isinstance(step.reply, Refusal):
@@ -88,7 +88,7 @@ def stored_in_words(step: Stored) -> str:
 
 
 def call_in_words(step: Called) -> str:
-    """A call with its reply, and what it changed of the frontend."""
+    """Describe a call, its reply and its changes to the frontend in one line."""
     left_out = UNTOLD | {"range"} if "segment" in step.args else UNTOLD
     args = ", ".join(
         f"{name} {each}" if isinstance(each, int) else value(each)
@@ -102,7 +102,7 @@ def call_in_words(step: Called) -> str:
 
 
 def changes(step: Called) -> Iterator[str]:
-    """What a call changed of each range."""
+    """Yield a phrase for each range whose state in the frontend a call changed."""
     if step.before is None or step.after is None or step.op == "open":
         return
     for one in sorted({*step.after.offsets, *step.after.sequences}):

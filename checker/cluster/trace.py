@@ -1,4 +1,4 @@
-"""What a run leaves behind: its steps, what clients saw, and what went wrong."""
+"""The data types that record a run: its steps, what clients saw, and what went wrong."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -33,11 +33,11 @@ class Exchanged(NamedTuple):
     effect: Effect
     answer: Any
     is_done: bool = True
-    """Whether it happened, whatever it was answered."""
+    """Whether the effect took place, regardless of its answer."""
     entry: int | None = None
-    """Of a command: its index in the replicated log."""
+    """For a command: its index in the replicated log."""
     reached: frozenset[Broker] = frozenset()
-    """Of a batch: the followers that it reached."""
+    """For a batch: the followers that it reached."""
 
 
 class Called(NamedTuple):
@@ -64,7 +64,7 @@ class Entry(NamedTuple):
     command: Command
     reply: CommandReply
     caller: str
-    """The frontend within whose call it was applied; empty for all others."""
+    """The frontend whose call applied the command; empty if no call did."""
 
 
 class Stored(NamedTuple):
@@ -75,17 +75,17 @@ class Stored(NamedTuple):
     name: str
     segment_id: SegmentId
     log: Log | None
-    """Its copy afterwards."""
+    """The store's copy of the segment after the step."""
     reply: Any = None
     records: tuple[Record, ...] = ()
     """The batch that came, from a frontend or from the primary."""
     dispatch: Dispatch | None = None
-    """Of an append that no call waited for: what was planned."""
+    """The planned dispatch, for an append that no call waited for."""
     reached: frozenset[Broker] = frozenset()
 
 
 class Note(NamedTuple):
-    """Something else that a story tells."""
+    """A timed line of text in a run's story, such as a fault."""
 
     time: int
     text: str
@@ -104,7 +104,7 @@ class Departure(NamedTuple):
 
 
 class Harm(NamedTuple):
-    """A promise to clients that was broken."""
+    """A violation of a guarantee to clients."""
 
     kind: str
     clause: str
@@ -114,52 +114,52 @@ class Harm(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """The facts of one act or message."""
+    """The facts that one act or message reported to the observer."""
 
     facts: Sequence[Fact]
     time: int
     action: int
-    """The seed of the action that it belongs to; 0 for none."""
+    """The seed of the action that the act or message belongs to; 0 if there is none."""
     steps: int
-    """How many steps the run had after it."""
+    """The number of steps that the run had after the act or message."""
     is_final: bool
     """Whether the faults and the writes had ended."""
 
 
 class Served(NamedTuple):
-    """How a request ended."""
+    """The outcome of a client request, and the time at which it ended."""
 
     time: int
     request: str
     outcome: str
     rank: tuple[float, ...]
-    """Of two outcomes of one request, the higher is the better."""
+    """A sort key for the outcomes of one request: higher is better."""
 
 
 @dataclass(slots=True)
 class Run:
-    """One schedule, played."""
+    """The record of one played schedule: its steps, its first mismatch, and its harm."""
 
     schedule: Schedule
     begun: World
     blank: Frontend
     steps: list[Step] = field(default_factory=list)
     events: list[Happened] = field(default_factory=list)
-    """The same as invariants take it."""
+    """The run's events, in the form that the invariants judge."""
     events_until_departure: int = 0
-    """How many of them there are up to the one with the departure."""
+    """The number of events up to and including the one with the mismatch."""
     seen: list[Seen] = field(default_factory=list)
-    """What `Clients` makes a client history of."""
+    """The facts from which `Clients` builds a client history."""
     acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)
-    """The planned batches that a frontend heard to be stored, each with its last offset."""
+    """The planned batches that a frontend learned were stored, each with its last offset."""
     departure: Departure | None = None
     harm: list[Harm] = field(default_factory=list)
     known: set[tuple[str, str]] = field(default_factory=set)
     """The known failures that it showed."""
     opened: frozenset[str] = frozenset()
-    """The holes that had opened when clients were first harmed."""
+    """The protocol holes that had been triggered when clients were first harmed."""
     unjudged: set[str] = field(default_factory=set)
-    """What could not be played or judged, in sentences."""
+    """Messages about the parts of the run that could not be played or judged."""
     calls: int = 0
     judged: Counter[str] = field(default_factory=Counter)
     """How many records were `acknowledged` and `delivered`, and how many `answers` were judged."""

@@ -1,4 +1,4 @@
-"""`malachi-model cluster`: a whole cluster under one seed."""
+"""`malachi-model cluster`: simulates a whole cluster, deterministically for each seed."""
 
 import math
 from collections.abc import Collection, Iterable, Iterator
@@ -72,7 +72,7 @@ RANGE = 1_000
 """More seeds than this are split into ranges."""
 FRONTENDS = 16
 SHRUNK = 3
-"""So many departures are shrunk and told as stories."""
+"""The maximum number of mismatches that are shrunk and shown step by step."""
 OWN = "adapter"
 NEEDED = {
     "read_consume",
@@ -85,12 +85,12 @@ NEEDED = {
     for name, each in OPERATIONS.items()
     if each.profile in {"core", "plan", "roll", "cache", "recover"}
 }
-"""Without these calls no cluster comes to rest."""
+"""The calls that an adapter needs so that a simulated cluster can settle."""
 
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """The command line."""
+    """The command-line options of `cluster`."""
 
     argv: tuple[str, ...]
     frontends: str | None
@@ -118,7 +118,7 @@ class Asked:
 
     @property
     def names(self) -> list[str]:
-        """What stands behind each frontend."""
+        """The name of the implementation that runs each frontend."""
         first = OWN if self.argv or self.config else "reference"
         names = [
             each.strip() for each in (self.frontends or f"{first},{first},reference").split(",")
@@ -131,7 +131,7 @@ class Asked:
 
     @property
     def count(self) -> int:
-        """How many seeds are played."""
+        """The number of seeds to run."""
         is_written = self.events is not None or self.history is not None
         if is_written and self.runs not in {None, 1}:
             raise CommandError("--events and --history hold one run: leave out --runs")
@@ -156,7 +156,7 @@ class Asked:
             raise CommandError(said, Exit.NOTHING)
 
     def check_files(self) -> None:
-        """Raise CommandError where what is asked for would not be written."""
+        """Raise CommandError if the output options are inconsistent or cannot be written."""
         if self.events is None and (self.kinds is not None or self.skew_ms):
             raise CommandError("--kinds and --skew-ms shape the event log: add --events FILE")
         if self.events and self.history and self.events.resolve() == self.history.resolve():
@@ -165,7 +165,7 @@ class Asked:
             writable(self.out)
 
     def again(self, seed: str) -> str:
-        """The command that plays one seed."""
+        """Return the command line that reruns one seed."""
         words = [PROGRAM, "cluster", "--seed", seed]
         defaults = {"actions": Shape().actions, "mode": Shape().mode}
         for name in ("frontends", "config", "actions", "mode", "faults", "known"):
@@ -256,7 +256,7 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
 
 
 def chosen(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ...]:
-    """The names in a list with commas; all where none is given."""
+    """Parse a comma-separated list of known names; return all names if `text` is None."""
     names = known if text is None else [each.strip() for each in text.split(",") if each != "none"]
     for name in names:
         if name not in known:
@@ -265,7 +265,7 @@ def chosen(noun: str, text: str | None, known: Collection[str]) -> tuple[str, ..
 
 
 def adapter_of(asked: Asked) -> tuple[Adapter, Limits]:
-    """The user's adapter, and how long it may take."""
+    """Return the user's adapter and its time limits."""
     settings = {} if asked.config is None else configuration.read(asked.config)
     limits = {
         each: settings[each] for each in ("start_ms", "turn_ms", "effects") if each in settings
@@ -324,7 +324,7 @@ def members_of(
 
 
 def started(adapter: Adapter, limits: Limits, repairs: Collection[str], stack: ExitStack) -> Remote:
-    """An adapter that has answered, and has the calls that a cluster needs."""
+    """Start an adapter, and check that it has the calls that a cluster needs."""
     bench = adapter.bench(limits)
     stack.callback(bench.close)
     try:
@@ -340,7 +340,7 @@ def started(adapter: Adapter, limits: Limits, repairs: Collection[str], stack: E
 
 
 def played(asked: Asked, campaign: Campaign, kinds: Collection[str]) -> Exit:
-    """Play the seeds. An interrupt keeps what was found."""
+    """Run the seeds and return an exit code. Results so far survive an interrupt."""
     try:
         with progress_line() as show:
             if asked.address is None:
@@ -432,13 +432,16 @@ def play_on_workers(asked: Asked, address: str, campaign: Campaign, show: Show |
 
 
 def write_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None:
-    """Write JSON lines, if a file is named for them."""
+    """Write JSON lines to a file, if a path is given."""
     if path is not None:
         write_file(path, b"".join(map(write_line, lines)).decode())
 
 
 def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str, Any]:
-    """What the seeds showed. The failures that are told whole are shrunk first."""
+    """Return the report on all seeds as a dict.
+
+    Failures that are shown in full are shrunk first.
+    """
     coverage = campaign.coverage
     wrong = sorted(campaign.departures.values(), key=lambda each: -each.damage)
     is_brief = is_hurried or asked.actions > Shape().actions * 10
@@ -483,7 +486,7 @@ def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str
 def content_of(
     asked: Asked, campaign: Campaign, found: Failure, *, is_told: bool
 ) -> dict[str, Any]:
-    """One failure."""
+    """Return the report entry for one failure; with `is_told`, shrink and save it first."""
     failure = campaign.shrunk(found) if is_told else found
     run, wrong = failure.run, failure.run.departure
     content: dict[str, Any] = {
@@ -502,7 +505,7 @@ def content_of(
 
 
 def saved(asked: Asked, campaign: Campaign, run: Run) -> dict[str, Any]:
-    """Make the case of a run, and write it if a folder is named."""
+    """Convert a run to a case, write it if a folder is given, and return its report fields."""
     content: dict[str, Any] = {}
     if run.departure is None:
         hole, broken = case_of_hole(run)
@@ -524,7 +527,7 @@ def saved(asked: Asked, campaign: Campaign, run: Run) -> dict[str, Any]:
 
 
 def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
-    """The report for people."""
+    """Yield the lines of the text report."""
     names = (f"f{at} {name.partition(':')[0]}" for at, name in enumerate(report["frontends"], 1))
     repairs = "all" if len(report["repairs"]) == len(REPAIRS) else ", ".join(report["repairs"])
     yield f"{', '.join(names)}; mode {report['mode']}" + (repairs and f"; repairs: {repairs}")
@@ -574,7 +577,7 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
 
 
 def details_of(failure: dict[str, Any], command: str) -> Iterator[str]:
-    """The story of a failure, its harm, and how to see it again."""
+    """Yield the steps of a failure, its harm to clients, and the command to reproduce it."""
     yield from (f"  {line}" for line in failure["story"])
     if harm := failure["harm"]:
         clause = harm["clause"] and f" [{harm['clause']}]"

@@ -43,7 +43,7 @@ from malachi_model.checker.world.formatting import of_one_range
 
 @dataclass(slots=True)
 class Row:
-    """One law, over all steps."""
+    """The proof result of one invariant, summed over all steps."""
 
     law: str
     clause: str
@@ -54,18 +54,18 @@ class Row:
 
     @property
     def verdict(self) -> str:
-        """The worst of the verdicts of its steps."""
+        """The worst verdict of the invariant over all steps."""
         order = ("refuted", "unknown", "proved")
         return next(each for each in order if each in self.verdicts)
 
 
 class Outcome:
-    """What came of all obligations together."""
+    """The combined result of all proof obligations."""
 
     def __init__(self, results: Sequence[Plain], wanted: Iterable[str] = ()) -> None:
         self.results = results
         self.reach = Reach({}, ())
-        """What a search found of the laws that are refuted."""
+        """The result of searching for runs that break the refuted invariants."""
         self.rows: dict[str, Row] = {}
         self.refuted: list[tuple[str, Mapping[str, Any]]] = []
         self.unknown: list[tuple[str, str]] = []
@@ -91,7 +91,7 @@ class Outcome:
                 self.unknown.append((f"{law['law']}, {result['step']}", law["unknown"]))
 
     def assume(self, everything: "Outcome") -> None:
-        """Leave a law unknown while another one, which its proof may assume, is not proved."""
+        """Mark proved invariants as unknown if another one that they may assume is unproved."""
         others = sorted(everything.rows.keys() - self.rows.keys() - LAW_NAMES)
         failed = [everything.rows[law] for law in others]
         failed = [row for row in failed if row.verdict != "proved"]
@@ -103,7 +103,7 @@ class Outcome:
 
     @property
     def exit(self) -> Exit:
-        """What it means for the exit code."""
+        """The exit code for this result."""
         exits = [Exit.BROKEN] if self.refuted else []
         exits += [Exit.UNDETERMINED] if self.unknown else []
         exits += [] if self.rows or exits else [Exit.NOTHING]
@@ -117,7 +117,7 @@ class Outcome:
         return "unknown" if self.unknown or not self.rows else "proved"
 
     def as_json(self) -> dict[str, object]:
-        """The same, for machines."""
+        """Return the result as a JSON object."""
         return {
             "verdict": self.verdict,
             "steps": list(self.results),
@@ -206,7 +206,7 @@ def write_durability(
 
 
 def write_steps(outcome: Outcome, law: str) -> None:
-    """What came of one law at each step."""
+    """Print the result of one invariant at each step."""
     for result in outcome.results:
         found: Any = result["laws"]
         for each in found:
@@ -218,7 +218,7 @@ def write_steps(outcome: Outcome, law: str) -> None:
 
 
 def write_refuted(step: str, law: Mapping[str, Any], reach: Reach) -> None:
-    """One refuted step: two states with numbers, and whether a run comes to them."""
+    """Print a refuted step: its two concrete states, and whether a run reaches them."""
     told = law["refuted"]
     say(f"REFUTED {law['law']} [{law['clause']}] at {step}")
     say("  before:")
@@ -250,7 +250,7 @@ def write_refuted(step: str, law: Mapping[str, Any], reach: Reach) -> None:
 
 
 def write_run(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
-    """A run from the start to where one law breaks, or some."""
+    """Print a run from the initial state, with the invariants that it breaks."""
     broken = [
         law
         for law, other in sorted(reach.traces.items())
@@ -266,18 +266,18 @@ def write_run(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
 
 
 def in_numbers(numbers: Mapping[str, int]) -> str:
-    """`f1.1.records = 1,000,000`, and so on."""
+    """Format the values of unknowns, such as `f1.1.records = 1,000,000`."""
     return ", ".join(f"{name} = {value:,}" for name, value in numbers.items())
 
 
 def _in_batches(parts: Parts) -> Parts:
-    """A state with the records of each batch in a row as one."""
+    """Return a state for display, with the consecutive records of each batch shown as one."""
     return of_one_range({name: named(value) for name, value in parts.items()})
 
 
 KEPT = "what is proved is kept until the code changes"
 MOST_SEGMENTS = 8
-"""For slips of the hand: shapes multiply with each."""
+"""The upper limit for `--segments`, against typos: each segment multiplies the shapes."""
 
 
 @click.command()
@@ -442,7 +442,7 @@ def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str
 
 
 def taken_out(names: Sequence[str]) -> frozenset[str]:
-    """The laws that states need not fulfil."""
+    """Validate and return the names of the invariants that start states need not satisfy."""
     known = [law.__name__ for law in TAKEN_OUT]
     for name in names:
         if name not in known:
@@ -457,12 +457,12 @@ def taken_out(names: Sequence[str]) -> frozenset[str]:
 
 
 def folder_of(path: Path | None) -> str | None:
-    """A folder that is made, or holds nothing but earlier questions."""
+    """Return the folder for SMT-LIB scripts; it must be new or hold only earlier scripts."""
     return None if path is None else str(own(path, "smtlib"))
 
 
 def laws_named(names: Sequence[str]) -> frozenset[str] | None:
-    """The laws that were asked for; none where that is all of them."""
+    """Validate and return the names of the requested invariants; None means all."""
     known = law_names()
     for name in names:
         if name not in known:
@@ -471,7 +471,7 @@ def laws_named(names: Sequence[str]) -> frozenset[str] | None:
 
 
 def not_proved(name: str) -> str:
-    """Why a law is not proved: the search alone judges it, or there is none of that name."""
+    """Return the error text for an invariant that is only searched, or does not exist."""
     law = known_laws().get(name)
     if law is None:
         return unknown("law", name, known_laws(), "malachi-model prove --list")
@@ -480,7 +480,7 @@ def not_proved(name: str) -> str:
 
 
 def list_laws(names: Sequence[str], form: Format) -> None:
-    """Every law, or those named: by whom it is judged."""
+    """Print each invariant, or the named ones, and whether it is proved, searched or both."""
     for name in names:
         if name not in known_laws() and name not in law_names():
             raise CommandError(not_proved(name))
@@ -503,7 +503,7 @@ def list_laws(names: Sequence[str], form: Format) -> None:
 
 
 def judged_laws() -> list[Plain]:
-    """Every law of the search and of the prover, by name."""
+    """Return a dict for every invariant of the search and of the prover, sorted by name."""
     searched, proved = known_laws(), law_names()
     return [
         {
@@ -527,7 +527,7 @@ def defect_known(defect: str) -> str:
 
 
 def rules_named(defect: str) -> str:
-    """The name of a defect that changes a rule which is proved."""
+    """Return a defect's name; raise an error unless it changes a rule that is proved."""
     name = defect_known(defect)
     if not has_rules(name):
         raise _not_proved(name)
@@ -542,7 +542,7 @@ def _not_proved(defect: str) -> CommandError:
 
 
 def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> list[Plain]:
-    """What came of every obligation, in their order: kept from before, or worked on now."""
+    """Return the result of every obligation in order, from the cache or newly computed."""
     names = list(obligations(REFERENCE, asked.segments) if asked.repairs is None else STEPS)
     proofs = None if is_fresh else Proofs(asked, asked.rules(defect))
     results = {name: found for name in names if proofs and (found := proofs.kept(name))}
@@ -568,6 +568,9 @@ def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> li
 
 
 def limited(result: Plain, laws: frozenset[str] | None) -> Plain:
-    """What came of an obligation for these laws; all are worked on, and kept, at once."""
+    """Filter an obligation's result to these invariants.
+
+    All invariants are always proved and cached together.
+    """
     found: Any = result["laws"]
     return {**result, "laws": [law for law in found if laws is None or law["law"] in laws]}

@@ -1,7 +1,7 @@
-"""Faulty brokers in scenarios: where each is caught, and which one explains several failures.
+"""Finds where each faulty broker is caught, and which one explains several failures at once.
 
-A mistake shows in many calls and breaks many clauses. Each failing run is played to the faulty
-brokers that ship; one that ends in the same wrong message there makes the same mistake.
+One defect shows in many calls and breaks many clauses. Each failing run is replayed against the
+shipped faulty brokers; one that sends the same wrong message there has the same defect.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,17 +18,18 @@ from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.steps import Call, Step
 
 MOST = 40
-"""So many causes are looked into: a broker that fails everywhere makes no single mistake."""
+"""The most failure causes that are diagnosed; a broker with more has no single defect."""
 
 
 Runs = Mapping[CauseKey, tuple[Scenario, tuple[Step, ...]]]
-"""The shortest run that shows each cause."""
+"""For each failure cause, the shortest run that shows it."""
 
 
 def diagnosed(results: Iterable[Result], level: Level) -> Mistakes:
-    """The mistake behind each cause that a faulty broker shares; the one that explains most first.
+    """Map failure causes to the faulty broker's defect that reproduces them.
 
-    A mistake that explains one cause alone says nothing that the cause does not.
+    The defect that explains the most causes is chosen first. A defect that explains only one cause
+    is left out, because it adds no information.
     """
     runs = shortest(results)
     if not 1 < len(runs) <= MOST:
@@ -43,7 +44,7 @@ def diagnosed(results: Iterable[Result], level: Level) -> Mistakes:
 
 
 def shortest(results: Iterable[Result]) -> Runs:
-    """The shortest run that shows each cause."""
+    """Return the shortest run that shows each failure cause."""
     runs: dict[CauseKey, tuple[Scenario, tuple[Step, ...]]] = {}
     for result in results:
         for failure in result.failures:
@@ -54,7 +55,7 @@ def shortest(results: Iterable[Result]) -> Runs:
 
 
 def shared(broker: FaultyBroker, runs: Runs, level: Level) -> set[CauseKey]:
-    """The causes that a faulty broker shows in the same runs."""
+    """Return the failure causes that a faulty broker reproduces in the same runs."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     found = set()
@@ -68,18 +69,18 @@ def shared(broker: FaultyBroker, runs: Runs, level: Level) -> set[CauseKey]:
 
 @dataclass(frozen=True, slots=True)
 class Caught:
-    """How a wrong broker is caught."""
+    """The level and the scenario at which a faulty broker is caught."""
 
     level: Level
     scenario: str
     calls: int
-    """Made until it was named."""
+    """The number of calls made until the defect was detected."""
     shrunk: int = 0
-    """Calls of the smallest run that shows the same: none of its steps can be left out."""
+    """The number of calls in the shrunk run, from which no step can be removed."""
 
 
 def caught(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Caught | None:
-    """Where it is caught; none where it survives."""
+    """Return where the scenarios catch a faulty broker, or None if it passes them all."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     telling = [each for each in scenarios if each.ops & broker.calls.keys()]
@@ -93,14 +94,14 @@ def caught(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Caught | None
 
 
 def is_caught(broker: FaultyBroker, played: Played) -> bool:
-    """Whether a run names the mistake: it fails, or tells of the hole that is left open."""
+    """Return whether a run detects a faulty broker: it fails, or reports the hole as open."""
     if broker.hole:
         return played.holes.get(broker.hole) is False
     return played.finding is not None
 
 
 def shrunk(broker: FaultyBroker, bench: Bench, scenario: Scenario, level: Level) -> int:
-    """How many calls are left of a scenario that shows it, once it is small."""
+    """Shrink a scenario that catches a faulty broker, and return the number of calls left."""
     if broker.hole:
         steps = Shrinker[Step](
             lambda some: is_caught(broker, bench.play(scenario, some, level))
@@ -115,7 +116,7 @@ def shrunk(broker: FaultyBroker, bench: Bench, scenario: Scenario, level: Level)
 def catching(
     broker: FaultyBroker, bench: Bench, scenarios: Iterable[Scenario], level: Level
 ) -> Iterator[Caught]:
-    """Every scenario that catches it at a level."""
+    """Yield a `Caught` for every scenario that catches a faulty broker at a level."""
     for scenario in scenarios:
         played = bench.play(scenario, scenario.steps, level)
         if is_caught(broker, played):

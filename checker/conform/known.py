@@ -21,31 +21,34 @@ from malachi_model.checker.wording import counted
 
 FIELDS = ("id", "signature", "reason", "issue", "until")
 OF_CAUSE = ("clause", "rule")
-"""What an entry has besides that covers a cause in every scenario."""
+"""The extra fields of an entry that covers a cause in every scenario."""
 ALSO = "also"
-"""Other causes of the same mistake, each with its scenario: reason, issue and day hold for all."""
+"""The key that lists other causes of the same defect, each with its scenario.
+
+They share the entry's reason, issue and expiry date.
+"""
 OF_ALSO = (*FIELDS[:2], *OF_CAUSE)
 SCENARIOS = "scenarios"
 
 
 class KnownError(Exception):
-    """The list cannot be used; the text says where and why."""
+    """Raised for an invalid list of known failures; the message says where and why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """One failure that is known."""
+    """One entry of the list of known failures."""
 
     id: str
-    """The scenario that shows it."""
+    """The id of the scenario that shows the failure."""
     signature: str
     reason: str
     issue: str
     until: date
-    """The last day on which it is put up with."""
+    """The last day on which the failure is tolerated."""
     clause: str = ""
     rule: str = ""
-    """In which way the place differs. Without it the entry is about its scenario alone."""
+    """How the field differs. If empty, the entry covers only its own scenario."""
     scenarios: frozenset[str] | None = None
     """The fixed scenarios that fail with its cause. None covers the cause in all of them."""
 
@@ -61,38 +64,38 @@ class Known:
 
     @property
     def key(self) -> str | CauseKey:
-        """What it covers: a cause, or a scenario."""
+        """The cause or the scenario id that the entry covers."""
         return CauseKey(self.clause, self.signature, self.rule) if self.rule else self.id
 
 
 KnownFailures = Mapping[str | CauseKey, Known]
-"""A list, by what its entries cover."""
+"""The known failures, keyed by the cause or the scenario id that each covers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Weighed:
-    """A result, and whether it is as expected."""
+    """A scenario's result, compared with the list of known failures."""
 
     result: Result
     known: Known | None = None
     complaint: str = ""
-    """Why it is not as expected; nothing where it is."""
+    """Why the result is unexpected; empty if it is expected."""
     unknown: tuple[Failure, ...] = ()
-    """What was found and is not known."""
+    """The failures that the list does not cover."""
 
     @property
     def is_expected(self) -> bool:
-        """Whether nothing has to be done about it."""
+        """Whether the result is as expected: a pass or a known failure."""
         return not self.complaint
 
 
 def key_of(finding: Finding) -> CauseKey:
-    """The cause of a finding, as a list names it."""
+    """Return the key under which the list of known failures holds a mismatch's cause."""
     return finding.key
 
 
 def read_known(path: Path) -> tuple[Known, ...]:
-    """The list of a file. Raises KnownError."""
+    """Read the list of known failures from a file. Raises KnownError."""
     try:
         content = read_toml(path)
     except UnreadableError as error:
@@ -112,7 +115,7 @@ def read_known(path: Path) -> tuple[Known, ...]:
 
 
 def entries(where: str, found: object) -> Iterator[Known]:
-    """An entry, and one more for each other cause that it lists."""
+    """Parse an entry, and yield it and one more for each further cause that it lists."""
     if not isinstance(found, dict) or ALSO not in found:
         yield entry(where, found)
         return
@@ -127,7 +130,7 @@ def entries(where: str, found: object) -> Iterator[Known]:
 
 
 def entry(where: str, found: object) -> Known:
-    """One entry, whole."""
+    """Validate the fields of one entry and return it. Raises KnownError."""
     if not isinstance(found, dict) or found.keys() - {*OF_CAUSE, SCENARIOS} != set(FIELDS):
         raise KnownError(f"{where} needs exactly {', '.join(FIELDS)}")
     if 0 < len(found.keys() & set(OF_CAUSE)) < len(OF_CAUSE):
@@ -167,12 +170,12 @@ def entry_for(finding: Finding, known: KnownFailures) -> Known | None:
 
 
 def listed(entries: Iterable[Known]) -> KnownFailures:
-    """Entries by what they cover."""
+    """Index entries by the cause or the scenario id that each covers."""
     return {each.key: each for each in entries}
 
 
 def weigh(result: Result, known: KnownFailures, today: date) -> Weighed:
-    """Hold a result against the list: first against what it says of the scenario alone."""
+    """Compare a result with the known failures; an entry for its scenario takes precedence."""
     entry = known.get(result.scenario.id)
     if entry is None:
         return weigh_causes(result, known, today)
@@ -192,12 +195,15 @@ ELSEWHERE = "known only in other scenarios"
 
 
 def expired(entry: Known) -> str:
-    """What is said of an entry that is past its day."""
+    """Return the complaint about an entry that has expired."""
     return f"was to be put up with until {entry.until} only"
 
 
 def weigh_causes(result: Result, known: KnownFailures, today: date) -> Weighed:
-    """Hold each cause that a result shows against the list, and what is listed to show there."""
+    """Compare each failure cause of a result with the known failures.
+
+    Also complain if a cause that is listed for this scenario no longer occurs.
+    """
     entries = [(each, entry_for(each.finding, known)) for each in result.failures]
     found = [entry for _, entry in entries if entry is not None]
     first = next(iter(found), None)
@@ -219,34 +225,33 @@ def weigh_causes(result: Result, known: KnownFailures, today: date) -> Weighed:
 
 @dataclass(frozen=True, slots=True)
 class Mistake:
-    """What a broker does wrong in several calls."""
+    """A defect of a broker that explains failures in several calls."""
 
     name: str
-    """That of the faulty broker which does the same: `D09`."""
+    """The name of the faulty broker that has the same defect, such as `D09`."""
     text: str
-    """What it does, in a sentence."""
+    """A one-sentence description of the defect."""
     clause: str = ""
     """The clause that it breaks, where that is not the one that its failures name."""
     cure: str = ""
 
 
 Mistakes = Mapping[CauseKey, Mistake]
-"""The mistake that each cause comes of, where one explains several."""
+"""For each failure cause, the defect that explains it along with other causes."""
 
 
 DAYS = 90
-"""So long is a new entry put up with."""
+"""The number of days until a new entry expires."""
 UNSAID = "to be explained"
-"""Stands for the reason and the issue of a new entry."""
+"""The placeholder for the reason and the issue of a new entry."""
 
 
 def known_failures_of(
     results: Sequence[Weighed], mistakes: Mistakes, before: Iterable[Known], today: date
 ) -> str:
-    """The failures of a run as a list, ready to be given reasons.
+    """Return the failures of a run as a list of known failures in TOML, with placeholders.
 
-    What an earlier list says of the same cause is kept, and so is what it says of scenarios that
-    were not played.
+    An earlier list's entries are kept for the same causes, and for scenarios that were not played.
     """
     lists = listed(before)
     played = {each.result.scenario.id for each in results}
@@ -294,14 +299,14 @@ def unplayed(entry: Known, played: AbstractSet[str]) -> Known | None:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A cause, with the scenario that shows it best."""
+    """A failure cause, with the scenario that shows it best."""
 
     key: CauseKey
     name: str
-    """The scenario."""
+    """The id of that scenario."""
     failure: Failure
     shown_by: frozenset[str]
-    """All scenarios that show it."""
+    """The ids of all scenarios that show the cause."""
 
 
 def together(results: Iterable[Weighed], mistakes: Mistakes) -> Iterable[Sequence[Found]]:
@@ -315,7 +320,7 @@ def together(results: Iterable[Weighed], mistakes: Mistakes) -> Iterable[Sequenc
 
 
 def causes(results: Iterable[Weighed]) -> Iterator[Found]:
-    """Each cause, with the scenario that shows it best: one that ships before a random run."""
+    """Yield each failure cause with its best scenario, preferring shipped to random ones."""
     shown: dict[CauseKey, list[tuple[str, Failure]]] = {}
     for each in results:
         for failure in each.result.failures:
@@ -326,14 +331,14 @@ def causes(results: Iterable[Weighed]) -> Iterator[Found]:
 
 
 def earlier(found: Found, lists: KnownFailures) -> Known | None:
-    """What an earlier list says of a cause, or of this failure of the scenario alone."""
+    """Return an earlier list's entry for this cause, or for this failure of the scenario."""
     alone = lists.get(found.name)
     is_this = alone is not None and alone.signature == found.key.signature
     return entry_for(found.failure.finding, lists) or (alone if is_this else None)
 
 
 def written(entry: Known, others: Iterable[Known] = ()) -> str:
-    """An entry as TOML, with the other causes of the same mistake."""
+    """Format an entry as TOML, together with the other causes of the same defect."""
     fields = (*FIELDS[:2], *(OF_CAUSE if entry.rule else ()), *FIELDS[2:4])
     lines = [f"{name} = {quoted(getattr(entry, name))}" for name in fields]
     lines.append(f"until = {entry.until}")

@@ -1,4 +1,4 @@
-"""How a run ends: the first message that is not allowed, what would have been, and the clause."""
+"""Describes a mismatch: the first message that is not allowed, the allowed ones, and the clause."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -34,26 +34,26 @@ Outcome = Literal[
 ]
 OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
 PLACES = 12
-"""So many differences are told one by one."""
+"""The maximum number of differences that are listed individually."""
 ALLOWED = 6
-"""So many allowed messages are told whole."""
+"""The maximum number of allowed messages that are printed in full."""
 WIDTH = 400
 REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
     "read_consume": {"records": "RDG-14", "cursor": "RDG-11", "skips": "RDG-20"},
     "produce_plan": {"placements": "PRD-16", "dispatches": "PRD-15"},
 }
-"""The parts of replies in their order, each with its clause."""
+"""For each call, the fields of its reply in order, each with the clause that governs it."""
 
 
 class Cause(NamedTuple):
-    """What failures have in common that come of one mistake, without ids and numbers."""
+    """What failures from the same defect have in common, with ids and numbers removed."""
 
     clause: str
     call: str
     path: str
-    """Where the observed differs from the allowed: `reply.skips`."""
+    """The path of the field that differs from the allowed value, such as `reply.skips`."""
     rule: str
-    """In which way: `expected no_replicas, got a crash`."""
+    """How the field differs, such as `expected no_replicas, got a crash`."""
 
 
 class CauseKey(NamedTuple):
@@ -66,7 +66,7 @@ class CauseKey(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """The first message that is not allowed, and what would have been."""
+    """A mismatch: the first message that is not allowed, and the messages that were allowed."""
 
     outcome: Outcome
     step: int
@@ -74,14 +74,14 @@ class Finding:
     broker: str
     op: str
     text: str
-    """What happened, in a line."""
+    """A one-line description of the mismatch."""
     clause: str = ""
     observed: object = None
     allowed: tuple[object, ...] = ()
     places: tuple[Difference, ...] = ()
-    """Where the observed differs from the nearest allowed."""
+    """The differences between the observed value and the closest allowed one."""
     messages: int = 0
-    """Messages exchanged until then."""
+    """The number of messages exchanged up to the mismatch."""
     clause_of_place: str = ""
     """The clause that the call and the place suggest, where the circumstances name another."""
     replies: Mapping[int, object] = field(default_factory=dict, compare=False)
@@ -106,12 +106,12 @@ class Finding:
 
     @property
     def signature(self) -> str:
-        """What makes it the same mistake: outcome, call and place, without ids and numbers."""
+        """A string that identifies equal mismatches: outcome, call and field, without ids."""
         return " ".join(part for part in (self.outcome, self.op, place_of(self.places)) if part)
 
     @property
     def cause(self) -> Cause:
-        """What a grouping of failures needs of it."""
+        """The `Cause` by which this mismatch is grouped with others."""
         if self.places:
             due, came = self.places[0].before, self.places[0].after
         else:
@@ -124,7 +124,7 @@ class Finding:
         return Cause(self.clause, self.op, place_of(self.places), rule)
 
     def lines(self) -> Iterator[str]:
-        """All of it, for people."""
+        """Yield the full description of the mismatch, line by line."""
         where = self.op or "the conversation"
         yield f"{self.outcome} at step {self.step + 1}, {where}: {self.text}"
         if self.clause:
@@ -147,7 +147,7 @@ class Finding:
 
 
 def kind_of(value: object, other: object) -> str:
-    """What a value is, without its content; of two numbers which is the higher."""
+    """Describe the kind of a value without its content; for two numbers, which is higher."""
     if isinstance(value, Refusal):
         return value.name
     if isinstance(value, Enum | bool):
@@ -167,18 +167,18 @@ def difference_in_words(place: Difference) -> str:
 
 
 def brief(value: object) -> str:
-    """A value in one line that is not too long."""
+    """Format a value on one line, truncated if it is long."""
     text = compact(value) or with_short_ids(worded(value))
     return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
 
 
 def worded(value: object) -> str:
-    """A value as people read it: `sealed`, and not the name that Python has for it."""
+    """Format a value for readers, with enums as their values, such as `sealed`."""
     return shown(value, lambda one: str(one.value) if isinstance(one, Enum) else single(one))
 
 
 def place_of(places: tuple[Difference, ...]) -> str:
-    """The first place, without what stands in brackets."""
+    """Return the path of the first difference, without the indexes in brackets."""
     if not places:
         return ""
     kept, depth = [], 0
@@ -191,13 +191,13 @@ def place_of(places: tuple[Difference, ...]) -> str:
 
 
 def nearest(allowed: Iterable[object], observed: object, path: str) -> tuple[Difference, ...]:
-    """Where what was observed differs from the allowed one that it differs from least."""
+    """Return the differences between the observed value and the closest allowed one."""
     found = [differences(each, observed, path) for each in allowed]
     return min(found, key=len, default=())
 
 
 def sentence(finding: Finding) -> str:
-    """What a finding comes of: `record_seal: expected Ok, got a crash`."""
+    """Summarise a mismatch in one line, such as `record_seal: expected Ok, got a crash`."""
     cause = finding.cause
     call = cause.call or "the conversation"
     expected, is_compared, got = cause.rule.partition(", got ")
@@ -225,18 +225,21 @@ def sufferings() -> Mapping[str, str]:
 
 OPENED = "PLC-2"
 PARTS = {"heads": "segments", "sequences": "segment_seq", "view": "metadata"}
-"""What the parts of a state are called in a recording."""
+"""The names that recordings use for the parts of a state, where they differ."""
 
 
 def clause_of_call(op: str) -> str:
-    """What a call promises as a whole."""
+    """Return the id of the clause that governs a call as a whole."""
     if op == "domain_violations_over":
         return CALLS["domain_violations"]
     return CALLS.get(op, OPENED)
 
 
 def clause_of_reply(op: str, path: str) -> str:
-    """What a reply breaks; a page and a plan have parts of their own."""
+    """Return the id of the clause that a wrong field of a reply violates.
+
+    The fields of a page and of a plan have clauses of their own.
+    """
     for part, clause in REPLY_PARTS.get(op, {}).items():
         if path.startswith(f"reply.{part}"):
             return clause
@@ -245,20 +248,20 @@ def clause_of_reply(op: str, path: str) -> str:
 
 @cache
 def refused_by(op: str, name: str) -> str:
-    """The first clause that tells of a refusal in a call; nothing where none does."""
+    """Return the id of the first clause on this error of this call, or an empty string."""
     return next(
         (each.id for each in clauses() if op in each.functions and name in each.replies), ""
     )
 
 
 def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
-    """What tells of the refusal that is due, or that came where none is."""
+    """Return the id of the clause about an expected or unexpected error among the replies."""
     names = (each.name for each in replies if isinstance(each, Refusal))
     return next((found for name in names if (found := refused_by(op, name))), "")
 
 
 def clause_of_effect(op: str, allowed: object, path: str) -> str:
-    """What an effect breaks that is not the allowed one, or is there where none is."""
+    """Return the id of the clause that a wrong or unexpected effect violates."""
     match allowed:
         case CommandEffect(command):
             return SENT.get(command.tag, clause_of_call(op))
@@ -271,7 +274,7 @@ def clause_of_effect(op: str, allowed: object, path: str) -> str:
 
 
 def clause_of_state(op: str, path: str, mode: Mode) -> str:
-    """What a state breaks, by its part."""
+    """Return the id of the clause that a wrong part of the state violates."""
     part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
     part = PARTS.get(part, part)
     of_part = VIEWS[mode] if part == "metadata" else STATE.get(part, clause_of_call(op))
@@ -283,10 +286,13 @@ FILE = "unobserved.toml"
 
 @cache
 def unobserved_clauses() -> Mapping[str, str]:
-    """The reason for each clause, by id: it speaks of callers, stores or coordinators."""
+    """Map the id of each clause that these tests cannot observe to the reason.
+
+    Such clauses are about callers, stores or coordinators.
+    """
     return {each["id"]: each["reason"] for each in entries()["clause"]}
 
 
 def entries() -> Mapping[str, list[dict[str, str]]]:
-    """The file as it stands; it lists replies too, which no call can be answered with."""
+    """Return the file that lists the unobservable clauses and the unreachable replies."""
     return shipped_toml("malachi_model.checker.conform", FILE)

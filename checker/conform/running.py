@@ -1,4 +1,4 @@
-"""Scenarios against an adapter: each with its outcome, at the highest level that it passes."""
+"""Plays scenarios against an adapter, and finds each one's outcome and highest passing level."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -26,20 +26,20 @@ from malachi_model.checker.protocol.terms import printable
 from malachi_model.reference.vnodes import View
 
 Connect = Callable[[], Channel]
-"""Starts an adapter, or connects to one."""
+"""A function that starts an adapter or connects to one."""
 LOWER: dict[Outcome, Level] = {"fail/state": "L2", "fail/effect": "L1", "fail/reply": "L0"}
-"""The level that is tried where a scenario fails in this way."""
+"""For each kind of failure, the lower level at which the scenario is tried next."""
 WALK = "walk-"
-"""The names of random runs begin so."""
+"""The prefix of the names of random walks."""
 BEHIND = 20
-"""So often a random run is played on behind a step that failed."""
+"""The most times that a random walk is continued past a failing step."""
 REASON_BYTES = 500
 """The longest line of an adapter's standard error that becomes a part of a message."""
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A finding, and the run that shows it, as small as it got."""
+    """A mismatch, and the shrunk run that reproduces it."""
 
     finding: Finding
     steps: tuple[Step, ...]
@@ -47,41 +47,41 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What came of one scenario."""
+    """The result of one scenario."""
 
     scenario: Scenario
     outcome: Outcome
     level: Level | None
-    """The highest level at which it passes; none where there is none."""
+    """The highest level at which the scenario passes; None if it passes at no level."""
     calls: int
     finding: Finding | None = None
     steps: tuple[Step, ...] = ()
-    """The run that fails, as small as it got."""
+    """The failing run, after shrinking."""
     lacks: tuple[Profile, ...] = ()
-    """The profiles of the calls that the adapter does not have, where it is unsupported."""
+    """For an unsupported scenario, the profiles of the calls that the adapter lacks."""
     missing: tuple[str, ...] = ()
-    """Those calls."""
+    """The calls that the adapter lacks."""
     note: str = ""
-    """Why it is unsupported or inconclusive, or how it is flaky."""
+    """Why the scenario is unsupported or inconclusive, or how it is flaky."""
     complaints: bytes = b""
-    """What the adapter last wrote on standard error, where it went away."""
+    """The end of the adapter's standard error, if the adapter exited."""
     lines: tuple[Line, ...] = ()
-    """What passed, where it was to be kept."""
+    """The messages exchanged, if recording them was requested."""
     seconds: float = field(default=0.0, compare=False)
-    """How long it took, the runs that made a failure small among them."""
+    """The time taken in seconds, including the runs for shrinking."""
     behind: tuple[Failure, ...] = ()
-    """What a random run shows without the steps that failed, one for each other cause."""
+    """Further failures of a random walk, one per cause, found by removing the failing steps."""
 
     @property
     def failures(self) -> tuple[Failure, ...]:
-        """All that was found, each of another cause."""
+        """All failures of the scenario, each with a different cause."""
         first = () if self.finding is None else (Failure(self.finding, self.steps),)
         return (*first, *self.behind)
 
 
 @dataclass(frozen=True, slots=True)
 class Played:
-    """What came of one run."""
+    """The result of playing a list of steps once."""
 
     finding: Finding | None
     calls: int
@@ -92,29 +92,32 @@ class Played:
 
 @dataclass(slots=True)
 class Bench:
-    """One adapter, started anew where it went away."""
+    """Plays steps against one adapter, and restarts the adapter whenever it has exited."""
 
     connect: Connect
     limits: Limits
     keep_lines: bool = False
     restarts: int = 0
     fatal: set[str] = field(default_factory=set)
-    """What ended the adapter in two runs of one scenario, by signature: no chance, then."""
+    """The signatures of failures that ended the adapter twice in one scenario, so not by chance."""
     found: Probed | None = None
     """What the probes found, once they were played."""
     _channel: Channel | None = None
     _welcome: Welcome | None = None
     _knowledge: OracleAnswers | None = None
-    """What the adapter that runs now has said of its hash."""
+    """The oracle answers of the adapter that is currently running."""
     _left_behind: bytes = b""
-    """What the adapter that went away had last written on standard error."""
+    """The end of the standard error of the adapter that last exited."""
 
     def welcome(self) -> Welcome:
-        """Who answers. Raises StartError where nobody does, and ChannelError for a wrong answer."""
+        """Start the adapter if necessary, and return its `Welcome`.
+
+        Raises StartError if it does not answer, and ChannelError for a wrong answer.
+        """
         return self._greeted()[1]
 
     def channel(self) -> Channel:
-        """The conversation with the adapter. Raises as `welcome` does."""
+        """Return the channel to the adapter. Raises as `welcome` does."""
         return self._greeted()[0]
 
     def probe(self, level: Level) -> Probed:
@@ -138,9 +141,9 @@ class Bench:
         level: Level,
         repairs: Repairs | None = None,
     ) -> Played:
-        """Play steps, and start the adapter anew before, where it had gone away.
+        """Play steps, after restarting the adapter if it has exited.
 
-        Raises StartError where that is not possible.
+        Raises StartError if it cannot be restarted.
         """
         repairs = self.repairs(scenario.demanded) if repairs is None else repairs
         try:
@@ -159,11 +162,11 @@ class Bench:
         return Played(finding, session.calls, complaints, lines, session.holes)
 
     def complaints(self) -> bytes:
-        """The last that the adapter wrote on standard error, or the one before, if it is gone."""
+        """Return the end of the adapter's standard error, even if the adapter has exited."""
         return self._left_behind if self._channel is None else self._channel.complaints()
 
     def close(self) -> None:
-        """End the adapter."""
+        """Stop the adapter."""
         self._drop()
 
     def _greeted(self) -> tuple[Channel, Welcome]:
@@ -189,7 +192,7 @@ class Bench:
         return self._channel, self._welcome
 
     def _drop(self) -> bytes:
-        """End the adapter; what it last complained of."""
+        """Stop the adapter and return the end of its standard error."""
         channel, self._channel = self._channel, None
         if channel is None:
             return b""
@@ -211,9 +214,9 @@ def obstacle(welcome: Welcome, probe: Probe) -> Seen | None:
 
 
 def not_started(error: ChannelError, complaints: bytes) -> StartError:
-    """Builds the error for an adapter that sent no welcome.
+    """Return the error for an adapter that sent no welcome.
 
-    If the adapter ended and wrote a single line, that line is its reason and joins the message.
+    If the adapter exited after writing a single line, that line is included as the reason.
     """
     said = f"the adapter did not start: it {error}"
     if error.outcome == "error/timeout":
@@ -225,9 +228,9 @@ def not_started(error: ChannelError, complaints: bytes) -> StartError:
 
 
 def run_one(bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = True) -> Result:
-    """Play a scenario, see a failure twice, and make it small.
+    """Play a scenario; if it fails, confirm the failure by a second run and shrink it.
 
-    Raises StartError where no adapter can be started for it.
+    Raises StartError if no adapter can be started for it.
     """
     began = time.monotonic()
     with suppress(ChannelError):  # the trial reports it
@@ -239,16 +242,16 @@ def run_one(bench: Bench, scenario: Scenario, level: Level, *, shrink: bool = Tr
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """One scenario against an adapter, judged at a level."""
+    """Tests one scenario against an adapter at a given level."""
 
     bench: Bench
     scenario: Scenario
     level: Level
     is_shrunk: bool
-    """Whether a failure is made small."""
+    """Whether a failing run is shrunk."""
 
     def result(self) -> Result:
-        """What comes of the scenario."""
+        """Play the scenario and return its result."""
         bench, scenario = self.bench, self.scenario
         try:
             lack = lacking(bench.welcome(), scenario)
@@ -312,12 +315,12 @@ class Trial:
         )
 
     def _ended(self, played: Played, finding: Finding, note: str = "") -> Result:
-        """What comes of a run that ended the adapter. It is told up to there, and no smaller."""
+        """Return the result of a run that ended the adapter, cut at that step and not shrunk."""
         steps = self.scenario.steps[: finding.step + 1]
         return self._result(played, finding.outcome, finding=finding, steps=steps, note=note)
 
     def _seen_twice(self, first: Played, found: Finding) -> Result:
-        """Play the scenario again: what fails alike is made small, the rest is flaky."""
+        """Replay the scenario: shrink it if it fails the same way, else report it as flaky."""
         again = self._play(self.scenario.steps)
         if signature(again) != signature(first):
             note = f"once {signature(first) or 'pass'}, then {signature(again) or 'pass'}"
@@ -346,9 +349,9 @@ class Trial:
         return small, frozenset(near)
 
     def _found_behind(self, first: Finding) -> Iterator[Failure]:
-        """What a random run comes to when it goes on without the steps that failed.
+        """Yield the further failures of a random walk when its failing steps are removed.
 
-        The first mistake of a broker would hide all others in most random runs.
+        Otherwise a broker's first defect would hide all others in most random walks.
         """
         if not self.scenario.id.startswith(WALK):
             return
@@ -374,7 +377,7 @@ class Trial:
             steps = without(steps, found)
 
     def _passed_level(self, outcome: Outcome) -> Level | None:
-        """The highest level below that the scenario passes."""
+        """Return the highest lower level at which the scenario passes, or None."""
         while outcome in LOWER:
             level = LOWER[outcome]
             if level == "L0":
@@ -391,7 +394,10 @@ class Trial:
 def without(
     steps: tuple[Step, ...], found: Finding, *, is_op_left_out: bool = False
 ) -> tuple[Step, ...]:
-    """Steps without the one that failed; without all later calls like it, where it fails often."""
+    """Return the steps without the failing one.
+
+    With `is_op_left_out`, also remove all later calls of the same function.
+    """
     rest = steps[found.step + 1 :]
     if is_op_left_out:
         rest = tuple(each for each in rest if not (isinstance(each, Call) and each.op == found.op))
@@ -399,7 +405,7 @@ def without(
 
 
 def signature(played: Played) -> str:
-    """What makes two failures the same; nothing where there is none."""
+    """Return the signature of a run's mismatch, or an empty string if it has none."""
     return "" if played.finding is None else played.finding.signature
 
 
@@ -424,7 +430,7 @@ def made_small(
 
 
 def lacking(welcome: Welcome, scenario: Scenario) -> str:
-    """What an adapter lacks for a scenario; nothing where it can be played."""
+    """Describe what an adapter lacks for a scenario; an empty string if it lacks nothing."""
     missing = sorted(scenario.ops - welcome.ops)
     if missing:
         return f"it does not have {', '.join(missing)}"
@@ -434,9 +440,9 @@ def lacking(welcome: Welcome, scenario: Scenario) -> str:
 
 
 def is_out_of_reach(welcome: Welcome, scenario: Scenario) -> bool:
-    """Whether topics are routed by a hash that the adapter does not share.
+    """Return whether a scenario routes topics to vnodes by a hash that the adapter lacks.
 
-    Who brings a hash of its own is not asked where topics live, and so always has one vnode.
+    An adapter with its own hash is not asked where topics live, so it always has one vnode.
     """
     given = (each.args.get("view") for each in scenario.steps if isinstance(each, Call))
     views = (scenario.world.authority, *(each for each in given if isinstance(each, View)))

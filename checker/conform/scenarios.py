@@ -1,7 +1,7 @@
-"""Scenarios that are written down, as runs against a broker.
+"""Converts written scenarios to the steps that are played against a broker, and back.
 
-A scenario is a case of calls (`checker/cases`). The reference takes its steps first, so that what a
-step takes from an earlier reply is known, and each call is then made of the broker.
+A scenario is a case of calls (`checker/cases`). The reference plays it first, to resolve the
+arguments that depend on earlier replies. Each call is then made to the broker.
 """
 
 from collections.abc import Iterable, Iterator
@@ -41,7 +41,7 @@ BY_OTHERS = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """One run: what it is called, where it plays, and its steps."""
+    """A test scenario: its id, its initial environment and its steps."""
 
     id: str
     world: World
@@ -49,9 +49,9 @@ class Scenario:
     clauses: tuple[str, ...] = ()
     about: str = ""
     profiles: tuple[Profile, ...] = ()
-    """The profiles that it speaks for; those of its calls, where none is named."""
+    """The profiles that the scenario tests; if empty, they are derived from its calls."""
     path: Path | None = None
-    """The file of the user's that it was read from."""
+    """The user's file from which the scenario was read, if any."""
     demanded: frozenset[str] = frozenset()
     """The repairs that a broker has to follow in it."""
     may_be_tamed: bool = False
@@ -61,24 +61,25 @@ class Scenario:
 
     @property
     def ops(self) -> frozenset[str]:
-        """The calls that it makes."""
+        """The names of the calls that the scenario makes."""
         return frozenset(step.op for step in self.steps if isinstance(step, Call))
 
     @property
     def brokers(self) -> int:
-        """How many brokers it opens."""
+        """The number of brokers that the scenario opens."""
         return len({step.broker for step in self.steps if isinstance(step, Call | Load | Fork)})
 
     @property
     def called_profiles(self) -> frozenset[Profile]:
-        """The profiles of its calls."""
+        """The profiles of the calls that the scenario makes."""
         return frozenset(OPERATIONS[op].profile for op in self.ops)
 
     @property
     def spoken_for(self) -> tuple[Profile, ...]:
-        """The profiles that a claim counts it for: core and plan only where it is about no other.
+        """The profiles for which the scenario counts in a conformance claim.
 
-        Every scenario opens a broker and writes to it, and says little of that.
+        Core and plan count only if it tests no other profile, because every scenario opens a broker
+        and writes to it.
         """
         found = self.called_profiles
         about = found - {"core", "plan"} or found - {"core"} or found
@@ -86,7 +87,10 @@ class Scenario:
 
 
 def scenario_of(name: str, case: CallCase) -> Scenario:
-    """A case of calls as a run. Raises MalformedError for what is no call of the protocol."""
+    """Convert a case of calls to a scenario.
+
+    Raises MalformedError for a step that is not a call of the protocol.
+    """
     run = case_begun(case)
     run.caller.is_shown = False
     begun, called = run.caller.machine.world, run.calls()
@@ -96,12 +100,12 @@ def scenario_of(name: str, case: CallCase) -> Scenario:
 
 
 def scenario_of_recording(path: Path) -> Scenario:
-    """The calls of a recording as a run. Raises MalformedError, and OSError."""
+    """Convert the calls of a recording to a scenario. Raises MalformedError and OSError."""
     return scenario_of(path.stem, case_of_recording(path))
 
 
 def played(called: Iterable[Called]) -> Iterator[Step]:
-    """The steps of calls, in order. A frontend that restarts is opened as it was last."""
+    """Yield the steps for a case's calls; a restart repeats the frontend's last `open`."""
     last: dict[str, Called] = {}
     for one in called:
         if one.call == "open":
@@ -110,7 +114,7 @@ def played(called: Iterable[Called]) -> Iterator[Step]:
 
 
 def steps_of(called: Called) -> Iterator[Step]:
-    """The steps that one call of a case stands for. What is about no broker stands for none."""
+    """Yield the scenario steps for one call of a case; none if it concerns no broker."""
     broker, args = called.frontend, called.args
     match called.call:
         case "open":
@@ -136,7 +140,7 @@ def steps_of(called: Called) -> Iterator[Step]:
 
 
 def refreshed(called: Called) -> Iterator[Step]:
-    """A frontend reads the control plane anew: four calls in a row."""
+    """Yield the four calls by which a frontend refreshes its view of the control plane."""
     broker, unread = called.frontend, called.args["unreachable"]
     replayed = form_of(Map[str, tuple[Command, ...]]).decode(called.shown, "reply")
     view = ViewOf(called.args["snapshot"], unread)
@@ -153,31 +157,34 @@ RECORDED = ".jsonl"
 
 @cache
 def shipped() -> tuple[Scenario, ...]:
-    """The named scenarios that ship, by id. The id is the name of the file, and never changes."""
+    """Return the shipped scenarios, sorted by id.
+
+    The id is the name of the file, and never changes.
+    """
     return tuple(map(shipped_named, shipped_names()))
 
 
 @cache
 def shipped_names() -> tuple[str, ...]:
-    """Their ids. No file is read for these."""
+    """Return the ids of the shipped scenarios, without reading their files."""
     names = sorted(entry.name for entry in files(SUITES).iterdir())
     return tuple(name.removesuffix(SUFFIX) for name in names if name.endswith(SUFFIX))
 
 
 @cache
 def shipped_named(name: str) -> Scenario:
-    """One of them."""
+    """Return the shipped scenario with this id."""
     text = files(SUITES).joinpath(name + SUFFIX).read_text("utf-8")
     return replace(of_text(name, text), profiles=profiles_of(name))
 
 
 def profiles_of(name: str) -> tuple[Profile, ...]:
-    """The profile that the name of a scenario begins with; none where it is about several."""
+    """Return the profile that a scenario's name begins with; empty if it tests several."""
     return tuple(one for one in PROFILES if name.startswith(f"{one}-"))
 
 
 def of_text(name: str, text: str) -> Scenario:
-    """The scenario of a case. Raises MalformedError."""
+    """Parse the text of a case as a scenario. Raises MalformedError."""
     case = parse(text)
     if not isinstance(case, CallCase):
         raise MalformedError("its steps are those of a world, and a broker has only calls")
@@ -213,7 +220,7 @@ def as_calls(path: Path, *, is_named: bool) -> Path:
 
 
 def of_file(path: Path) -> Scenario:
-    """The scenario of one file."""
+    """Read a case or a recording from a file as a scenario."""
     written = ""
     try:
         if path.suffix == RECORDED:
@@ -225,11 +232,11 @@ def of_file(path: Path) -> Scenario:
 
 
 class UnwritableError(Exception):
-    """The run holds what the format of cases does not have; the text says what."""
+    """Raised for a run that the case format cannot express; the message says why."""
 
 
 def case_of(scenario: Scenario, steps: tuple[Step, ...], about: str = "") -> CallCase:
-    """The case of a run. Raises UnwritableError."""
+    """Convert the steps of a scenario to a case of calls. Raises UnwritableError."""
     ring = scenario.world.authority.ring
     vnodes = None if len(ring) == 1 else tuple((vnode, token) for token, vnode in ring)
     plane = Plane(scenario.world.mode, vnodes, dict(scenario.world.policies))
@@ -238,7 +245,7 @@ def case_of(scenario: Scenario, steps: tuple[Step, ...], about: str = "") -> Cal
 
 
 def written(step: Step) -> Iterator[CallStep]:
-    """A step as a case writes it."""
+    """Yield the case steps that represent one scenario step."""
     match step:
         case Call():
             yield called(step)
@@ -249,12 +256,12 @@ def written(step: Step) -> Iterator[CallStep]:
 
 
 def around(call: str, /, **args: object) -> CallStep:
-    """What somebody else does."""
+    """Return the case step for an action of someone other than the broker."""
     return CallStep("f1", call, written_args(call, args))
 
 
 def called(step: Call) -> CallStep:
-    """A call as a case writes it."""
+    """Convert a scenario's call to a case step."""
     if step.op == "domain_violations_over":
         return CallStep(step.broker, "domain_violations", {"over": "authority"})
     args = write_args(ARGUMENTS[step.op], step.args)
@@ -264,14 +271,14 @@ def called(step: Call) -> CallStep:
 
 
 def installed(view: ViewOf) -> dict[str, Term]:
-    """The arguments of a view that is installed."""
+    """Return the case arguments of a call that installs a view."""
     if view.remembered is not None:
         raise UnwritableError("an older read is installed by refresh alone")
     return {"blank": list(view.blank)} if view.blank else {}
 
 
 def answers(faults: tuple[Fault, ...]) -> dict[str, Term]:
-    """What effects are answered, by kind."""
+    """Convert a call's injected faults to a case's answers, by kind of effect."""
     found: dict[str, Term] = {}
     for fault in faults:
         if fault.view != "keep":

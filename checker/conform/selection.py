@@ -1,4 +1,4 @@
-"""What a run judges, and how: the adapter, the scenarios, the limits and the known failures."""
+"""The settings of a conformance run: the adapter, the scenarios, the limits and known failures."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -21,16 +21,16 @@ from malachi_model.checker.protocol.terms import MalformedError
 
 WALK = re.compile(r"walk-([a-z]+)-([0-9]{1,9})")
 FOUNDATION: frozenset[Profile] = frozenset({"core", "plan"})
-"""Every scenario may make these calls."""
+"""The profiles whose calls every scenario may make."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """An adapter, and how it is judged. The names are those of the options of `conform run`."""
+    """The settings of a conformance run. Fields are named after the options of `conform run`."""
 
     adapter: Adapter
     rerun: Rerun
-    """How `conform run` plays one of the scenarios again."""
+    """The `conform run` command line that plays one of the scenarios again."""
     config: Path | None = None
     """The configuration file that applies."""
     profiles: tuple[str, ...] = ()
@@ -47,7 +47,7 @@ class Settings:
 
     @property
     def limits(self) -> Limits:
-        """How long and how large, as it was asked for."""
+        """The time and size limits, with the user's settings applied."""
         return replace(Limits(), start_ms=self.start_ms, turn_ms=self.turn_ms, effects=self.effects)
 
     @property
@@ -56,7 +56,7 @@ class Settings:
         return OF_FRONTENDS.intersection(self.repairs)
 
     def available(self) -> list[Scenario]:
-        """What a run may choose from: the scenarios of files, else those that ship and some walks.
+        """Return the scenarios to select from: the user's files, or the shipped ones and walks.
 
         Raises CommandError.
         """
@@ -75,14 +75,14 @@ class Settings:
         return known + [one for one in others if one is not None]
 
     def unmatched(self, scenarios: Sequence[Scenario]) -> tuple[str, ...]:
-        """Returns each `--scenarios` and `--only` that names none of these scenarios."""
+        """Return each `--scenarios` and `--only` option that matches none of these scenarios."""
         files = [one.path for one in scenarios if one.path is not None]
         empty = (each for each in self.files if not any(one.is_relative_to(each) for one in files))
         unused = (each for each in self.only if not any(is_named(one, [each]) for one in scenarios))
         return (*(f"--scenarios {each}" for each in empty), *(f"--only {each}" for each in unused))
 
     def chosen(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
-        """Returns the scenarios that are played. One without calls is kept, to be reported."""
+        """Return the selected scenarios. One without calls is kept, so that it is reported."""
         wanted, is_defensive = frozenset(profiles_named(self.profiles)), DEFENSIVE in self.profiles
         has_others = {*self.profiles} != {DEFENSIVE}
 
@@ -100,7 +100,7 @@ class Settings:
 
 
 def known_failures(path: Path | None) -> tuple[Known, ...]:
-    """The list of known failures. Raises CommandError."""
+    """Read the list of known failures, if a path is given. Raises CommandError."""
     try:
         return () if path is None else read_known(path)
     except KnownError as error:
@@ -119,9 +119,9 @@ def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
 
 
 def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> None:
-    """A known failure of a scenario that nobody knows is a mistake in the list.
+    """Raise CommandError if a known failure names a scenario that does not exist.
 
-    Walks, and what is made of the transitions of a scope, are not all there in every run.
+    Walks and scenarios made from a scope's transitions are exempt: not every run has all of them.
     """
     names = {*(one.id for one in scenarios), *shipped_names(), *(e.scenario.id for e in probes())}
     for one in known:
@@ -131,9 +131,9 @@ def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> N
 
 
 def may_draw(only: Sequence[str]) -> bool:
-    """Whether a walk may have a name that was asked for, other than one that is given whole.
+    """Return whether the `--only` patterns could match a walk other than by its full name.
 
-    Drawing walks takes long, and there may be many.
+    Generating walks is slow, and there may be many.
     """
     return not only or any(
         not WALK.fullmatch(pattern) and may_begin(pattern, "walk-") for pattern in only
@@ -141,23 +141,26 @@ def may_draw(only: Sequence[str]) -> bool:
 
 
 def may_begin(pattern: str, prefix: str) -> bool:
-    """Whether what a pattern is for may begin so, as far as it is written out."""
+    """Return whether a glob pattern could match a name that begins with `prefix`.
+
+    Only the text before the first wildcard is considered.
+    """
     begun = re.split(r"[*?[]", pattern, maxsplit=1)[0]
     return begun.startswith(prefix) or (begun != pattern and prefix.startswith(begun))
 
 
 def is_named(scenario: Scenario, only: Sequence[str]) -> bool:
-    """Whether a scenario has a name that was asked for; every one has, where none was."""
+    """Return whether a scenario's id matches one of the patterns; True if there are none."""
     return is_wanted(scenario.id, only)
 
 
 def is_wanted(name: str, only: Sequence[str]) -> bool:
-    """The same by its name alone, before it is read."""
+    """Return whether a name matches one of the patterns; True if there are none."""
     return not only or any(fnmatchcase(name, pattern) for pattern in only)
 
 
 def walk_named(name: str) -> Scenario | None:
-    """The walk of a name; none where it is that of no walk."""
+    """Generate the random walk with this name; return None if it is not a walk's name."""
     found = WALK.fullmatch(name)
     kinds: tuple[WalkKind, ...] = (*PROFILES, "mixed")
     kind = next((one for one in kinds if found and one == found[1]), None)

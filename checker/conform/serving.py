@@ -1,7 +1,6 @@
-"""The reference as an adapter: it takes the messages of protocol 1 and answers them.
+"""Serves the reference as an adapter that speaks protocol 1.
 
-What each call does is a table, so that a broker with one mistake is this adapter with one entry
-exchanged.
+Calls are dispatched through a table, so a faulty broker is this adapter with one entry replaced.
 """
 
 import os
@@ -59,7 +58,7 @@ BROKERS = 64
 
 
 class CrashError(Exception):
-    """A broker that is wrong by intent raises this where the real one crashes."""
+    """Raised by a deliberately faulty broker at the point where the real broker crashes."""
 
     def __init__(self, kind: str, message: str) -> None:
         super().__init__(message)
@@ -67,7 +66,7 @@ class CrashError(Exception):
 
 
 class Remote(Environment):
-    """The environment of one call, asked for over the wire."""
+    """The environment of one call, which requests each effect from the harness."""
 
     def __init__(self, number: Term, now: Millis, ask: AnswerFun, repairs: Collection[str]) -> None:
         super().__init__(ELSEWHERE, (), now)
@@ -77,7 +76,7 @@ class Remote(Environment):
         self._count = 0
 
     def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
-        """Ask for an effect."""
+        """Request an effect from the harness and return its answer."""
         answer: Any = ANSWERS[kind].decode(
             self._asked(kind, EFFECTS[kind].encode(effect)), "answer"
         )
@@ -113,12 +112,12 @@ class Remote(Environment):
 
 
 ELSEWHERE = world_of("raft")
-"""Stands for the world, which is on the other side."""
+"""A placeholder for the environment; the real one is simulated by the harness."""
 
 
 @dataclass(slots=True)
 class ReferenceAdapter:
-    """Brokers of the reference by name."""
+    """An adapter that holds named frontends of the reference and executes calls on them."""
 
     operations: Mapping[str, Operation]
     brokers: dict[str, Frontend]
@@ -128,7 +127,7 @@ class ReferenceAdapter:
     repairs: Collection[str] = ()
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
-        """Answer one message; `bye` is not answered."""
+        """Handle one message and return the reply, or None for `bye`."""
         kind = messages.type_of(message)
         if kind == "call":
             return self._call(message, effect)
@@ -200,7 +199,7 @@ class ReferenceAdapter:
 
 
 def frontend_told(message: Message, hashing: Options) -> Frontend:
-    """The frontend that a message tells: its options, its state, and the ring of its view."""
+    """Build a frontend from the options, the state and the ring in a `load` message."""
     found: State = state.decode(message["state"], "state")
     given = options.decode(message["options"], "options")
     tokens = ring.decode(message["ring"], "ring")
@@ -222,7 +221,7 @@ def reference_adapter(
     implementation: str = IMPLEMENTATION,
     repairs: Collection[str] = (),
 ) -> ReferenceAdapter:
-    """The reference, or a broker that departs from it in some of its calls."""
+    """Return an adapter for the reference, or for a broker with some operations replaced."""
     if repairs:
         operations = with_repairs(operations, repairs)
         implementation += f" with {counted(len(repairs), 'repair')}"
@@ -231,7 +230,7 @@ def reference_adapter(
 
 
 def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> None:
-    """Answer line after line, until `bye` or the end of the input."""
+    """Serve messages line by line, until `bye` or the end of the input."""
 
     def send(message: Message) -> None:
         outgoing.write(write_line(message))
@@ -249,7 +248,7 @@ def serve(adapter: ReferenceAdapter, incoming: BinaryIO, outgoing: BinaryIO) -> 
 
 
 def serve_socket(adapter: ReferenceAdapter) -> None:
-    """Answer over a socket, connecting to where the environment says."""
+    """Connect to the address in the environment variables and serve messages over it."""
     address = os.environ[HOST], int(os.environ[PORT])
     with socket.create_connection(address) as connection:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -1,4 +1,4 @@
-"""A run of steps against an adapter: the world is played, and every message judged."""
+"""Plays steps against an adapter, simulates its environment and checks every message."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -43,7 +43,7 @@ POSITION: Codec[Position] = codec_of(Position)
 
 
 def greet(channel: Channel, limits: Limits) -> Welcome:
-    """Say hello; who answers. Raises ChannelError."""
+    """Send `hello` and return the adapter's `Welcome`. Raises ChannelError."""
     received = channel.exchange(messages.hello(limits))
     try:
         return messages.read_welcome(received)
@@ -52,7 +52,7 @@ def greet(channel: Channel, limits: Limits) -> Welcome:
 
 
 class Session:
-    """One run: the frontends' possible states, and the world they share."""
+    """One run against an adapter: tracks the frontends' possible states and their environment."""
 
     def __init__(
         self,
@@ -70,25 +70,25 @@ class Session:
         self._outside = WorldOfRun(with_plane(begun, repairs) if repairs.of_plane else begun)
         self._is_logged = welcome.capabilities.view == "log"
         self._is_shown = level == "L3" and welcome.capabilities.show
-        """Whether the state comes with each reply, and nobody has to ask for it."""
+        """Whether each reply includes the broker's state, so that no snapshot is needed."""
         self._branches: dict[str, tuple[Branch, ...]] = {}
         """The states in which each broker may be."""
         self._planned: dict[str, frozenset[RangeId]] = {}
-        """The ranges of each broker whose counters were raised by plans alone."""
+        """For each broker, the ranges whose counters were raised only by `produce_plan`."""
         self.holes: dict[str, bool] = {}
-        """Findings that the broker was seen to have closed or not, by their names."""
+        """For each finding observed so far, whether the broker has closed its hole."""
         self._knowledge = knowledge or OracleAnswers(welcome.capabilities)
         self._oracles, self._blank, self._foresee = self._knowledge.of(())
         self._showing = StateComparison(welcome.capabilities)
         self._number = 0
         self._later: Step | None = None
-        """The step behind the one that is being played."""
+        """The step after the one that is being played."""
         self._replies: dict[int, object] = {}
         self._at = 0
         self.calls = 0
 
     def run(self, steps: Sequence[Step]) -> Finding | None:
-        """Play steps from nothing; the first finding ends it."""
+        """Play steps from an empty state; return the first mismatch, or None."""
         self._oracles, self._blank, self._foresee = self._knowledge.of(universe_of(steps))
         if (found := self._ready()) is not None:
             return found
@@ -105,11 +105,11 @@ class Session:
         return None if found is None else replace(found, step=len(steps))
 
     def fronts(self, broker: str) -> tuple[Frontend, ...]:
-        """The states of the reference that fit what a broker did so far."""
+        """Return the reference states that are consistent with a broker's behaviour so far."""
         return tuple(each.front for each in self._branches.get(broker, ()))
 
     def _ready(self) -> Finding | None:
-        """Let the adapter forget all. What it had still to say shows here."""
+        """Reset the adapter, and return a mismatch if it had sent any leftover output."""
         try:
             received = self._channel.exchange(messages.reset(self._next()))
             self._expect(received, "ready")
@@ -122,7 +122,7 @@ class Session:
         return self._number
 
     def _expect(self, received: Message, kind: str, *names: str) -> None:
-        """Refuse anything but the answer that is due."""
+        """Raise MalformedError unless a message has the expected type, fields and id."""
         if messages.type_of(received) != kind:
             raise MalformedError(f"said {messages.type_of(received)[:60]} where {kind} is due")
         messages.exactly(received, "id", *names)
@@ -143,7 +143,7 @@ class Session:
                 return None
 
     def _load(self, step: Load) -> Finding | None:
-        """Put a broker into a state, and see whether it shows it."""
+        """Load a state into a broker, and check that the broker then reports this state."""
         ours = self._blank.options
         told = replace(step.front.options, position_fun=ours.position_fun, rank_fun=ours.rank_fun)
         front = replace(step.front, options=told)
@@ -154,7 +154,7 @@ class Session:
         return self._judge_state(step.broker, "load")
 
     def _fork(self, step: Fork) -> Finding | None:
-        """Give what one name stands for another name. Shrinking may have taken the first."""
+        """Copy a broker under a new name, unless shrinking has removed the source broker."""
         if step.source in self._branches:
             message = messages.fork(self._next(), step.broker, step.source)
             self._expect(self._channel.exchange(message), "ready")
@@ -203,7 +203,10 @@ class Session:
         return with_clause(found, branches[0].front, ours, *turn.replies)
 
     def _tell_holes(self, broker: str) -> None:
-        """Note what all that is left says of a hole, and forget how it came to be known."""
+        """Record the holes on which all of a broker's possible states agree.
+
+        These are then cleared from the individual states.
+        """
         branches = self._branches.get(broker, ())
         if not any(each.holes for each in branches):
             return
@@ -213,7 +216,7 @@ class Session:
         self._branches[broker] = tuple(Branch(each.front, each.holes - agreed) for each in branches)
 
     def _turn(self, asked: Asked, branches: tuple[Branch, ...], broker: str) -> Turn:
-        """A turn. The oracles are asked for all that the reference needs for it."""
+        """Prepare the `Turn` for a call, asking the oracles for all that the reference needs."""
         world, repairs = self._outside.world, self._repairs
         self._oracles.ask = self._answer_of_oracle
         try:
@@ -239,7 +242,7 @@ class Session:
         )
 
     def _unlearned(self, asked: Asked, branches: tuple[Branch, ...], broker: str) -> list[Way]:
-        """The ways in which a plan that nobody answered has taught no end."""
+        """Return the behaviours in which an unanswered plan leaves the range's end unknown."""
         if asked.args["range"] not in self._planned.get(broker, ()):
             return []
         other = asked._replace(operation=UNLEARNED)
@@ -249,7 +252,7 @@ class Session:
         ]
 
     def _last(self, broker: str, reply: Message, front: Frontend, world: World) -> Due | None:
-        """The reply that is due, which comes with the state where one was asked for."""
+        """Return the expected reply, including the broker's state if that was requested."""
         if self._level == "L3" and not self._is_shown:
             # The next that is due is the state.
             return Due(reply, partial(written_text, front))
@@ -265,7 +268,7 @@ class Session:
         return self._showing.due(reply, "state", shown, ahead)
 
     def _look_ahead(self, broker: str, front: Frontend, world: World) -> None:
-        """Run the next call ahead: the adapter is at work, and it will most likely come to it."""
+        """Precompute the next call on the reference while the adapter is still working."""
         step = self._later
         if not isinstance(step, Call) or step.op == "open":
             return
@@ -279,7 +282,7 @@ class Session:
         encoded(asked.operation, step.args)
 
     def _answer_of_oracle(self, question: Question) -> Position | tuple[Broker, ...]:
-        """What the adapter says of a key, or of the brokers for a segment."""
+        """Ask the adapter for the position of a key, or its broker ranking for a segment."""
         if isinstance(question, SegmentId):
             universe = self._oracles.universe
             args = {"segment": SEGMENT.encode(question), "brokers": BROKERS.encode(universe)}
@@ -296,7 +299,7 @@ class Session:
         return received["value"]
 
     def _judge_state(self, broker: str, op: str) -> Finding | None:
-        """Ask for the state of a broker, and judge it."""
+        """Request a snapshot of a broker's state, and return a mismatch if it is wrong."""
         fronts = self.fronts(broker)
         if self._level != "L3" or not fronts:
             return None
@@ -310,7 +313,7 @@ class Session:
         return self._judge_shown(broker, op, fronts, received["value"])
 
     def _judge_reply(self, broker: str, op: str, reply: Message) -> Finding | None:
-        """Judge the state that came with a reply, where the name stands for a broker."""
+        """Check the state that came with a reply; it must be present only for an open broker."""
         fronts = self.fronts(broker)
         if ("state" in reply) != bool(fronts):
             which = "missing" if fronts else "unknown: nothing was opened"
@@ -320,7 +323,7 @@ class Session:
     def _judge_shown(
         self, broker: str, op: str, fronts: tuple[Frontend, ...], term: Term
     ) -> Finding | None:
-        """Keep the states of the reference that a broker shows."""
+        """Keep the reference states that match the reported one; return a mismatch if none do."""
         if term is written(fronts[0]):
             # The message was the very one that was due.
             self._keep(broker, fronts[:1])
@@ -335,7 +338,7 @@ class Session:
         return Finding("fail/state", 0, broker, op, TEXT, clause, observed, allowed, places)
 
     def _keep(self, broker: str, fronts: tuple[Frontend, ...]) -> None:
-        """Keep the branches in which a broker shows its state."""
+        """Discard the branches of a broker whose state is not among `fronts`."""
         branches = self._branches[broker]
         if len(branches) > 1:
             kept = {id(front) for front in fronts}
@@ -349,22 +352,22 @@ def with_plane(begun: World, repairs: Repairs) -> World:
 
 
 def asked_of(step: Call, operation: Operation, args: Arguments) -> Asked:
-    """A call, with the arguments that the reference gets."""
+    """Combine a call step with the operation and the arguments that the reference gets."""
     return Asked(operation, args, step.faults, step.now)
 
 
 encoded: Memoized[dict[str, Term]] = Memoized(lambda operation, args: operation.encode(args))
-"""Arguments as they stand in a call."""
+"""Encodes the arguments of a call for the wire, with caching."""
 
 
 def broken_off(error: ChannelError | MalformedError, op: str = "") -> Finding:
-    """What a conversation ended with: an adapter that is gone, or a message that is none."""
+    """Return the mismatch for an adapter that exited or sent a malformed message."""
     outcome = error.outcome if isinstance(error, ChannelError) else "error/protocol"
     return Finding(outcome, 0, "", op, str(error))
 
 
 def universe_of(steps: Sequence[Step]) -> tuple[Broker, ...]:
-    """Every broker that a segment may be placed on, ascending."""
+    """Return, sorted, every broker on which these steps may place a segment."""
     found: set[Broker] = set()
     for step in steps:
         if isinstance(step, Load):

@@ -1,4 +1,4 @@
-"""One call, judged message by message against every way in which it may go."""
+"""Checks one call, message by message, against every behaviour that is allowed for it."""
 
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
@@ -59,21 +59,21 @@ from malachi_model.spec.freedoms import READS, is_documented
 from malachi_model.spec.replies import Failed, ReadReply, Refusal
 
 LastFun = Callable[[Message, Frontend, World], Due | None]
-"""What ends a call with a reply, and leaves a frontend in a world; none where nobody can say it."""
+"""Builds the expected last message from a reply and the resulting state; None if unpredictable."""
 OVER = Failed("the run is over")
-"""The answer to every effect after the first message that is not allowed."""
+"""The answer given to every effect after the first mismatch."""
 
 
 class Ended(NamedTuple):
-    """How a turn ended: the states that still fit, and the world."""
+    """The result of a call: the broker's remaining possible states, and the environment."""
 
     branches: tuple[Branch, ...]
-    """Empty where the specification promises nothing for this call."""
+    """The possible states; empty if the specification guarantees nothing for this call."""
     world: World
 
 
 class Turn:
-    """The ways of one call that fit what was observed so far."""
+    """Tracks the allowed behaviours of one call that match the messages observed so far."""
 
     def __init__(
         self,
@@ -95,26 +95,26 @@ class Turn:
         self._number = number
         self._is_logged = is_logged
         self._is_shown = is_shown
-        """Whether the reply may come with a state, which others judge."""
+        """Whether the reply may include a state, which the session checks."""
         self._last = last
         self._alive = ways
         self._others = others
         self._seen: list[Effect] = []
         self._script = Script(asked.faults)
         self._due: tuple[Message, object] | None = None
-        """The message that is due, and the effect or the reply that it holds."""
+        """The expected message, and the decoded effect or reply that it holds."""
         self._is_loose = False
-        """Whether effects are answered as they come: below L2, and where they are free."""
+        """Whether effects are answered without a check: below L2, or if they are unspecified."""
         self._heard: list[Heard] = []
-        """What stores answered to reads."""
+        """The replies that stores gave to this call's reads."""
         self._is_typed = is_documented(asked.operation.name, asked.args)
-        """Whether anything is promised for the arguments."""
+        """Whether the arguments have their documented types, so that the specification applies."""
         self.finding: Finding | None = None
         self.replies: tuple[object, ...] = ()
         """The reply that came, unless the call crashed or was refused before it."""
 
     def due(self) -> Due | None:
-        """What the first way does next, as it should come."""
+        """Return the message that the first remaining behaviour would send next, or None."""
         if self.finding is not None:
             return None
         one, at = self._alive[0], len(self._seen)
@@ -129,7 +129,7 @@ class Turn:
         return last
 
     def _read_effect(self, message: Message) -> tuple[Kind, Effect]:
-        """What is asked, by a message that was checked."""
+        """Validate an effect message and return its kind and its request."""
         if self._due is not None and message is self._due[0]:
             asked: Any = self._due[1]
             return KINDS[type(asked)], asked
@@ -146,7 +146,7 @@ class Turn:
         return found
 
     def answer(self, message: Message) -> Message:
-        """Answer an effect, the right one or not."""
+        """Return the answer to an effect message, whether or not the effect is allowed."""
         if is_fetch(message):
             return fetched(message, self._world, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
@@ -174,7 +174,7 @@ class Turn:
         return exchange.answer
 
     def _unfit(self, kind: Kind, effect: Effect) -> Answer:
-        """An effect that no way has next."""
+        """Answer an effect that no behaviour expects next; record a mismatch unless it is free."""
         if self._level in {"L0", "L1"} or self._is_free(effect):
             self._is_loose = True
             self._seen.append(effect)
@@ -188,7 +188,7 @@ class Turn:
         return self._answer_to(kind, effect)
 
     def _is_free(self, effect: Effect) -> bool:
-        """Whether an effect is judged by what it leads to, and not by itself."""
+        """Return whether an effect is unchecked, so that only the call's result is checked."""
         if not self._is_typed:
             return True
         op, args = self._asked.operation.name, self._asked.args
@@ -197,13 +197,13 @@ class Turn:
         )
 
     def _hear(self, effect: Effect, answer: Answer, fault: Fault | None) -> None:
-        """Keep what a store answered to a read."""
+        """Record a store's reply if the effect is a read."""
         if isinstance(effect, ReadEffect):
             assert isinstance(answer, ReadReply)
             self._heard.append(Heard(effect, answer, fault is None))
 
     def _fits(self, effect: Effect) -> bool:
-        """Keep the ways whose next effect this is."""
+        """Keep only the behaviours that expect this effect next; return whether there are any."""
         at = len(self._seen)
         found = [each for each in self._alive if is_next(each, at, effect)]
         if not found and self._others is not None:
@@ -214,7 +214,7 @@ class Turn:
         return bool(found)
 
     def _open_others(self) -> None:
-        """Bring in the other orders of ranges, as far as they fit what was seen."""
+        """Add the behaviours that handle ranges in another order and match the effects so far."""
         if self._others is None:
             return
         seen = len(self._seen)
@@ -226,7 +226,7 @@ class Turn:
         self._others = None
 
     def end(self, message: Message) -> Ended:
-        """Judge what ends the call: the states that still fit, or a finding."""
+        """Check the message that ends the call; return the states left, or record a mismatch."""
         is_due = self._due is not None and message is self._due[0]
         if is_due and self._due is not None:
             self.replies = (self._due[1],)
@@ -243,7 +243,7 @@ class Turn:
         return Ended(tuple(map(Branch._make, found.items())), self._world)
 
     def _read_end(self, message: Message) -> None:
-        """Judge a message that is to be read first."""
+        """Decode and check a final message that is not literally the expected one."""
         kind = type_of(message)
         if kind not in {"reply", "crash"}:
             raise MalformedError(f"said {kind[:60]} where a reply is due")
@@ -261,14 +261,14 @@ class Turn:
                 self._replied(*self.replies)
 
     def _crashed(self, message: Message) -> None:
-        """A crash that speaks of an argument is how some languages refuse one."""
+        """Check a crash. A crash about an argument is how some languages refuse that argument."""
         kind, said = text(message["kind"], "kind"), text(message["message"], "message")
         if (kind == "argument" and self._keep(INVALID_ARGUMENT)) or self._accept_undocumented():
             return
         self._refuse("fail/crash", None, f"crashed ({kind[:60]}): {said[:200]}")
 
     def _replied(self, observed: object) -> None:
-        """Judge a reply."""
+        """Check a reply against the remaining behaviours, and record a mismatch if none fits."""
         if self._keep(observed):
             return
         self._open_others()
@@ -280,7 +280,7 @@ class Turn:
             self._refuse("fail/effect", observed, "answers before it asked for what is due")
 
     def _keep(self, observed: object) -> bool:
-        """Keep the ways that end in this reply."""
+        """Keep only the behaviours that end in this reply; return whether there are any."""
         is_any = self._are_effects_free()
         found = [
             each
@@ -292,7 +292,10 @@ class Turn:
         return bool(found)
 
     def _keep_informed(self, observed: object) -> bool:
-        """Keep the ways of a reader that heard what this one did, if they end in this reply."""
+        """Return whether this reply is right for a reader given the store replies that it got.
+
+        If so, keep only those behaviours.
+        """
         if not self._heard:
             return False
         fronts = list({id(each.front): each.front for each in self._alive}.values())
@@ -314,12 +317,12 @@ class Turn:
         return True
 
     def _are_effects_free(self) -> bool:
-        """Whether a reply counts whatever was asked before it."""
+        """Return whether a reply is accepted regardless of the effects requested before it."""
         is_reader = self._asked.operation.name in READS.calls
         return self._is_loose or is_reader or self._level in {"L0", "L1"}
 
     def _is_finished(self) -> bool:
-        """Whether some way has no effect left."""
+        """Return whether some remaining behaviour expects no further effect."""
         return self._are_effects_free() or any(
             len(each.exchanges) == len(self._seen) for each in self._alive
         )
@@ -344,7 +347,7 @@ class Turn:
         )
 
     def _told(self, value: Answer) -> Answer:
-        """An answer as this adapter can take it."""
+        """Convert an answer for this adapter: a view becomes a command log if it needs one."""
         if not (
             self._is_logged
             and isinstance(value, CommandAnswer)
@@ -359,10 +362,10 @@ class Turn:
 def orders(
     asked: Asked, fronts: tuple[Frontend, ...], ways: list[Way], world: World, repairs: Repairs
 ) -> Iterator[Way] | None:
-    """The ways with the ranges in another order; none for calls that know no order.
+    """Return the behaviours that handle the ranges in another order; None if order is moot.
 
-    Where all ranges were handled, nothing is left to ask an oracle. A call that ends early is tried
-    in every order at once, before it is made.
+    They are computed lazily if all ranges were handled, because no oracle is needed any more. For a
+    call that ends early, all orders are computed now, before the call is made.
     """
     if asked.operation.grouped is None:
         return None
@@ -373,14 +376,17 @@ def orders(
 
 
 def same_id(message: Message, number: int) -> None:
-    """Refuse an answer to another message. Python holds true for equal to 1."""
+    """Raise MalformedError unless a message has the id `number`.
+
+    An id of True is rejected explicitly, because Python treats it as equal to 1.
+    """
     if message["id"] != number or message["id"] is True:
         said = f"the id is {shown(message['id'])}, and that of the message was {number}"
         raise MalformedError(said)
 
 
 def is_next(one: Way, at: int, effect: Effect) -> bool:
-    """Whether a way goes on with this effect."""
+    """Return whether a behaviour requests this effect at index `at`."""
     if at >= len(one.exchanges):
         return False
     asked = one.exchanges[at].effect
@@ -388,5 +394,5 @@ def is_next(one: Way, at: int, effect: Effect) -> bool:
 
 
 def due(one: Way, at: int) -> object:
-    """What a way does next: an effect, or its reply."""
+    """Return a behaviour's effect at index `at`, or its reply if no effect is left."""
     return one.exchanges[at].effect if at < len(one.exchanges) else one.reply

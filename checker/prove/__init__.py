@@ -1,1 +1,1 @@
-"""The functions of the reference on integers that nobody knows, with the solver Z3."""
+"""Runs the functions of the reference on symbolic integers, using the solver Z3."""

@@ -1,8 +1,8 @@
-"""Unknown integers, with which the reference runs as with others.
+"""Symbolic integers, on which the reference runs as on ordinary ones.
 
 A `Number` is a sum of named unknowns and a constant. It can be added, subtracted, multiplied by a
-constant and compared. A comparison asks whoever explores the paths which way to go, and answers a
-plain bool. What would need the value itself (a hash, an index, the count of a loop) raises
+constant and compared. A comparison asks the current path explorer which branch to take, and returns
+a plain bool. An operation that needs the value itself (a hash, an index, a loop count) raises
 NotSymbolicError.
 """
 
@@ -14,20 +14,20 @@ from math import gcd
 from typing import Literal, NamedTuple, NoReturn, Protocol, TypeVar, cast
 
 Parts = tuple[tuple[str, int], ...]
-"""The unknowns of a sum, each once, by name, with what it is multiplied by."""
+"""The terms of a sum: each unknown's name, once, with its coefficient."""
 Kind = Literal["<=", "=="]
 Named = TypeVar("Named", bound=int)
 
 
 class NotSymbolicError(Exception):
-    """Something was asked of an unknown integer that only a known one can answer."""
+    """Raised when an operation on a symbolic integer needs its concrete value."""
 
 
 class Atom(NamedTuple):
-    """A condition on unknowns: that a sum of them is at most a bound, or is it, or is not so."""
+    """A linear constraint: a sum of unknowns is at most, or equals, a bound; or its negation."""
 
     parts: Parts
-    """The first one is multiplied by a positive number, and nothing divides them all."""
+    """The terms, normalised: the first coefficient is positive, and they have no common divisor."""
     kind: Kind
     bound: int
     holds: bool = True
@@ -38,35 +38,35 @@ class Atom(NamedTuple):
 
     @property
     def negated(self) -> "Atom":
-        """The opposite."""
+        """Return the negation of this constraint."""
         return self._replace(holds=not self.holds)
 
     def is_true(self, values: Mapping[str, int]) -> bool:
-        """Whether it holds of these values; one that is not named is 0."""
+        """Return whether the constraint holds for these values; a missing unknown is 0."""
         total = sum(times * values.get(name, 0) for name, times in self.parts)
         found = total <= self.bound if self.kind == "<=" else total == self.bound
         return found is self.holds
 
 
 class Decider(Protocol):
-    """Who knows which way a comparison goes on the path that is being explored."""
+    """Decides symbolic comparisons for the path that is being explored."""
 
     def decide(self, atom: Atom) -> bool:
-        """Whether the condition holds on this path."""
+        """Return whether the constraint holds on the current path."""
 
     def quotient(self, number: "Number", divisor: int) -> "Number":
-        """The whole part of a number divided by a positive constant."""
+        """Return the integer quotient of a number and a positive constant."""
 
 
 class Spelling:
-    """Takes two sums for one where they are written alike, and so can tell their hashes."""
+    """A decider for which only identically written sums are equal, so that sums can be hashed."""
 
     def decide(self, _atom: Atom) -> bool:
-        """Answer that two sums which differ are not the same."""
+        """Return False: sums that are written differently count as unequal."""
         return False
 
     def quotient(self, number: "Number", _divisor: int) -> "Number":
-        """Refuse: who compares values does not reckon."""
+        """Raise NotSymbolicError: no division is expected while values are only compared."""
         raise NotSymbolicError(f"{number} is to be divided where values are only compared")
 
 
@@ -75,7 +75,7 @@ DECIDERS: list[Decider] = []
 
 @contextmanager
 def deciding(decider: Decider) -> Iterator[None]:
-    """Ask this one, until the end of the block."""
+    """Use this decider for all symbolic comparisons within the block."""
     DECIDERS.append(decider)
     try:
         yield
@@ -84,7 +84,7 @@ def deciding(decider: Decider) -> Iterator[None]:
 
 
 class Number:
-    """A sum of unknowns and a constant. It stands wherever an integer is asked for."""
+    """A symbolic integer: a sum of unknowns and a constant, usable in place of an `int`."""
 
     __slots__ = ("parts", "rest")
 
@@ -183,29 +183,29 @@ class Number:
 
 
 def unknown(name: str) -> int:
-    """The unknown with this name."""
+    """Return the symbolic integer with this name."""
     return cast("int", Number(((name, 1),)))
 
 
 def is_whole(value: object) -> bool:
-    """Whether a value is an integer, known or not."""
+    """Return whether a value is an integer, concrete or symbolic."""
     return type(value) is Number or isinstance(value, int)
 
 
 def is_unknown(value: object) -> bool:
-    """Whether a value is an integer that nobody knows."""
+    """Return whether a value is a symbolic integer."""
     return type(value) is Number
 
 
 def value_of(number: object, values: Mapping[str, int]) -> int:
-    """What an integer comes to when its unknowns have these values; one not named is 0."""
+    """Evaluate an integer for these values of its unknowns; a missing unknown is 0."""
     if type(number) is not Number:
         return cast("int", number)
     return number.rest + sum(times * values.get(name, 0) for name, times in number.parts)
 
 
 def atom_of(number: int, kind: Kind) -> Atom | bool:
-    """The condition that a number is at most 0, or is 0; a bool where that is plain."""
+    """Return the constraint `number <= 0` or `number == 0`, or a bool if it is trivial."""
     if not is_unknown(number):
         return number <= 0 if kind == "<=" else number == 0
     found = cast("Number", number)
@@ -268,7 +268,7 @@ def _times(number: Number, factor: int) -> int:
 
 
 def _written(parts: Parts, rest: int) -> str:
-    """`counter + 2*n - 1`."""
+    """Format a sum, such as `counter + 2*n - 1`."""
     words: list[str] = []
     for name, times in parts:
         size = "" if abs(times) == 1 else f"{abs(times)}*"
@@ -282,14 +282,14 @@ def _written(parts: Parts, rest: int) -> str:
 
 @dataclass(slots=True)
 class Facts:
-    """The least and the largest that each sum can be, and what it is not."""
+    """The known lower bound, upper bound and excluded values of each sum."""
 
     least: dict[Parts, int] = field(default_factory=dict)
     most: dict[Parts, int] = field(default_factory=dict)
     other: set[tuple[Parts, int]] = field(default_factory=set)
 
     def verdict(self, atom: Atom) -> bool | None:
-        """Whether a condition holds; none where these facts do not say."""
+        """Return whether a constraint holds, or None if these facts do not decide it."""
         least, most = self.least.get(atom.parts), self.most.get(atom.parts)
         if atom.kind == "<=":
             if most is not None and most <= atom.bound:
@@ -308,7 +308,7 @@ class Facts:
         return None
 
     def learn(self, atom: Atom) -> None:
-        """Hold from now on that a condition holds."""
+        """Add a constraint to the known facts."""
         parts, bound = atom.parts, atom.bound
         if atom.kind == "==" and not atom.holds:
             self.other.add((parts, bound))
@@ -320,5 +320,5 @@ class Facts:
             self.least[parts] = max(least, self.least.get(parts, least))
 
     def copy(self) -> "Facts":
-        """The same facts, to learn more without telling the first."""
+        """Return an independent copy of these facts."""
         return Facts(dict(self.least), dict(self.most), set(self.other))

@@ -75,13 +75,16 @@ CUT: Mapping[str, str] = {
     "a frontend restarts": "no frontend forgets what it knew",
     "a command is applied to the caller's view": "the mode raft: F6 to F8 show what it breaks",
 }
-"""The steps that are not taken, and why."""
+"""The steps that the proof does not cover, each with the reason."""
 
 
 def obligations(
     rules: Rules, segments: int, without: frozenset[str] = frozenset()
 ) -> dict[str, Obligation]:
-    """Every obligation, the largest first, from states that need not fulfil some laws."""
+    """Return all proof obligations by name, the largest first.
+
+    Start states need not satisfy the invariants in `without`.
+    """
     model = model_for(rules, segments)
 
     def cast(draw: Draw) -> StateDrawer:
@@ -105,11 +108,14 @@ def obligations(
 
 
 _WEIGHTS: Mapping[str, int] = {"plan": 9, "open": 8, "open unheard": 7, "record": 6, "hear": 5}
-"""What takes longest is begun first, so that both processors end together."""
+"""The relative cost of obligations.
+
+The slowest start first, so that the processors end together.
+"""
 
 
 def initially(rules: Rules, segments: int) -> Obligation:
-    """The first state fulfils the laws."""
+    """Return the obligation that the initial state satisfies the invariants."""
     model = model_for(rules, segments)
 
     def stage(_draw: Draw) -> Iterable[Taken]:
@@ -124,7 +130,7 @@ def initially(rules: Rules, segments: int) -> Obligation:
 
 
 def growth(drawer_of: Drawers) -> Obligation:
-    """What a part that a step does not touch has to do with the listing survives the step."""
+    """Return the obligation that untouched parts stay consistent when the listing grows."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         drawer = drawer_of(draw)
@@ -169,7 +175,7 @@ def _copies(
 
 
 def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
-    """The listing after a segment was opened behind all others, or the open one was closed."""
+    """Return the listing after its open segment is sealed, or else a new one is appended."""
     if entries and entries[-1].state is State.ACTIVE:
         closed = replace(
             entries[-1],
@@ -189,9 +195,10 @@ def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
 
 
 def replaying(rules: Rules, drawer_of: Drawers) -> Obligation:
-    """A refresh installs a read, and what this frontend commanded since stands.
+    """Return the obligation that a refresh keeps the frontend's commands since the read.
 
-    Nothing else is asked: with a journal a view may list what the control plane does not.
+    Nothing else is required: with a journal, a view may list segments that the control plane does
+    not.
     """
 
     def stage(draw: Draw) -> Iterable[Taken]:
@@ -213,7 +220,10 @@ def replaying(rules: Rules, drawer_of: Drawers) -> Obligation:
 
 
 def _commanded(draw: Draw, name: str, entries: Entries) -> Command:
-    """A command that this frontend may have sent: a seal of a listed segment, or the first one."""
+    """Draw a command that the frontend may have sent.
+
+    It seals a listed segment, or registers the first one.
+    """
     seq = draw.pick(f"{name} closes", (None, *range(len(entries))))
     if seq is None:
         return RegisterSegment(RANGE, segment_of(0), placed(0), Offset(0))
@@ -226,7 +236,7 @@ def _commanded(draw: Draw, name: str, entries: Entries) -> Command:
 
 
 def overlap(drawer_of: Drawers) -> Obligation:
-    """No two acknowledged batches share an offset, and none lies above an edge."""
+    """Return the obligation that acknowledged batches neither overlap nor lie above an edge."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         drawer = drawer_of(draw)
@@ -255,7 +265,7 @@ def overlap(drawer_of: Drawers) -> Obligation:
 def _acknowledged(
     drawer: StateDrawer, name: str, entries: Entries, place: int, parts: dict[str, Hashable]
 ) -> Acknowledged:
-    """Draw a batch that stands in the copies of its segment, as the laws have it."""
+    """Draw an acknowledged batch that is in its segment's copies, as the invariants require."""
     draw, start = drawer.draw, entries[place].start_offset
     listed = listing_of(listing(entries))
     copies = drawer.copies(f"{name} in s{place}", start, FORMS)
@@ -274,7 +284,10 @@ def _acknowledged(
 
 
 def pacing(rules: Rules, drawer_of: Drawers) -> Obligation:
-    """Fences go out, and are awaited, by their windows: at any time, for any window."""
+    """Return the obligation that fences are sent and awaited according to their windows.
+
+    It covers any time and any window.
+    """
 
     def stage(draw: Draw) -> Iterable[Taken]:
         drawer = replace(drawer_of(draw), segments=1)
@@ -308,11 +321,11 @@ LAWS: tuple[Judgement, ...] = (
     rolling.a_sealed_length_is_what_closing_answered,
     rolling.an_owed_roll_is_due_again_past_its_window,
 )
-"""All but those of steps."""
+"""All invariants that are proved, except the step invariants of the model."""
 
 
 def clause_of_law(name: str) -> str:
-    """The clause of a law that some obligation is about."""
+    """Return the clause id of an invariant that the prover checks."""
     laws = {law.__name__: law for law in LAWS}
     if name in laws:
         return clause_of(laws[name])
@@ -322,7 +335,7 @@ def clause_of_law(name: str) -> str:
 
 @cache
 def law_names() -> tuple[str, ...]:
-    """Every law that some obligation is about, in order."""
+    """Return the sorted names of all invariants that the prover checks."""
     model = model_for(REFERENCE, 1)
     rules = {step.rule_name for step in steps_of(model)}
     names = {law.name for law in model.step_laws if law.rule_names & rules}

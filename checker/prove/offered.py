@@ -1,4 +1,4 @@
-"""Which scopes can be searched with unknown integers: told without loading the solver."""
+"""Decides which scopes can be searched with symbolic integers, without loading the solver."""
 
 from collections.abc import Callable
 
@@ -24,11 +24,11 @@ REFUSALS: tuple[tuple[Callable[[World], object], str], ...] = (
     (lambda world: world.settles, IN_THE_END),
     (lambda world: world.reads, "its consumer takes single records"),
 )
-"""What stands in the way, by what a world has."""
+"""The settings that rule out a symbolic search, as pairs of a predicate and a reason."""
 
 
 def refusal(scope: Scope) -> str | None:
-    """Why a scope cannot be searched with unknown integers; none where it can."""
+    """Return why a scope cannot be searched with symbolic integers, or None if it can."""
     world = world_named(scope.name)
     if world is None:
         return "it is a model of its own, whose numbers are no data"

@@ -1,28 +1,34 @@
-"""Reading: every page is exact, whatever the offsets, lengths and budgets are.
+"""Proof obligations for reading: every page is exact, for all offsets, lengths and budgets.
 
-A page is read from any cursor with any budget. What a law says of each record of a page, it is
-asked of one arbitrary place of the stream: the page and what it passed are shown to it as if there
-were no other place. Where only one segment is asked for, ranges have no ancestors.
+A page is read from any cursor with any budget. An invariant about each record of a page is checked
+at one arbitrary position of the stream: it is shown the page, and what the page passed, as if no
+other position existed. If the proof is limited to one segment, ranges have no ancestors. The
+obligations are:
 
-`read`            one read, of a range of up to two segments.
-`read_consume`    a page of a range without ancestors that has up to two segments.
-`read_consume comes short`
-                  the same of one segment, where a read answers less than it could.
-`read_consume passes a loss`
-                  a page whose ancestor has an expired segment, then a sealed one, empty or not.
-`stream_history`  a page of a range with one open segment, whose ancestor has one or none.
-`read_consume unrecovered`
-                  a page of a range that waits for a recovery.
-`read_history`    the whole history of such a range, of up to 1500 records in each segment.
-`read_consume goes on`
-                  one turn of a page, from any page so far.
+`read`: one read of a range of up to two segments.
 
-The last one proves pages of any length. A page is filled turn by turn: each turn reads one segment
-or leaves an ancestor, until the page is full or the range is caught up. If the laws of pages hold
-of a page that has not begun, and each turn leads from any page of which they hold to one of which
-they hold, they hold of every page. A turn looks only at the source in which the page stands, so two
-sources are enough: any ancestor, and the range. The turn is the reference's own: `read_consume`
-goes on from the page so far, and is left where it would begin its next turn.
+`read_consume`: a page of a range that has no ancestors and up to two segments.
+
+`read_consume comes short`: the same with one segment, where a read returns less than it could.
+
+`read_consume passes a loss`: a page whose ancestor has an expired segment and then a sealed one,
+empty or not.
+
+`stream_history`: a page of a range with one open segment, whose ancestor has one or none.
+
+`read_consume unrecovered`: a page of a range that waits for a recovery.
+
+`read_history`: the whole history of a range like that of `stream_history`, with up to 1500 records
+in each segment.
+
+`read_consume goes on`: one turn of a page, from any partial page.
+
+The last one proves pages of any length, by induction. A page is filled turn by turn: each turn
+reads one segment or leaves an ancestor, until the page is full or the range is caught up. If the
+page invariants hold for a page that has not begun, and each turn preserves them, they hold for
+every page. A turn looks only at the source that the page is in, so two sources are enough: any
+ancestor, and the range. The turn is the reference's own code: `read_consume` resumes from the
+partial page, and is stopped where it would begin its next turn.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -82,15 +88,15 @@ if TYPE_CHECKING:
     from malachi_model.spec.truth import Passed
 
 MOST_OF_A_HISTORY = 1500
-"""So many records lie in each segment of a history that is read whole, at most."""
+"""The most records per segment in the obligation that reads a whole history."""
 PAGES = ("read", "read_consume", "stream_history")
 """The rules that these obligations are about."""
 MOST_OF_A_PAGE = 2
-"""So many segments a range without ancestors has at most."""
+"""The most segments that a range without ancestors has in these obligations."""
 
 
 def paging(rules: Rules, segments: int) -> Mapping[str, Obligation]:
-    """The obligations of reading, by name."""
+    """Return the proof obligations for reading, by name."""
     most, is_child = min(segments, MOST_OF_A_PAGE), segments > 1
     return {
         "read": one_read(rules, most),
@@ -108,7 +114,7 @@ def paging(rules: Rules, segments: int) -> Mapping[str, Obligation]:
 
 
 def one_read(rules: Rules, segments: int) -> Obligation:
-    """One read at any offset, with any budget."""
+    """Return the obligation for one `read` at any offset, with any budget."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         reader = drawn_reader(draw, segments, UNTROUBLED, is_child=False)
@@ -135,7 +141,10 @@ def _of_a_read(draw: Draw, reader: Reader, offset: Offset, records: tuple[Record
 def consuming(
     rules: Rules, segments: int, troubles: Sequence[Trouble], *, is_child: bool = False
 ) -> Obligation:
-    """A page from any cursor, with any budget; a child's ancestor has lost its first segment."""
+    """Return the obligation for a `read_consume` page from any cursor, with any budget.
+
+    With `is_child`, the range has an ancestor whose first segment has expired.
+    """
 
     def stage(draw: Draw) -> Iterable[Taken]:
         reader = (
@@ -161,7 +170,7 @@ def consuming(
 
 
 def waiting(rules: Rules) -> Obligation:
-    """A page of a range whose end was never learned."""
+    """Return the obligation for a page of a range whose end the frontend never learned."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         reader = drawn_reader(draw, 1, UNTROUBLED, is_child=False)
@@ -195,7 +204,7 @@ def _of_a_page(draw: Draw, reader: Reader, asked: Asked) -> Iterator[Claim]:
 
 
 def whole_claims(asked: Asked) -> Iterator[Claim]:
-    """What holds of a page, whatever it holds at single places."""
+    """Yield the claims about a page as a whole, independent of its individual records."""
     whole = asked.whole()
     yield claim(reading.a_skip_is_behind_the_cursor, whole)
     yield claim(reading.a_skip_of_unknown_length_ends_its_source, whole)
@@ -205,7 +214,7 @@ def whole_claims(asked: Asked) -> Iterator[Claim]:
 
 
 def place_claims(asked: Asked, place: Place) -> Iterator[Claim]:
-    """What holds of a page at one place of the stream."""
+    """Yield the claims about a page at one position of the stream."""
     passage = asked.near(place)
     for law in (
         reading.a_page_delivers_what_is_stored_between_its_cursors,
@@ -218,13 +227,13 @@ def place_claims(asked: Asked, place: Place) -> Iterator[Claim]:
 
 
 def reads_claims(reader: Reader) -> Iterator[Claim]:
-    """What holds of the stores that were asked."""
+    """Yield the claim that a reader asked only the primaries of segments."""
     listing = tuple(sorted(metadata_of(reader.front.view, TOPIC).segments.items()))
     yield claim(reading.a_page_asks_primaries_alone, tuple(reader.store.asked), listing)
 
 
 def streaming(rules: Rules, *, is_child: bool) -> Obligation:
-    """A page of a history, from any cursor and with any budget."""
+    """Return the obligation for a `stream_history` page from any cursor, with any budget."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         reader = drawn_reader(draw, 1, UNTROUBLED, is_child=is_child)
@@ -249,7 +258,7 @@ def streaming(rules: Rules, *, is_child: bool) -> Obligation:
 
 
 def gathering(*, is_child: bool) -> Obligation:
-    """A whole history."""
+    """Return the obligation for reading a whole history with `read_history`."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         reader = drawn_reader(draw, 1, UNTROUBLED, is_child=is_child)
@@ -287,22 +296,22 @@ NOT_OF_ONE_CALL = frozenset(
         "paging_a_history_ends",
     }
 )
-"""Laws of reading that speak of whole runs, or of a world with real records."""
+"""The reading invariants that are not proved: they need whole runs, or real records."""
 LAWS = tuple(law for law in laws_in(reading) if law.__name__ not in NOT_OF_ONE_CALL)
-"""All that is asked of what was read."""
+"""The reading invariants that these obligations prove."""
 LAW_NAMES = frozenset(law.__name__ for law in LAWS)
 
 
 MOST = 1
-"""So many segments a source lists at most: with two there are ten times as many paths."""
+"""The most segments that a source lists; with two, there are ten times as many paths."""
 BEFORE = b"before"
-"""The value of all records of a page so far but one."""
+"""The placeholder value of the records in a partial page, except the one being examined."""
 ENDS_OF_A_TURN = ("_delivered", "_next_source")
 """The functions with which `read_consume` ends a turn that is not its last."""
 
 
 class Look(Enum):
-    """What of a page its laws are asked about."""
+    """The aspect of a page on which its invariants are checked."""
 
     WHOLE = "as a whole"
     SKIPS = "at the last skip so far"
@@ -314,11 +323,11 @@ TROUBLES: Mapping[Look, tuple[Trouble, ...]] = {
     Look.SKIPS: (None,),
     Look.PLACE: (("limits", 1),),
 }
-"""What befalls the one read of a turn; a page that fails holds nothing at any place."""
+"""The faults to try on the read of a turn, by aspect. A failed page has no records to examine."""
 
 
 class TurnedError(Exception):
-    """A turn is over, and the page is not."""
+    """Raised to stop `read_consume` after one turn, while the page is still incomplete."""
 
     def __init__(self, page: Page) -> None:
         super().__init__(f"the page stands at {page.cursor}")
@@ -327,7 +336,7 @@ class TurnedError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class SoFar:
-    """A page that was asked for, and what it holds already."""
+    """A partly filled page, with the cursor and the budget of its request."""
 
     cursor: Cursor
     budget: Count
@@ -335,12 +344,12 @@ class SoFar:
     has_begun: bool
 
     def in_words(self) -> str:
-        """The same for people."""
+        """Describe the partial page for display."""
         return in_words(self.page) if self.has_begun else "nothing"
 
 
 def turning(segments: int, *, is_child: bool) -> Obligation:
-    """One turn, in the range itself or in its ancestor."""
+    """Return the obligation for one turn of `read_consume`, in the range or its ancestor."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         stands_in = draw.pick("the page stands in", (1, 0) if is_child else (0,))
@@ -361,7 +370,7 @@ def turning(segments: int, *, is_child: bool) -> Obligation:
 
 
 def _turned(reader: Reader, sofar: SoFar) -> tuple[Page | Refusal, bool]:
-    """What the page is after one turn, and whether it is over."""
+    """Run one turn of `read_consume`; return the page or error, and whether it is final."""
     try:
         with one_turn(sofar.page if sofar.has_begun else None):
             answer = machine.read_consume(
@@ -374,7 +383,7 @@ def _turned(reader: Reader, sofar: SoFar) -> tuple[Page | Refusal, bool]:
 
 @contextmanager
 def one_turn(page: Page | None) -> Iterator[None]:
-    """Until the block ends, `read_consume` goes on from a page, and is left after one turn."""
+    """Within the block, make `read_consume` resume from `page` and stop after one turn."""
     names = vars(machine)
     own: dict[str, Callable[..., object]] = {
         name: names[name] for name in ("_consume", *ENDS_OF_A_TURN)
@@ -398,7 +407,7 @@ def one_turn(page: Page | None) -> Iterator[None]:
 
 @dataclass(frozen=True)
 class _Walk:
-    """What `reference.reading` calls so: it holds what a page does."""
+    """The fields of `_Walk` in `reference.reading`, which are the same as those of a page."""
 
     cursor: Cursor
     records: tuple[Record, ...]
@@ -442,7 +451,7 @@ def _claims(
 def _drawn_sources(
     draw: Draw, segments: int, stands_in: int, *, is_child: bool
 ) -> tuple[Source, ...]:
-    """The source in which the page stands, and an empty one beside it."""
+    """Draw the source that the page is in; with `is_child`, add an empty second source."""
     if not is_child:
         return (drawn_source(draw, RANGE, segments, is_ancestor=False),)
     if stands_in:
@@ -453,7 +462,7 @@ def _drawn_sources(
 def _drawn_page(
     draw: Draw, reader: Reader, stands_in: int, place: Place | None, look: Look
 ) -> SoFar:
-    """Any page so far of which the laws hold; or none."""
+    """Draw any partial page that satisfies the invariants, or one that has not begun."""
     start = Offset(draw.integer("at", 0))
     if not draw.pick("the page has begun", (False, True)):
         cursor = Cursor(stands_in, start)
@@ -474,7 +483,7 @@ def _drawn_page(
 
 
 def _any_skip(draw: Draw, reader: Reader, stands: Cursor) -> Skip:
-    """What the page listed last: the next skip has to stand behind it."""
+    """Draw the last skip of a partial page; the next skip must come after it."""
     kinds = ("here", "before", "endless") if stands.source else ("here",)
     kind = draw.pick("its last skip is", kinds)
     if kind == "endless":
@@ -489,7 +498,7 @@ def _any_skip(draw: Draw, reader: Reader, stands: Cursor) -> Skip:
 def _at_a_place(
     draw: Draw, passed: Asked, place: Place, stands: Cursor
 ) -> tuple[tuple[Record, ...], tuple[Skip, ...]]:
-    """What the page holds already at a place: its record, if it is stored, or a skip over it."""
+    """Draw what a partial page holds for a position: the stored record, or a skip over it."""
     if not passed.is_between(place):
         return (), ()
     held = place.held

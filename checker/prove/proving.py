@@ -77,7 +77,7 @@ _CACHE_IGNORES = ("time",)  # it measures, and decides nothing
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """That a law holds of something."""
+    """The assertion that an invariant holds for specific arguments, evaluated later."""
 
     law: str
     clause: str
@@ -99,7 +99,7 @@ FRONT_LAWS: tuple[Judgement, ...] = (
 
 
 def laws_in(module: ModuleType) -> tuple[Judgement, ...]:
-    """The laws of a chapter: the functions that cite a clause."""
+    """Return the invariants of a module: the functions whose docstring begins with a clause."""
     own = (
         each for each in vars(module).values() if getattr(each, "__module__", "") == module.__name__
     )
@@ -107,12 +107,12 @@ def laws_in(module: ModuleType) -> tuple[Judgement, ...]:
 
 
 def clause_of(law: Judgement) -> str:
-    """The clause of a law."""
+    """Return the id of the clause that an invariant cites."""
     return clause_cited(law)
 
 
 def claim(law: Judgement, *shown: object) -> Claim:
-    """That a law holds of these."""
+    """Return the claim that an invariant holds for the given arguments."""
     return Claim(law.__name__, clause_of(law), lambda: law(*shown))
 
 
@@ -122,7 +122,7 @@ def shape_claim(*changes: tuple[object, object]) -> Claim:
 
 
 def claims_by_table(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
-    """Yield that each invariant holds of some calls of a frontend, as the table shows them."""
+    """Yield a claim for each invariant about a frontend's calls, bound through the table."""
     for invariant in invariants:
         binding = bindings_of(invariant)[-1]
         holds = partial(binding.holds_in, calls.events, State())
@@ -132,14 +132,14 @@ def claims_by_table(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
 def step_claims(
     step: Step, laws: tuple[StepLaw, ...], before: Parts, after: Parts
 ) -> Iterator[Claim]:
-    """What holds of the step itself."""
+    """Yield a claim for each step invariant that applies to this step."""
     for law in laws:
         if step.rule_name in law.rule_names:
             yield Claim(law.name, law.clause, _held_to(law, step, before, after))
 
 
 def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> Iterator[Claim]:
-    """What holds of the numbers that a step hands on: places, tallies and bytes."""
+    """Yield the claims about the offsets, tallies and byte counts that a step passes on."""
     match step.rule_name:
         case "plan" | "open" if isinstance(sent := after[step.writes[1]], Sent):
             name = step.writes[0]
@@ -163,7 +163,7 @@ def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> It
 
 
 def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
-    """What holds in the state after it, of the parts that it wrote."""
+    """Yield the claims about the parts that a step wrote, in the state after the step."""
     listed = listing_of(cast("View", after["control"]))
     if "control" in step.writes:
         known = listing_of(cast("View", before["control"]))
@@ -179,7 +179,7 @@ def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
 
 
 def claims_of(parts: Parts) -> Iterator[Claim]:
-    """What holds of a state, or of some parts of one."""
+    """Yield the claims of all state invariants about a whole or partial state."""
     listed = listing_of(cast("View", parts["control"]))
     for law in LISTING_LAWS:
         yield claim(law, listed)
@@ -193,12 +193,12 @@ def claims_of(parts: Parts) -> Iterator[Claim]:
 
 
 def is_kept(law: str, parts: Parts) -> bool:
-    """Whether a law of states holds of some parts."""
+    """Return whether the named state invariant holds for these parts."""
     return all(each.holds() for each in claims_of(parts) if each.law == law)
 
 
 def excluding(parts: Parts) -> tuple[str, ...]:
-    """The laws, by name, that do not hold of some parts: each excludes a state with them."""
+    """Return the names of the invariants that these parts violate."""
     if "control" not in parts:
         return ()
     return tuple(sorted({each.law for each in claims_of(parts) if not each.holds()}))
@@ -234,7 +234,7 @@ def _part_claims(value: object, listed: Listing) -> Iterator[Claim]:
 
 
 def front_claims(front: Frontend, listed: Listing) -> Iterator[Claim]:
-    """What holds of a frontend beside the listing of its control plane."""
+    """Yield the claims about a frontend in relation to the control plane's listing."""
     for law in FRONT_LAWS:
         yield Claim(law.__name__, clause_of(law), _of_front(law, front, listed))
     yield from view_claims(front.view)
@@ -245,13 +245,13 @@ def _of_front(law: Judgement, front: Frontend, listed: Listing) -> Callable[[], 
 
 
 def view_claims(view: View) -> Iterator[Claim]:
-    """What holds of a view, wherever it is."""
+    """Yield the claim that a view, wherever it is held, is a valid listing."""
     law = supporting.a_view_is_a_listing_of_its_time
     yield Claim(law.__name__, clause_of(law), lambda: law(listing_of(view)))
 
 
 def refuse_made_up(view: View, listed: Listing) -> Claim:
-    """What holds of a view that was read, beside the listing of its control plane."""
+    """Return the claim that a view lists only what the control plane lists."""
     law = supporting.a_view_lists_what_the_control_plane_does
     return Claim(law.__name__, clause_of(law), lambda: supporting.is_of(listing_of(view), listed))
 
@@ -265,7 +265,7 @@ def _copies_claims(place: int, copies: Copies, listed: Listing) -> Iterator[Clai
 
 
 def _message_claims(after: Parts) -> Iterator[Claim]:
-    """What holds of each message beside the copies of its segment, and beside another batch."""
+    """Yield the claims that relate each message to its segment's copies and to other batches."""
     placed = {name: batch for name, value in after.items() if (batch := placed_by(value))}
     for name, value in after.items():
         if isinstance(value, Fence) and value.closed is not None:
@@ -295,7 +295,7 @@ def _message_claims(after: Parts) -> Iterator[Claim]:
 
 
 def placed_by(value: object) -> Acknowledged | None:
-    """Where a batch stands, once its primary has answered; none before and for others."""
+    """Return the offsets of a batch that its primary has appended; None for anything else."""
     match value:
         case Answered(dispatch, Appended(last)):
             first = Offset(last - dispatch.count + 1)
@@ -317,7 +317,7 @@ def _stored(parts: Parts, place: int) -> Stored | None:
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """One way in which a step went, and what is claimed of it."""
+    """One outcome of a step: the states before and after, and the claims to check."""
 
     label: str
     before: Parts
@@ -326,14 +326,14 @@ class Taken:
 
 
 Drawers = Callable[[Draw], StateDrawer]
-"""How states are drawn: how large, and which laws they fulfil."""
+"""Creates a `StateDrawer`, which fixes the size of states and the invariants they satisfy."""
 Obligation = Callable[[Draw], Iterable[Taken]]
-"""Draws a state, takes a step, and answers what came of it; nothing where it cannot be taken."""
+"""A function that draws a state, takes a step and yields its outcomes; none if it is disabled."""
 
 
 @dataclass(frozen=True, slots=True)
 class Refuted:
-    """Integers with which a law does not hold after a step."""
+    """The choices and concrete integers for which an invariant fails after a step."""
 
     picks: Mapping[str, int]
     values: Mapping[str, int]
@@ -341,7 +341,7 @@ class Refuted:
 
 @dataclass(slots=True)
 class Judged:
-    """What came of one law."""
+    """The proof result of one invariant for one obligation."""
 
     law: str
     clause: str
@@ -360,7 +360,7 @@ class Judged:
 
 @dataclass(slots=True)
 class Outcomes:
-    """What came of one step."""
+    """The proof results of all invariants for one obligation."""
 
     name: str
     shapes: int = 0
@@ -371,12 +371,12 @@ class Outcomes:
 
     @property
     def drawing(self) -> float:
-        """Seconds in which shapes were drawn and the step was taken, for all laws at once."""
+        """The seconds spent drawing states and taking the step, shared by all invariants."""
         return max(0.0, self.seconds - sum(law.seconds for law in self.laws.values()))
 
 
 def bounds_for(segments: int) -> World:
-    """The world whose steps are proved: every step that it has, with every fault."""
+    """Return the settings of the model whose steps are proved, with every step and fault."""
     return World(
         batches=((1,), (1,)),
         segments=segments,
@@ -387,14 +387,20 @@ def bounds_for(segments: int) -> World:
 
 
 def model_for(rules: Rules, segments: int) -> Model:
-    """That world, run by these rules. Nobody keeps a journal: see what is cut."""
+    """Return the model whose steps are proved, run by the given rules.
+
+    Its frontends keep no journal: see `CUT` in `obligations`.
+    """
     model = model_of("prove", bounds_for(segments), rules)
     vacuous = refreshing.the_journal_takes_what_changed_the_view.__name__
     return replace(model, step_laws=tuple(it for it in model.step_laws if it.name != vacuous))
 
 
 def steps_of(model: Model) -> tuple[Step, ...]:
-    """The steps of the first frontend, and those of nobody; what the second does is the same."""
+    """Return the steps to prove: the first frontend's, and those that involve no frontend.
+
+    The second frontend's steps are symmetric to the first's.
+    """
     return tuple(
         step
         for step in model.steps
@@ -403,7 +409,7 @@ def steps_of(model: Model) -> tuple[Step, ...]:
 
 
 def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
-    """Take one step of a world from any state that fulfils the laws."""
+    """Return the obligation that takes a step from any state that satisfies the invariants."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         state = StepState(cast(draw), step)
@@ -443,7 +449,7 @@ def work(
     timeout: float = 300.0,
     hear: Hearer | None = None,
 ) -> Outcomes:
-    """Judge every law, or those that it is about, on every path of a stage."""
+    """Check the selected invariants on every path of an obligation, and return the results."""
     worked = Outcomes(name)
     explorer = Explorer(Solver(timeout, hear))
     started = time.perf_counter()
@@ -487,7 +493,7 @@ def _judge(explorer: Explorer, claim: Claim, judged: Judged, picks: Mapping[str,
 
 
 def again(stage: Obligation, refuted: Refuted, law: str) -> Taken:
-    """Take a refuted step once more on plain integers, and see that the law is false of it."""
+    """Replay a refuted step on concrete integers, and confirm that the invariant fails."""
     draw = Given(refuted.values, refuted.picks)
     with measuring(), drawing(draw):
         for taken in stage(draw):

@@ -1,12 +1,12 @@
-"""A reader, and what there is to read through it: ranges, their segments and their stores.
+"""A symbolic reader: a frontend with its ranges, their segments and their stores.
 
-A store answers as `reference.store.read` does: the records from an offset on, each with its offset,
-and at most as many as were asked for. Records in a row that nobody tells apart are one `Run`, and
-the last one of an answer stands alone, so that it names its own offset. What holds of a page at one
-arbitrary place of its stream holds at all of them.
+A store replies as `reference.store.read` does: the records from an offset on, each with its offset,
+and at most as many as were requested. Consecutive indistinguishable records are one `Run`. The last
+record of a reply is separate, so that it has its own offset. A claim that holds for a page at one
+arbitrary position of its stream holds at all positions.
 
-The frontend has recovered, unless it is said otherwise: it lists what the control plane lists, and
-its counter of a range is at the end of the listed segments or above.
+Unless stated otherwise, the frontend has recovered: it lists what the control plane lists, and its
+counter for a range is at or above the end of the listed segments.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -49,12 +49,12 @@ from malachi_model.spec.vocabulary import (
 from malachi_model.spec.vocabulary import Sequence as SequenceOf
 
 INSIDE, OUTSIDE = b"in", b"out"
-"""Keys: of records in the slice of the reader's range, and of others."""
+"""The keys of records inside and outside the key slice of the reader's range."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stretch:
-    """Records in a row of one segment, all in the slice or all outside."""
+    """Consecutive records of one segment, either all in the reader's key slice or all outside."""
 
     first: int
     count: int
@@ -63,34 +63,34 @@ class Stretch:
 
 @dataclass(frozen=True, slots=True)
 class StoredSegment:
-    """One segment, listed or expired."""
+    """A symbolic segment with its records, either listed or expired."""
 
     segment_id: SegmentId
     segment: Segment
     is_listed: bool
     stretches: tuple[Stretch, ...]
-    """Its records below the edge, or all of them where it is open."""
+    """The segment's records below its sealed end, or all of them if it is open."""
     beyond: int = 0
-    """How many more its store holds above the edge."""
+    """The number of extra records that its store holds above the sealed end."""
 
     @property
     def start(self) -> int:
-        """Where it begins."""
+        """The start offset of the segment."""
         return self.segment.start_offset
 
     @property
     def count(self) -> int:
-        """How many records it has below the edge."""
+        """The number of records below the segment's sealed end."""
         return sum(each.count for each in self.stretches)
 
     def in_store(self) -> Iterator[Stretch]:
-        """What its store holds."""
+        """Yield the stretches that the store holds, including the one above the sealed end."""
         yield from self.stretches
         if self.segment.state is State.SEALED:
             yield Stretch(self.start + self.count, self.beyond, is_in_slice=True)
 
     def record(self, offset: int, *, is_in_slice: bool) -> Record:
-        """The record at an offset: its value names the segment."""
+        """Return the record at an offset; its value names the segment."""
         key = INSIDE if is_in_slice else OUTSIDE
         name = f"r{self.segment_id.range_id.seq}.s{self.segment_id.seq}"
         return Record(key, name.encode(), offset=Offset(offset))
@@ -98,42 +98,45 @@ class StoredSegment:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """All segments that a range ever had."""
+    """A range that a reader reads from, with all segments that it ever had."""
 
     range_id: RangeId
     stored: tuple[StoredSegment, ...]
 
     @property
     def listed(self) -> dict[SegmentId, Segment]:
-        """What the control plane lists of them."""
+        """The segments that the control plane still lists, by id."""
         return {each.segment_id: each.segment for each in self.stored if each.is_listed}
 
     @property
     def is_open(self) -> bool:
-        """Whether its last segment is open."""
+        """Whether the range's last segment is open."""
         return bool(self.stored) and self.stored[-1].segment.state is State.ACTIVE
 
     @property
     def end(self) -> int:
-        """Where the last one ends, or what it holds."""
+        """The end offset of the last segment's records; 0 if there is no segment."""
         return self.stored[-1].start + self.stored[-1].count if self.stored else 0
 
 
 @dataclass(slots=True)
 class Store:
-    """Answers reads, of which one may fail or come short, and notes them."""
+    """A symbolic store that serves and records reads; one read may fail or return too little."""
 
     draw: Draw
     sources: Sequence[Source]
     trouble: tuple[str, int] | None = None
-    """`short`, `limits` or `fails`, and which read it is. What limits a read may be its budget."""
+    """The fault (`short`, `limits` or `fails`) and the number of the read that it hits.
+
+    With `limits`, the read's limit may be its own budget.
+    """
     asked: list[tuple[Broker, SegmentId]] = field(default_factory=list)
     is_failed: bool = False
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, at_most: Count
     ) -> ReadReply:
-        """Answer the records from an offset on."""
+        """Return the records of a segment from an offset on."""
         self.asked.append((broker, segment_id))
         kind = self.trouble[0] if self.trouble and self.trouble[1] == len(self.asked) else "whole"
         if kind == "fails":
@@ -163,16 +166,17 @@ class Store:
 def in_a_row(
     held: StoredSegment, first: int, count: int, *, is_in_slice: bool
 ) -> tuple[Record, ...]:
-    """So many records of a segment, at least one."""
+    """Return `count` consecutive records of a segment, at least one, in compact form."""
     one = held.record(first, is_in_slice=is_in_slice)
     others = Run(one.key, one.value, offset=one.offset, count=Count(count - 1))
     return others, replace(one, offset=Offset(first + count - 1))
 
 
 def drawn_source(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool) -> Source:
-    """Up to so many segments, each sealed or expired; the last one may be open, but no ancestor's.
+    """Draw a range with up to `most` segments, each sealed or expired.
 
-    Those of an ancestor hold records in the slice, others, or the one behind the other.
+    The last one may be open, unless the range is an ancestor. An ancestor's segment holds records
+    inside the reader's key slice, outside it, or one kind after the other.
     """
     name = f"r{range_id.seq}"
     count = draw.pick(f"{name} has segments", range(most + 1))
@@ -188,7 +192,7 @@ def drawn_source(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool)
 
 
 def drawn_loss(draw: Draw) -> Source:
-    """An expired segment and a sealed one, all of whose records are in the reader's slice."""
+    """Draw a range with an expired and a sealed segment, all in the reader's key slice."""
     gone = _drawn_segment(draw, RANGE, 0, 0, "expired", is_ancestor=False)
     return Source(
         RANGE, (gone, _drawn_segment(draw, RANGE, 1, gone.count, "sealed", is_ancestor=False))
@@ -196,7 +200,7 @@ def drawn_loss(draw: Draw) -> Source:
 
 
 def drawn_head(draw: Draw, range_id: RangeId) -> Source:
-    """One open segment."""
+    """Draw a range that has a single open segment."""
     return Source(range_id, (_drawn_segment(draw, range_id, 0, 0, "open", is_ancestor=False),))
 
 
@@ -227,7 +231,7 @@ def _drawn_segment(
 
 
 def _drawn_slices(draw: Draw, name: str, inside: Stretch) -> tuple[Stretch, ...]:
-    """Records of which all, none or the last so many lie in the slice of the reader's range."""
+    """Draw stretches in which all, none or only the last records are in the reader's slice."""
     kind = draw.pick(f"{name} lies in the slice", ("whole", "not", "behind others"))
     if kind == "whole":
         return (inside,)
@@ -240,7 +244,7 @@ def _drawn_slices(draw: Draw, name: str, inside: Stretch) -> tuple[Stretch, ...]
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """An offset of a source, and the segment that has or had a record there, if one has."""
+    """A position in a stream: an offset of a source, and its segment if it ever held a record."""
 
     source: int
     range_id: RangeId
@@ -250,14 +254,17 @@ class Place:
 
     @property
     def is_a_record(self) -> bool:
-        """Whether a record ever was there."""
+        """Whether a record was ever stored at this position."""
         return self.held is not None
 
 
 def any_place(
     draw: Draw, sources: Sequence[Source], name: str = "x", within: int | None = None
 ) -> Place:
-    """Any offset of any source, or of one: in one of the segments, or above all of them."""
+    """Draw any offset of any source, or of the source `within`.
+
+    It lies in one of the segments, or above all of them.
+    """
     inside = draw.integer(f"{name}.place", 0)
     chosen = [at for at, _ in enumerate(sources) if within in {None, at}]
     stored = [(at, held) for at in chosen for held in sources[at].stored]
@@ -273,7 +280,7 @@ def any_place(
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A page that was asked for, and what there was to read."""
+    """A page that was read, with its request and the sources that it was read from."""
 
     front: Frontend
     sources: tuple[Source, ...]
@@ -282,19 +289,19 @@ class Asked:
     page: Page
 
     def whole(self) -> Passage:
-        """The page itself, with nothing of what it passed."""
+        """Return the page as a `Passage` for the invariants, without any passed positions."""
         names = tuple(source.range_id for source in self.sources)
         return Passage(names, self.cursor, self.budget, self.page, ())
 
     def near(self, place: Place) -> Passage:
-        """The page at one place of the stream."""
+        """Return the page as a `Passage` for the invariants, restricted to one position."""
         page = replace(self.page, records=tuple(records_at(self.page.records, place)))
         is_passed = place.is_a_record and self.is_between(place)
         passed = (self.passed(place),) if is_passed else ()
         return replace(self.whole(), page=page, passed=passed)
 
     def stretches(self) -> tuple[tuple[int, int, int], ...]:
-        """What the page holds: of each stretch its source, its first offset and its length."""
+        """Return each stretch of records in the page as (source, first offset, length)."""
         names = [f"r{source.range_id.seq}." for source in self.sources]
         return tuple(
             (source, piece.offset or 0, piece.count if isinstance(piece, Run) else 1)
@@ -304,12 +311,12 @@ class Asked:
         )
 
     def is_between(self, place: Place) -> bool:
-        """Whether a place lies behind the cursor that was asked with, and not behind the other."""
+        """Return whether a position is at or after the request's cursor and before the page's."""
         begun, ended = at(self.cursor), at(self.page.cursor, self.sources)
         return bool(begun <= (place.source, place.offset) < ended)
 
     def passed(self, place: Place) -> Passed:
-        """What there is at a place, stored or not."""
+        """Return a `Passed` that describes the record at a position, stored or not."""
         held = place.held
         record = Record(None, b"", offset=place.offset)
         if held is not None:
@@ -323,24 +330,24 @@ class Asked:
         )
 
     def is_known(self, place: Place) -> bool:
-        """Whether a place lies below the frontend's counter of its range."""
+        """Return whether a position is below the frontend's counter for its range."""
         return place.offset < self.front.offsets.get(place.range_id, Offset(0))
 
     def is_gone(self, place: Place) -> bool:
-        """Whether the page passed a place where nothing is stored, as far as can be known."""
+        """Return whether the page passed a position below the counter that holds no record."""
         is_stored = place.held is not None and place.held.is_listed
         return not is_stored and self.is_known(place) and self.is_between(place)
 
 
 def at(cursor: ConsumeCursor | HistoryCursor, sources: Sequence[Source] = ()) -> tuple[int, int]:
-    """A cursor as a place; the end is past the last source."""
+    """Convert a cursor to (source index, offset); `DONE` is past the last source."""
     if cursor == DONE:
         return len(sources), 0
     return (cursor.source, cursor.offset) if isinstance(cursor, Cursor) else (0, 0)
 
 
 def records_at(records: Sequence[Record], place: Place) -> Iterator[Record]:
-    """What was delivered at a place, as often as it was."""
+    """Yield the record delivered at a position, once for each time it was delivered."""
     name = f"r{place.range_id.seq}.".encode()
     for piece in records:
         if not piece.value.startswith(name):
@@ -352,39 +359,39 @@ def records_at(records: Sequence[Record], place: Place) -> Iterator[Record]:
 
 
 CHILD = RangeId(TOPIC, vocabulary.Sequence(1))
-"""The range whose ancestor is the first one."""
+"""The id of the child range, whose ancestor is the first range."""
 Trouble = tuple[str, int] | None
 UNTROUBLED: tuple[Trouble, ...] = (None,)
 FAILING: tuple[Trouble, ...] = (None, ("fails", 1), ("fails", 2))
 SHORT: tuple[Trouble, ...] = (("short", 1), ("short", 2))
-"""What befalls which read of a page."""
+"""The faults in which the first or the second read of a page returns too little."""
 SPLIT = vnodes.command(first_view(), SplitRange(RANGE), NOW)[0]
 
 
 @dataclass(frozen=True, slots=True)
 class InWords:
-    """What is shown of a part only in words, which are put together where somebody reads them."""
+    """A part of a state that exists only as a description, which is built when it is displayed."""
 
     words: Callable[[], str]
 
 
 @dataclass(frozen=True, slots=True)
 class Reader:
-    """A frontend, and what there is to read through it."""
+    """A symbolic frontend with its ranges and stores."""
 
     range_id: RangeId
     sources: tuple[Source, ...]
     front: Frontend
     store: Store
     is_level: bool
-    """Whether the counter is not above what an open segment holds."""
+    """Whether the frontend's counter is not above the end of an open segment's records."""
 
     def asked(self, cursor: ConsumeCursor, budget: Count, page: Page) -> Asked:
-        """A page that was read here."""
+        """Combine a page with its request and this reader's sources."""
         return Asked(self.front, self.sources, cursor, budget, page)
 
     def shown(self, **others: Callable[[], str]) -> dict[str, InWords]:
-        """The reader in words."""
+        """Return descriptions of the reader's parts, for display in a counterexample."""
         told = {f"r{each.range_id.seq}": _told_source(each) for each in self.sources}
         told["counters"] = lambda: ", ".join(
             f"r{each.seq} {counter}" for each, counter in sorted(self.front.offsets.items())
@@ -397,7 +404,7 @@ class Reader:
 def drawn_reader(
     draw: Draw, segments: int, troubles: Sequence[Trouble], *, is_child: bool
 ) -> Reader:
-    """A range to read, without ancestors or with one."""
+    """Draw a reader of one range, which has one ancestor if `is_child` is set."""
     sources: tuple[Source, ...] = (drawn_source(draw, RANGE, segments, is_ancestor=is_child),)
     if is_child:
         sources = (*sources, drawn_head(draw, CHILD))
@@ -410,9 +417,9 @@ def reader_of(
     troubles: Sequence[Trouble],
     only: int | None = None,
 ) -> Reader:
-    """A reader of these sources: the last one is its range, the others are the ancestors.
+    """Draw a reader of these sources: the last is its range, the others are its ancestors.
 
-    It has counters of all of them, or of one only.
+    Its frontend has a counter for each source, or just for the source `only`.
     """
     range_id = sources[-1].range_id
     view = _listing(sources, SPLIT if len(sources) > 1 else first_view())
@@ -432,7 +439,10 @@ def reader_of(
 
 
 def _drawn_counter(draw: Draw, source: Source) -> tuple[Offset | None, bool]:
-    """The counter of a range: at its end or above; unknown only where nothing is listed."""
+    """Draw a range's counter, at or above its end; None is possible only if nothing is listed.
+
+    Also return whether it is not above the records of an open segment.
+    """
     name = f"r{source.range_id.seq}"
     if not source.listed and not draw.pick(f"the end of {name} is known", (True, False)):
         return None, True
@@ -442,19 +452,22 @@ def _drawn_counter(draw: Draw, source: Source) -> tuple[Offset | None, bool]:
 
 
 def drawn_cursor(draw: Draw, sources: int, *, may_start: bool = True) -> ConsumeCursor:
-    """Any cursor into so many sources; `start` is the one at 0, but for what skips say of it."""
+    """Draw any cursor into one of `sources` sources, or `START`.
+
+    `START` acts like offset 0, except in how skips are reported.
+    """
     start = (None,) if may_start else ()
     source = draw.pick("the cursor is in", (*start, *range(sources)))
     return START if source is None else Cursor(source, Offset(draw.integer("at", 0)))
 
 
 def position_of(key: bytes | None, size: int) -> Position:
-    """Where a key falls: the child has the lower half."""
+    """Return the position of a key: `INSIDE` falls in the lower half, which the child owns."""
     return Position(0) if key == INSIDE else Position(size - 1)
 
 
 def seen_by(front: Frontend, range_id: RangeId) -> Seen:
-    """What a frontend remembers of a range, as far as a reader is concerned."""
+    """Return the part of a frontend's knowledge of a range that matters for reading."""
     listing = segments_of(metadata_of(front.view, TOPIC), range_id)
     is_recovered = range_id not in front.unrecovered
     return Seen(front.offsets.get(range_id), None, None, None, None, listing, (), is_recovered)
@@ -487,12 +500,12 @@ def _told_segment(held: StoredSegment) -> str:
 
 
 def answered(answer: object) -> dict[str, InWords]:
-    """What came of a question, as a part."""
+    """Return a reply as the state part `answer`, for display in a counterexample."""
     return {"answer": InWords(lambda: in_words(answer))}
 
 
 def in_words(answer: object) -> str:
-    """A page or a refusal, for people."""
+    """Describe a page or an error for display."""
     if isinstance(answer, Refusal):
         return answer.name
     records = getattr(answer, "records", ())

@@ -1,7 +1,7 @@
-"""Sets of the unknown integers, each known by the conditions that hold in it.
+"""Regions: sets of values for the unknowns, each defined by the constraints that hold in it.
 
-A region is a small integer; `EVERYWHERE` is the first one. What was asked of the solver once is
-known from then on.
+A region is identified by a small integer; `EVERYWHERE` is the first one. Every answer of the solver
+is cached.
 """
 
 from collections.abc import Callable, Iterable
@@ -16,15 +16,15 @@ NOWHERE = -1
 
 
 class Regions:
-    """All regions that a search has met, within a domain."""
+    """The table of all regions that a search has encountered within a domain."""
 
     def __init__(self, domain: Clause) -> None:
         self._solver = Solver()
         self._solver.push(domain)
         self.atoms: list[Clause] = []
-        """The conditions of each region, none of which follows from the others."""
+        """The constraints of each region, without redundant ones."""
         self.witnesses: list[Values] = []
-        """Integers in each region."""
+        """One concrete assignment in each region."""
         self._ids: dict[Clause, int] = {}
         self._narrowed: dict[tuple[int, Atom], int] = {}
         self._met: dict[tuple[int, int], int] = {}
@@ -35,18 +35,18 @@ class Regions:
 
     @property
     def calls(self) -> int:
-        """How often the solver was asked."""
+        """The number of calls to the solver."""
         return self._solver.calls
 
     def narrowed(self, region: int, atom: Atom) -> int:
-        """The part of a region in which a condition holds: the region itself, or nowhere."""
+        """Return the part of a region in which a constraint holds: possibly all, or `NOWHERE`."""
         found = self._narrowed.get((region, atom))
         if found is None:
             found = self._narrowed[region, atom] = self._narrow(region, atom)
         return found
 
     def met(self, one: int, other: int) -> int:
-        """What two regions have in common."""
+        """Return the intersection of two regions."""
         if one in {EVERYWHERE, other}:
             return other
         if other == EVERYWHERE:
@@ -61,14 +61,14 @@ class Regions:
         return found
 
     def is_covered(self, region: int, others: tuple[int, ...]) -> bool:
-        """Whether a region lies in some others, taken together."""
+        """Return whether a region is contained in the union of the others."""
         found = self._covered.get((region, others))
         if found is None:
             found = self._covered[region, others] = self._is_covered(region, others)
         return found
 
     def fewest(self, region: int, within: Iterable[Atom] = ()) -> Values:
-        """The integers of a region that add up to the least, or nearly so."""
+        """Return an assignment in a region whose values have a minimal or nearly minimal sum."""
         best = self._solver.fulfilled(*self.atoms[region], *within)
         assert best is not None, "a region that is somewhere has integers in it"
         names = sorted(best)
@@ -125,7 +125,7 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True, slots=True)
 class Way(Generic[Result]):
-    """One way through a function."""
+    """One path through a function: the region of values that take it, and its result."""
 
     region: int
     outcome: Result
@@ -133,31 +133,31 @@ class Way(Generic[Result]):
 
 @dataclass(frozen=True, slots=True)
 class Raised:
-    """What a function raised: of no interest where no state comes to this way."""
+    """An exception raised on a path. It matters only if some reachable state takes that path."""
 
     error: Exception
 
 
 Turns = tuple[bool, ...]
-"""At each place where two ways were open, whether the condition was taken to hold."""
+"""For each branch point of a path, whether its constraint was taken to hold."""
 
 
 class Ways:
-    """Runs functions as often as there are ways through them."""
+    """Runs a function once for each of its feasible paths."""
 
     def __init__(self, regions: Regions) -> None:
         self.regions = regions
         self._turns: list[bool] = []
         self._regions: list[int] = []
-        """The region before each of these places, and the one behind the last."""
+        """The region before each branch point, and the region after the last one."""
         self._place = 0
 
     def through(
         self, run: Callable[[], Result], region: int = EVERYWHERE
     ) -> list[Way[Result | Raised]]:
-        """Each way that some integers of a region take.
+        """Return each path through `run` that some values in a region take.
 
-        Two ways that part at a condition and answer the same are one.
+        Two paths that split at a constraint and return the same result are merged.
         """
         found: list[tuple[Turns, Way[Result | Raised]]] = []
         self._turns, self._regions = [], [region]
@@ -186,7 +186,7 @@ class Ways:
             return Raised(error)
 
     def decide(self, atom: Atom) -> bool:
-        """Answer whether a condition holds on this way."""
+        """Return whether a constraint holds on the current path."""
         region = self._regions[self._place]
         holds = self.regions.narrowed(region, atom)
         if holds == region:
@@ -202,12 +202,12 @@ class Ways:
         return is_taken
 
     def quotient(self, number: Number, _divisor: int) -> Number:
-        """Refuse: no rule that is searched so divides what is unknown."""
+        """Raise NotSymbolicError: no rule in a symbolic search divides an unknown."""
         raise NotSymbolicError(f"{number} is divided")
 
 
 def _is_beside(
     found: tuple[Turns, Way[Result | Raised]], turns: Turns, outcome: Result | Raised
 ) -> bool:
-    """Whether a way parts from another at its last turn, and comes to the same."""
+    """Return whether two paths differ only in their last branch and have the same result."""
     return found[0] == (*turns[:-1], True) and found[1].outcome == outcome

@@ -1,7 +1,7 @@
-"""Questions to the solver: whether some integers fulfil conditions, and which.
+"""Queries to the solver: whether constraints on integers are satisfiable, and by which values.
 
-The questions of a proof can be written down as scripts that any solver reads. A step is proved
-where the answer is `unsat`: no integers take a path, or none make a law false on it.
+The queries of a proof can be saved as scripts that any SMT solver reads. A step is proved if the
+answers are `unsat`: no integers take a path, or none make an invariant false on it.
 """
 
 import re
@@ -18,41 +18,41 @@ from malachi_model.checker.prove.integers import Atom
 _CACHE_IGNORES = ("Answers", "Scripts", "Solver")  # the key has this text and the version of Z3
 
 Values = dict[str, int]
-"""What each unknown is; one that is not named is 0."""
+"""An assignment of integers to unknowns; a missing unknown is 0."""
 Clause = tuple[Atom, ...]
-"""Conditions that hold together."""
+"""A conjunction of constraints."""
 
 
 _DEFINED = re.compile(r"\(define-fun (?:([^\s|]+)|\|([^|]*)\|) \(\) Int\s+(?:\(- (\d+)\)|(\d+))\)")
 
 
 NO_LIMIT = 2**32 - 1
-"""What the solver takes for no limit: it counts milliseconds in 32 bits."""
+"""The timeout that means no limit to the solver, which counts milliseconds in 32 bits."""
 
 Hearer = Callable[[str, str], None]
-"""Is told of each question, as SMT-LIB, and of its answer."""
+"""A callback that receives each query as SMT-LIB text, and its answer."""
 
 
 class UndecidedError(Exception):
-    """The solver gave up: nothing is known."""
+    """Raised when the solver gives up without an answer."""
 
 
 class Answers:
-    """What a solver said before: the same question gets the same answer without asking again."""
+    """A cache of the solver's answers, so that no query is solved twice."""
 
     def __init__(self) -> None:
         self.numbers: dict[tuple[Clause, ...], int] = {}
-        """Each condition that was ever laid down, by a number of its own."""
+        """A unique number for each disjunction of clauses that was ever asserted."""
         self.known: dict[tuple[frozenset[int], tuple[Atom, ...]], Values | None] = {}
         self.formulas: dict[Atom, z3.BoolRef] = {}
         self.unknowns: dict[str, z3.ArithRef] = {}
 
     def number(self, alternatives: tuple[Clause, ...]) -> int:
-        """The number of a condition."""
+        """Return the unique number of a disjunction of clauses, assigning one if it is new."""
         return self.numbers.setdefault(alternatives, len(self.numbers))
 
     def formula(self, atom: Atom) -> z3.BoolRef:
-        """A condition as the solver reads it."""
+        """Convert a constraint to a Z3 formula."""
         if atom not in self.formulas:
             total = sum(
                 self._unknown(name) if times == 1 else times * self._unknown(name)
@@ -70,20 +70,20 @@ class Answers:
 
 @dataclass(frozen=True, slots=True)
 class _Frame:
-    """One condition in the stack: that one of these holds."""
+    """One frame of the solver's stack: a disjunction of clauses."""
 
     alternatives: tuple[Clause, ...]
     number: int
     names: frozenset[str]
-    """The unknowns that it speaks of."""
+    """The unknowns that occur in the frame."""
 
 
 class Solver:
-    """Conditions in a stack, and whether all of them can be fulfilled at once.
+    """A stack of constraints that can be checked for satisfiability.
 
-    Conditions that share no unknown, not even by way of others, have nothing to do with each
-    other. So who knows integers that fulfil the stack asks only of what hangs together with a
-    further condition, and most of what is asked was asked before.
+    Constraints that share no unknown, even indirectly, are independent. So a caller that has a
+    solution for the stack needs to solve only the constraints connected to a new one, and most such
+    queries are already cached.
     """
 
     def __init__(
@@ -100,11 +100,11 @@ class Solver:
             self._solver.set("timeout", round(min(max(1, timeout * 1000), NO_LIMIT)))
         self._frames: list[_Frame] = []
         self._places: defaultdict[str, list[int]] = defaultdict(list)
-        """Where in the stack an unknown stands."""
+        """For each unknown, the indexes of the frames in which it occurs."""
         self.calls = 0
 
     def push(self, *alternatives: Clause) -> None:
-        """Ask that one of these holds, until the pop that belongs to it."""
+        """Assert that one of the given clauses holds, until the matching `pop`."""
         names = frozenset(
             name for clause in alternatives for atom in clause for name, _ in atom.parts
         )
@@ -113,19 +113,19 @@ class Solver:
         self._frames.append(_Frame(alternatives, self._answers.number(alternatives), names))
 
     def pop(self) -> None:
-        """Take back what was pushed last."""
+        """Remove the frame that was pushed last."""
         for name in self._frames.pop().names:
             self._places[name].pop()
 
     def is_free(self, name: str) -> bool:
-        """Whether no condition is about this unknown."""
+        """Return whether no constraint on the stack mentions this unknown."""
         return not self._places[name]
 
     def fulfilled(self, *further: Atom, beside: Values | None = None) -> Values | None:
-        """Integers that fulfil all conditions and these; none where there are none.
+        """Return integers that satisfy the stack and the further constraints, or None.
 
-        `beside` are integers that fulfil all conditions in the stack: then only those that hang
-        together with the further ones are looked at.
+        `beside` is a known solution for the stack. If it is given, only the constraints connected
+        to the further ones are solved.
         """
         if beside is None:
             return self._answered(self._frames, further)
@@ -134,7 +134,7 @@ class Solver:
         return None if found is None else {**beside, **dict.fromkeys(names, 0), **found}
 
     def _tied(self, further: tuple[Atom, ...]) -> tuple[list[_Frame], set[str]]:
-        """What hangs together with some conditions: others, and unknowns."""
+        """Return the frames and unknowns that shared unknowns connect to these constraints."""
         left = [name for atom in further for name, _ in atom.parts]
         names, places = set(left), set[int]()
         while left:
@@ -153,7 +153,7 @@ class Solver:
         return self._answers.known[question]
 
     def check_time(self) -> None:
-        """Give up once the time is used up."""
+        """Raise UndecidedError if the time is used up."""
         if self._end is not None and time.process_time() > self._end:
             raise UndecidedError("the time is used up")
 
@@ -185,7 +185,7 @@ class Solver:
 
 
 def _values(model: z3.ModelRef) -> Values:
-    """Read a model as it is written: one call for all its unknowns."""
+    """Parse the values of a Z3 model from its text, which takes one call for all unknowns."""
     return {
         bare or quoted: -int(negative) if negative else int(positive)
         for bare, quoted, negative, positive in _DEFINED.findall(model.sexpr())
@@ -198,20 +198,20 @@ LOGIC_WITH_FUNCTIONS = "(set-logic QF_UFLIA)"
 
 @dataclass(slots=True)
 class Scripts:
-    """The questions of one obligation, each in a file of its own: `003-unsat.smt2`."""
+    """Writes the solver queries of one obligation, each to its own file: `003-unsat.smt2`."""
 
     root: Path
     obligation: str
-    """Its name becomes that of a folder, with a dash for what no file name should have."""
+    """The obligation's name, which names the folder, with dashes for unsafe characters."""
     count: int = field(default=0, init=False)
 
     @property
     def folder(self) -> Path:
-        """Where they are."""
+        """The folder to which the queries are written."""
         return self.root / re.sub(r"[^A-Za-z0-9.]+", "-", self.obligation)
 
     def hear(self, text: str, answer: str) -> None:
-        """Write a question with its answer."""
+        """Write a query and its answer to the next file."""
         self.count += 1
         self.folder.mkdir(parents=True, exist_ok=True)
         path = self.folder / f"{self.count:03}-{answer}.smt2"
@@ -219,7 +219,7 @@ class Scripts:
 
 
 def script(obligation: str, text: str, answer: str) -> str:
-    """A question as any solver reads it: its logic, the answer that it got, its conditions."""
+    """Return a query as a standalone SMT-LIB script with its logic and its recorded answer."""
     lines = text.replace("(set-info :status unknown)", "").splitlines()
     kept = [line for line in lines if line.strip() and not line.startswith(";")]
     logic = (

@@ -1,9 +1,9 @@
-"""What stands in the place of values while integers are unknown.
+"""Lazy and symbolic substitutes for the reference's values during symbolic execution.
 
-Parts of a frontend are drawn when somebody first reads them, so that no shape is picked for what
-nobody looks at. A `Run` is one value that counts as any number of records. While paths are
-explored, the modules of the reference see a `len` that counts runs, and functions that keep
-results are called anew on each path.
+A part of a frontend is drawn when it is first read, so that no path forks on a part that nothing
+uses. A `Run` is one value that counts as any number of records. While paths are explored, the
+modules of the reference see a `len` that counts runs, and caching functions are evaluated again on
+each path.
 """
 
 import builtins
@@ -48,7 +48,7 @@ Value = TypeVar("Value")
 
 
 class LazyMap(Generic[Key, Value]):
-    """A map with one key or none, as far as anybody has asked."""
+    """A map with at most one entry, which is drawn when the map is first read."""
 
     def __init__(self, name: str, key: Key, make: Callable[[Draw], Value | None]) -> None:
         self.name = name
@@ -60,7 +60,7 @@ class LazyMap(Generic[Key, Value]):
         return Map() if value is None else Map({self.key: value})
 
     def get(self, key: Key, default: Value | None = None) -> Value | None:
-        """Look a key up."""
+        """Return the value of a key, or `default`."""
         return self._map().get(key, default)
 
     def __getitem__(self, key: Key) -> Value:
@@ -76,23 +76,23 @@ class LazyMap(Generic[Key, Value]):
         return len(self._map())
 
     def items(self) -> Iterator[tuple[Key, Value]]:
-        """Every entry."""
+        """Return an iterator over the entries."""
         return iter(self._map().items())
 
     def values(self) -> Iterator[Value]:
-        """Every value."""
+        """Return an iterator over the values."""
         return iter(self._map().values())
 
     def set(self, key: Key, value: Value) -> Map[Key, Value]:
-        """Set a key. With the one key there is set, nothing of the map is left to draw."""
+        """Return a map with a key set. Setting the only possible key needs no draw."""
         return Map({key: value}) if key == self.key else self._map().set(key, value)
 
     def delete(self, key: Key) -> Map[Key, Value]:
-        """Delete a key."""
+        """Return a map without the key."""
         return self._map().delete(key)
 
     def update(self, entries: Mapping[Key, Value]) -> object:
-        """Set some keys; the same map where there are none."""
+        """Return a map with these entries set, or this lazy map if there are no entries."""
         return self._map().update(entries) if entries else self
 
     def __eq__(self, other: object) -> bool:
@@ -106,7 +106,7 @@ class LazyMap(Generic[Key, Value]):
 
 
 def late(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, Value]:
-    """A map whose one entry is drawn when it is asked for."""
+    """Return a map whose only entry is drawn on first access."""
     return cast("Map[Key, Value]", LazyMap(name, key, make))
 
 
@@ -142,7 +142,7 @@ def one_of(name: str, options: tuple[tuple[Value, ...], ...]) -> tuple[Value, ..
 
 
 class LazyRoll(Roll):
-    """A roll of which it is drawn late when its fence was sent, if it was."""
+    """A roll whose `fence_sent_at` is drawn on first access."""
 
     __slots__ = ("make", "name")
 
@@ -154,7 +154,7 @@ class LazyRoll(Roll):
 
     @property
     def fence_sent_at(self) -> Millis | None:
-        """When its fence was sent last."""
+        """The time at which the fence was last sent, or None."""
         return current().once(self.name, self.make)
 
     def __eq__(self, other: object) -> bool:
@@ -169,7 +169,7 @@ class LazyRoll(Roll):
 
 
 def owed(roll: Roll, name: str, make: Callable[[Draw], Millis | None]) -> Roll:
-    """The same roll, its fence sent at a time that is drawn when it is asked for."""
+    """Return a copy of a roll whose `fence_sent_at` is drawn on first access."""
     held = object.__new__(LazyRoll)
     for each in fields(Roll):
         if each.name != "fence_sent_at":
@@ -180,7 +180,7 @@ def owed(roll: Roll, name: str, make: Callable[[Draw], Millis | None]) -> Roll:
 
 
 class LazyRanges(frozenset):  # type: ignore[type-arg] # of range ids
-    """The ranges that bear some mark, one or none, as far as anybody has asked."""
+    """A set of at most one range, whose membership is drawn on first access."""
 
     name: str
 
@@ -212,13 +212,13 @@ _SHOWN: Mapping[str, tuple[Callable[[Frontend], object], Callable[[Frontend], ob
     ),
     "is_guessed": (lambda front: front.guessed, lambda front: RANGE in front.guessed),
 }
-"""For each field of what a law sees: where it lies in the frontend, and what it is."""
+"""For each field of `Seen`: a function for its source in the frontend, and one for its value."""
 
 
 class LazySeen:
-    """What one frontend remembers of the range, shown field by field as a law asks.
+    """A lazy substitute for `spec.truth.Seen`, which computes each field when it is read.
 
-    It stands for `spec.truth.Seen`. Two that share what a field lies in agree in that field.
+    Two instances agree in a field if they share the frontend part that the field comes from.
     """
 
     __class__ = Seen  # type: ignore[assignment] # what isinstance answers by
@@ -230,7 +230,7 @@ class LazySeen:
         self.changes = changes or {}
 
     def but(self, **changes: object) -> "LazySeen":
-        """The same with other values for some fields; no field is drawn for it."""
+        """Return a copy with some fields replaced, without drawing any field."""
         return LazySeen(self.front, {**self.changes, **changes})
 
     def __getattr__(self, name: str) -> object:
@@ -249,7 +249,7 @@ class LazySeen:
         )
 
     def _shares(self, other: "LazySeen", name: str) -> bool:
-        """Whether two have a field from one place."""
+        """Return whether both objects take the named field from the same frontend part."""
         if name in self.changes or name in other.changes:
             return False
         where, _ = _SHOWN[name]
@@ -266,7 +266,7 @@ MEASURED = (
     "malachi_model.checker.world.",
     "malachi_model.checker.prove.",
 )
-"""The modules in which records are counted."""
+"""The prefixes of the modules whose `len` is replaced by one that counts runs of records."""
 UNMEASURED = frozenset(
     {
         "malachi_model.checker.prove.durability.formulas",
@@ -280,27 +280,27 @@ UNMEASURED = frozenset(
         "malachi_model.checker.prove.symbolic_search",
     }
 )
-"""Those of them that hold no records. What their functions keep is the same on every path."""
+"""The modules exempt from `MEASURED`: they hold no records, and their caches fit every path."""
 KEEPING = (
     "malachi_model.checker.invariants.",
     "malachi_model.checker.world.",
     "malachi_model.checker.prove.",
 )
-"""The modules whose functions keep what they worked out of values with integers in them."""
+"""The prefixes of the modules whose functions cache results that depend on integers."""
 JUDGING = "malachi_model.spec.laws."
-"""The modules that ask what a frontend would be like with another field."""
+"""The prefix of the invariants' modules, which copy a frontend's state with a field replaced."""
 
 
 ONE = Count(1)
 
 
 _LISTINGS: dict[int, tuple[View, Listing]] = {}
-"""By the identity of a view, which is kept, so that no other takes its place."""
+"""The cached listing of each view, by `id`. The view is stored too, so its `id` is not reused."""
 MOST_LISTINGS = 1 << 10
 
 
 def listed(view: View, _topic: object = TOPIC) -> Listing:
-    """What a view lists. All ids are known, so that no path decides anything on the way to it."""
+    """Return the segments that a view lists. All ids are concrete, so this never forks a path."""
     if type(view.vnodes) is not Map:
         # It is drawn when it is looked at, on each path for itself.
         return segments_of(metadata_of(view, TOPIC), RANGE)
@@ -312,17 +312,17 @@ def listed(view: View, _topic: object = TOPIC) -> Listing:
 
 
 def replaced(some: object, **changes: object) -> object:
-    """The same with some other fields; what is shown late stays so."""
+    """Return a copy with some fields replaced, keeping a `LazySeen` lazy."""
     return some.but(**changes) if type(some) is LazySeen else replace(cast("Any", some), **changes)
 
 
 def seen_lazily(front: Frontend, _range_id: RangeId = RANGE) -> LazySeen:
-    """What a frontend remembers of the one range there is."""
+    """Return a `LazySeen` of what a frontend knows about the only range."""
     return LazySeen(front)
 
 
 INSTEAD: dict[object, object] = {seen_by: seen_lazily, segments_in: listed, listing_in: listed}
-"""What is asked in the place of a function that keeps results."""
+"""The substitute for each caching function during symbolic execution."""
 
 
 class Counted:
@@ -332,10 +332,10 @@ class Counted:
 
 
 class Blob(Counted, bytes):
-    """Some bytes of which only their number is of interest."""
+    """A placeholder for bytes of which only the length matters."""
 
     def __new__(cls, size: int) -> Self:
-        """Answer bytes of this number."""
+        """Create a placeholder for `size` bytes."""
         blob = super().__new__(cls)
         blob.size = size
         return blob
@@ -349,18 +349,18 @@ class Blob(Counted, bytes):
 
 @dataclass(frozen=True, slots=True)
 class Run(Record):
-    """Any number of records in a row; the offset is that of the first."""
+    """One value that represents any number of consecutive records; `offset` is the first one's."""
 
     count: Count = ONE
 
 
 def run_of(count: int, byte_size: int, overhead: int) -> Run:
-    """So many records that take so many bytes when they are encoded."""
+    """Return a `Run` of `count` records whose encoded size is `byte_size`."""
     return Run(key=None, value=Blob(byte_size - overhead), count=Count(count))
 
 
 def measured(some: object) -> int:
-    """How many there are: `len`, but that a run counts as many records as it stands for."""
+    """Return the length like `len`, but count a `Run` as the records that it represents."""
     if isinstance(some, Counted):
         return some.size
     if isinstance(some, tuple | list):
@@ -372,15 +372,18 @@ def measured(some: object) -> int:
 
 @lru_cache(1)
 def _concerned(modules: tuple[str, ...]) -> list[str]:
-    """Those that `measuring` may change. There are thousands, and it is entered for each case."""
+    """Return the names of the modules that `measuring` may patch.
+
+    Thousands of modules are loaded, and `measuring` is entered for each case.
+    """
     return [name for name in modules if name.startswith((*MEASURED, JUDGING, *KEEPING))]
 
 
 @contextmanager
 def measuring() -> Iterator[None]:
-    """Let the modules of the reference count runs, and keep nothing, until the block ends.
+    """Within the block, make the reference's `len` count runs, and bypass its caches.
 
-    A block within a block changes nothing more.
+    A nested block has no further effect.
     """
     if "len" in vars(store):
         yield
@@ -412,7 +415,7 @@ def measuring() -> Iterator[None]:
 
 
 def concrete(value: object, values: Mapping[str, int]) -> object:
-    """The same value with integers in the place of unknowns."""
+    """Return a value with each unknown in it replaced by its concrete integer."""
     if is_unknown(value):
         return value_of(value, values)
     if isinstance(value, Blob):

@@ -1,9 +1,11 @@
-"""The states that fulfil all laws, as a step finds them: shapes are picked, integers are unknown.
+"""Draws a symbolic start state for a step: any state that satisfies all invariants.
 
-Where a law says that two integers are equal, one unknown is drawn for both: the start of a segment
-is the edge before it. So no state that fulfils the laws is left out. The listing of the control
-plane comes first, and every other part is drawn to fit it. Only the parts that the step needs are
-drawn.
+The structure is picked, and the integers are unknowns. If an invariant says that two integers are
+equal, one unknown is drawn for both: the start of a segment is the edge before it. So no state that
+satisfies the invariants is left out.
+
+The control plane's listing is drawn first, and every other part is drawn to fit it. Only the parts
+that the step needs are drawn.
 """
 
 from collections.abc import Callable, Hashable, Mapping
@@ -60,7 +62,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 FIRST_VIEW = first_view()
-"""What is listed before any segment is."""
+"""The view before any segment is registered."""
 Entries = tuple[Segment, ...]
 """The listed segments, in ascending id from 0."""
 TAKEN_OUT: tuple[Judgement, ...] = (
@@ -77,7 +79,10 @@ TAKEN_OUT: tuple[Judgement, ...] = (
     supporting.no_segment_ends_before_it_begins,
     supporting.nobody_counts_before_the_first_segment,
 )
-"""The laws that states can be drawn without, to see what rests on them: something rests on each."""
+"""The invariants that can be dropped from start states to see what depends on them.
+
+Some proof depends on each.
+"""
 
 
 def placed(seq: int) -> tuple[Broker, ...]:
@@ -92,7 +97,7 @@ def sealed_sets(seq: int) -> tuple[tuple[Broker, ...], ...]:
 
 
 def any_run(draw: Draw, name: str, at_least: int = 1) -> Run:
-    """So many records or more, of any size."""
+    """Draw a `Run` of at least `at_least` records, of any byte size."""
     count = draw.integer(f"{name}.count", at_least)
     # A record takes its overhead and what stands in it.
     size = RECORD_OVERHEAD * count + draw.integer(f"{name}.content", 0)
@@ -105,20 +110,20 @@ class StateDrawer:
 
     draw: Draw
     segments: int
-    """At most so many are listed."""
+    """The maximum number of listed segments."""
     without: frozenset[str] = frozenset()
-    """The laws, by name, that the state need not fulfil: see `TAKEN_OUT`."""
+    """The names of the invariants that the state need not satisfy: see `TAKEN_OUT`."""
 
     def keeps(self, law: Judgement) -> bool:
-        """Whether the state fulfils a law."""
+        """Return whether the drawn state must satisfy an invariant."""
         return law.__name__ not in self.without
 
     def offset(self, name: str, known: Offset, law: Judgement) -> Offset:
-        """An offset that a law knows; any where the state need not fulfil that law."""
+        """Return `known` if the state must satisfy the invariant, or else any offset."""
         return known if self.keeps(law) else Offset(current().integer(name))
 
     def control(self) -> View:
-        """What the control plane lists: all but the last segment are sealed."""
+        """Draw the control plane's view, in which all segments but the last are sealed."""
         shapes = [(0, False)]
         shapes += [(n, is_open) for n in range(1, self.segments + 1) for is_open in (True, False)]
         count, is_open = self.draw.pick("listing", shapes)
@@ -148,7 +153,10 @@ class StateDrawer:
         )
 
     def seen(self, name: str, entries: Entries) -> View:
-        """A view that was the control plane's own once: some first segments, the last one open."""
+        """Draw a view that the control plane once had: a prefix of its segments.
+
+        The last of these may still be open.
+        """
         view = FIRST_VIEW
 
         def make(draw: Draw) -> Metadata:
@@ -168,13 +176,13 @@ class StateDrawer:
         return replace(view, vnodes=late(f"{name}.view", DEFAULT_VNODE, make))
 
     def _as_seen(self, name: str, seq: int, entry: Segment) -> Segment:
-        """An entry of a view: as it is listed."""
+        """Return a listed segment for a view; its length is free if views may be wrong."""
         if entry.length is None or self.keeps(supporting.a_view_lists_what_the_control_plane_does):
             return entry
         return replace(entry, length=Count(current().integer(f"{name} lists s{seq}.length", 0)))
 
     def front(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
-        """What a frontend remembers: it names segments where they begin."""
+        """Draw a frontend, whose state refers to listed segments at their true start offsets."""
         view = self.seen(name, entries)
         front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
         limit = ByteSize(self.draw.integer("segment_max_bytes", 1))
@@ -196,7 +204,7 @@ class StateDrawer:
     def copies(
         self, name: str, start: Offset, forms: ManyOf[tuple[bool, bool] | None]
     ) -> Copies | None:
-        """The replicas of a segment, each closed or not."""
+        """Draw the replicas of a segment, each fenced or not; None if nothing was written."""
         form = self.draw.pick(f"{name} is", forms)
         if form is None:
             return None
@@ -219,11 +227,11 @@ class StateDrawer:
         return replace(log, latch=Latch(end, size))
 
     def run(self, name: str, at_least: int = 1) -> Run:
-        """So many records or more, of any size."""
+        """Draw a `Run` of at least `at_least` records, of any byte size."""
         return any_run(self.draw, name, at_least)
 
     def dispatch(self, name: str, segment_id: SegmentId, entries: Entries) -> Dispatch:
-        """A batch for a listed segment, planned at any offset."""
+        """Draw a batch for a listed segment, planned at any offset."""
         batch = self.run(name)
         first = Offset(self.draw.integer(f"{name}.first", 0))
         return Dispatch(
@@ -239,12 +247,12 @@ class StateDrawer:
         )
 
     def sent(self, name: str, segment_id: SegmentId, entries: Entries) -> Sent:
-        """A batch on its way, the first time or again."""
+        """Draw a batch in flight; it represents both a first attempt and a retry."""
         dispatch = self.dispatch(name, segment_id, entries)
         return Sent(dispatch, is_again=False)
 
     def answered(self, name: str, segment_id: SegmentId, entries: Entries) -> Answered:
-        """A batch that was answered in any way."""
+        """Draw a batch with any reply from its store."""
         kind = self.draw.pick(f"{name} is", ("appended", "sealed", "short"))
         dispatch = self.dispatch(name, segment_id, entries)
         reply: ReplicateReply = NO_QUORUM
@@ -257,7 +265,7 @@ class StateDrawer:
         return Answered(dispatch, reply, is_again=False)
 
     def acknowledged(self, name: str, segment_id: SegmentId, start: Offset) -> Acknowledged:
-        """A batch that stands in its segment."""
+        """Draw an acknowledged batch at any offset of its segment."""
         first = Offset(start + self.draw.integer(f"{name}.place", 0))
         batch = self.run(name)
         return Acknowledged(segment_id, first, Offset(first + batch.count - 1), (batch,))
@@ -265,33 +273,33 @@ class StateDrawer:
     def fence(
         self, name: str, segment_id: SegmentId, entries: Entries, closed: Closed | None
     ) -> Fence:
-        """A fence of a listed segment, answered or not."""
+        """Draw a fence of a listed segment, with the reply `closed` if it has one."""
         start = self._named(f"{name}.fence.start", segment_id, entries)
         return Fence(Roll(RANGE, segment_id, placed(segment_id.seq)[0], start), closed)
 
     def closed(self, name: str, latch: Latch) -> Closed:
-        """The answer to a fence: what the latch of the primary says."""
+        """Return the reply to a fence: the end and size that the primary's latch holds."""
         law = supporting.an_answered_fence_tells_the_latch_of_its_primary
         return Closed(self.offset(f"{name}.answered", latch.end, law), latch.byte_size)
 
     def _named(self, name: str, segment_id: SegmentId, entries: Entries) -> Offset:
-        """Where a message says that its segment begins."""
+        """Return the start offset that a message gives for its segment."""
         law = supporting.a_message_names_its_segment_where_it_begins
         return self.offset(name, entries[segment_id.seq].start_offset, law)
 
 
 @dataclass(frozen=True, slots=True)
 class _Remembered:
-    """What one frontend remembers, each part drawn when it is asked for."""
+    """Draws the fields of one frontend's state, each on first access."""
 
     cast: StateDrawer
     name: str
     entries: Entries
     floors: bool
-    """Whether the next sequence may become an id, and is picked; it is any integer otherwise."""
+    """Whether the next sequence is concrete, because it may become an id; else it is symbolic."""
 
     def counter(self, draw: Draw) -> Offset | None:
-        """The counter; 0 before there is a segment."""
+        """Draw the range's offset counter, or None; it is 0 while there is no segment."""
         if not draw.pick(f"{self.name} has a counter", (False, True)):
             return None
         if not self.entries and self.cast.keeps(supporting.nobody_counts_before_the_first_segment):
@@ -299,7 +307,7 @@ class _Remembered:
         return Offset(draw.integer(f"{self.name}.counter", 0))
 
     def sequence(self, draw: Draw) -> Sequence | None:
-        """The next sequence: at most one past the last segment."""
+        """Draw the next segment sequence, at most one past the last segment, or None."""
         is_kept = self.cast.keeps(supporting.a_frontend_skips_no_sequence)
         if self.floors:
             most = len(self.entries) + (0 if is_kept else 1)
@@ -311,7 +319,7 @@ class _Remembered:
         return Sequence(floor)
 
     def _start(self, what: str, seq: int) -> Offset:
-        """Where a frontend says that a segment begins."""
+        """Return the start offset that the frontend holds for a segment."""
         known = self.entries[seq].start_offset
         law = supporting.a_frontend_names_segments_where_they_begin
         return self.cast.offset(f"{self.name}.{what}.start", known, law)
@@ -321,7 +329,7 @@ class _Remembered:
         return None if seq is None else segment_of(seq)
 
     def head(self, draw: Draw) -> Head | None:
-        """The head: of a listed segment, at its start."""
+        """Draw the cached head, a listed segment with its start offset, or None."""
         found = self._one_of(draw, "caches")
         if found is None:
             return None
@@ -329,7 +337,7 @@ class _Remembered:
         return Head(found, self._start("head", found.seq), tally, placed(found.seq))
 
     def owed(self, draw: Draw) -> Roll | None:
-        """The owed roll: of a listed segment, at its start."""
+        """Draw the owed roll, of a listed segment with its start offset, or None."""
         found = self._one_of(draw, "owes")
         if found is None:
             return None
@@ -337,13 +345,13 @@ class _Remembered:
         return owed(roll, f"{self.name}.owed.sent_at", self.sent_at)
 
     def sent_at(self, draw: Draw) -> Millis | None:
-        """When the fence of the owed roll was sent, if it was."""
+        """Draw the time at which the owed roll's fence was sent, or None."""
         if not draw.pick(f"{self.name} has sent its fence", (False, True)):
             return None
         return Millis(draw.integer(f"{self.name}.owed.sent_at"))
 
     def awaited(self, draw: Draw) -> Fencing | None:
-        """The awaited fence: of a listed segment, sent at any time."""
+        """Draw the awaited fence, of a listed segment and sent at any time, or None."""
         found = self._one_of(draw, "awaits")
         if found is None:
             return None
@@ -351,7 +359,7 @@ class _Remembered:
 
 
 def listing(entries: ManyOf[Segment]) -> View:
-    """A view that lists these segments of the range."""
+    """Return a view that lists these segments of the range."""
     view = FIRST_VIEW
     metadata = metadata_of(view, TOPIC)
     found = {segment_of(seq): entry for seq, entry in enumerate(entries)}
@@ -360,7 +368,7 @@ def listing(entries: ManyOf[Segment]) -> View:
 
 
 def entries_of(view: View) -> Entries:
-    """What a view lists, in order."""
+    """Return the segments that a view lists, in order."""
     return tuple(segment for _, segment in listing_of(view))
 
 
@@ -368,12 +376,12 @@ DrawnParts = dict[str, Hashable]
 
 OPEN = (False, False)
 FORMS = (None, OPEN, (True, False), (False, True), (True, True))
-"""How the replicas of a segment stand: nothing written, or closed at the primary, at the others."""
+"""The states of a segment's replicas: None if unwritten, else (primary fenced, others fenced)."""
 CLOSED_AT_THE_PRIMARY = ((True, False), (True, True))
 
 
 def place_of(step: Step) -> int | None:
-    """The number of the segment that a step is about; none for one that is about none."""
+    """Return the sequence number of the segment that a step concerns, or None."""
     for part in (*step.reads, *step.writes):
         if part.startswith("s") and part[1:].isdigit():
             return int(part[1:])
@@ -402,32 +410,35 @@ class StepState:
 
     @property
     def name(self) -> str:
-        """The frontend whose step it is."""
+        """The name of the frontend that takes the step."""
         return "f1"
 
     def front(self, *, floors: bool = False) -> None:
-        """Add the frontend."""
+        """Draw the frontend and add it to the state."""
         self.parts[self.name] = self.cast.front(self.name, self.entries, floors=floors)
 
     def place(self) -> int:
-        """The segment that the step is about."""
+        """Return the sequence number of the step's segment.
+
+        Raises NotTakenError if it is unlisted.
+        """
         place = place_of(self.step)
         if place is None or place >= len(self.entries):
             raise NotTakenError
         return place
 
     def some_segment(self) -> SegmentId:
-        """Any listed segment."""
+        """Pick any listed segment. Raises NotTakenError if there is none."""
         if not self.entries:
             raise NotTakenError
         return segment_of(self.draw.pick("the batch is for", range(len(self.entries))))
 
     def fence(self, place: int, closed: Closed | None = None) -> None:
-        """Add the fence of a segment, answered or not."""
+        """Add a fence of a segment to the state, with the reply `closed` if it has one."""
         self.parts[f"f1/s{place}"] = self.cast.fence("f1", segment_of(place), self.entries, closed)
 
     def copies(self, place: int, forms: object = FORMS) -> Copies | None:
-        """Add the replicas of a listed segment."""
+        """Draw the replicas of a listed segment, add them to the state and return them."""
         known = cast("tuple[tuple[bool, bool] | None, ...]", forms)
         entry, name = self.entries[place], f"s{place}"
         law = rolling.a_sealed_length_is_what_closing_answered
@@ -442,7 +453,7 @@ class StepState:
         return copies
 
     def beside(self, place: int, copies: Copies | None) -> None:
-        """Add another message that is about the segment: it must stay true whatever happens."""
+        """Add an unrelated message about the same segment, which the step must not invalidate."""
         kinds = ["none"]
         if copies is not None:
             kinds.append("batch")
@@ -469,7 +480,10 @@ class StepState:
 
 
 def _planning(state: StepState) -> None:
-    """Plan a new batch. One that was held is planned by the same call, from fewer states."""
+    """Draw the state before a new batch is planned.
+
+    This also covers a held batch, which is planned by the same call from fewer states.
+    """
     state.front(floors=True)
     state.parts["f1.1"] = None
 
@@ -518,7 +532,10 @@ def _sweeping(state: StepState) -> None:
 
 
 def _failing_over(state: StepState) -> None:
-    """The control plane seals at the end of the others: what a batch was told must be below it."""
+    """Draw the state before a failover, in which the control plane seals at the followers' end.
+
+    The offsets that a batch was given must be below that end.
+    """
     state.beside(state.place(), state.copies(state.place()))
 
 
@@ -567,16 +584,16 @@ STATES_BEFORE: Mapping[str, Callable[[StepState], None]] = {
     "recover": _recovering,
     "recover mute": _recovering,
 }
-"""For each rule of the world how the state before it is drawn."""
+"""For each rule of the model, the function that draws the state before it."""
 IDLE: Mapping[str, str] = {
     "hold": "a batch that is held fails: no law of numbers looks at either",
     "lose fence": "a message is gone, and what is true of any one is true of those that are left",
 }
-"""Rules that can break no law of numbers, and why."""
+"""The rules that cannot break any invariant about integers, each with the reason."""
 
 
 def with_any_batch(step: Step, records: tuple[object, ...]) -> Step:
-    """The same step with another batch to plan."""
+    """Return a copy of a planning step that plans these records instead."""
     batch = owner_of(step.rule)
     assert isinstance(batch, Producing), "a step that plans is a method of what plans"
     other = replace(batch, records=cast("tuple[Record, ...]", records))

@@ -1,10 +1,11 @@
-"""Breadth-first search in which a state stands for all sizes of batches and segments.
+"""Breadth-first search over symbolic states, each of which covers all batch and segment sizes.
 
 A state is a shape and a region. The shape is the row of its values, in which offsets, sizes and
-lengths are sums of unknown integers; the region is what was decided about these on the way. A
-state is dropped where its region lies in those that were met with the same shape.
+lengths are sums of unknowns; the region is the set of constraints collected on the path. A state is
+dropped if its region is covered by the regions already seen with the same shape.
 
-A counterexample is told with the least numbers that lead there, and confirmed by the plain rules.
+A counterexample is reported with the smallest integers that lead to it, and confirmed by the plain
+rules.
 """
 
 from array import array
@@ -44,15 +45,15 @@ SPELLING = Spelling()
 
 
 class Change(NamedTuple):
-    """One outcome of a step, and the region in which it is one."""
+    """One outcome of a step, and the region in which that outcome occurs."""
 
     region: int
     ids: Row
-    """What it writes."""
+    """The ids of the values that the outcome writes."""
 
 
 class Breach(NamedTuple):
-    """A region in which an outcome breaks a step law."""
+    """A region in which an outcome of a step breaks a step invariant."""
 
     region: int
     step: int
@@ -61,7 +62,7 @@ class Breach(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """All that a step can come to."""
+    """All results of a step on given inputs: its outcomes, violations and exceptions."""
 
     step: int
     changes: tuple[Change, ...]
@@ -73,9 +74,9 @@ Entries = list[Entry | None]
 
 
 class Tables(tables.Tables):
-    """The interned values of a model, and what its functions said of them in which regions.
+    """The interned values of a model, and the cached results of its functions by region.
 
-    Two values are one where their sums are written alike.
+    Two values are the same if their sums are written identically.
     """
 
     def __init__(self, model: Model, regions: Regions) -> None:
@@ -85,11 +86,11 @@ class Tables(tables.Tables):
             super().__init__(model)
 
     def successors(self) -> Successors[Any]:
-        """Answer fresh tables for the steps."""
+        """Return new, empty successor tables for the steps."""
         return Successors(self.step_reads, self.step_writes, self.explored)
 
     def explored(self, index: int, ids: Row) -> Entry | None:
-        """Run a rule on values it has not seen, on every way through it."""
+        """Run a step's rule on new input values along every path, and return all results."""
         step = self.model.steps[index]
         arguments = self.values_of(self.step_reads[index], ids)
         given = dict(zip(step.reads, arguments, strict=True))
@@ -111,7 +112,7 @@ class Tables(tables.Tables):
         return Entry(index, tuple(changes), tuple(breaches), tuple(raised))
 
     def said(self, run: Callable[[], bool], region: int = EVERYWHERE, *, answer: bool) -> list[int]:
-        """Answer the regions within one in which a question is answered so."""
+        """Return the subregions of `region` in which `run` returns `answer`."""
         found: list[int] = []
         for way in self.ways.through(run, region):
             if isinstance(way.outcome, Raised):
@@ -140,7 +141,7 @@ class Tables(tables.Tables):
 
 
 class Question:
-    """A law, a goal or a limit, and what it said of the values that it was asked about."""
+    """An invariant, a goal or a limit, with its cached results for the values it has seen."""
 
     def __init__(
         self, asked: Tables, reads: Sequence[str], holds: Callable[..., bool], *, wanted: bool
@@ -153,7 +154,7 @@ class Question:
         self._said: dict[Key, list[int]] = {}
 
     def first(self, rows: Sequence[Row], regions: Sequence[int]) -> tuple[int, int] | None:
-        """The first of some states of which it says what is wanted, and the region in which."""
+        """Return the index and region of the first state that gives the wanted result, or None."""
         said, getter = self._said, self.getter
         for place, row in enumerate(rows):
             key = getter(row)
@@ -172,10 +173,10 @@ class Question:
 
 
 class Found(NamedTuple):
-    """A law that breaks at the end of a way, and where."""
+    """A violation of an invariant, with the state and the region in which it occurs."""
 
     ordinal: int
-    """The state, or the one before the step that breaks it."""
+    """The index of the violating state, or of the state before the violating step."""
     region: int
     law: int
     breach: Breach | None
@@ -186,13 +187,13 @@ ALL: Regioned = (EVERYWHERE,)
 
 
 class Judges(judging.Judges):
-    """The goals that some state reaches in some region, and the bounds that some state hits."""
+    """Tracks the goals that are reached and the bounds that are hit, in any region."""
 
     counts_states = False
 
 
 class Search(breadth_first.Search):
-    """A search of shapes and regions that is under way."""
+    """A running breadth-first search over shapes and regions."""
 
     engine = "symbolic"
 
@@ -203,9 +204,9 @@ class Search(breadth_first.Search):
         self.inside = array("q", [EVERYWHERE])
         """The region of each state."""
         self.known: dict[Row, Regioned] = {learned.initial: ALL}
-        """By shape: the regions in which it was met."""
+        """For each shape, the regions in which it has been visited."""
         self.covered = 0
-        """How many states were dropped, their shape known and their region another's part."""
+        """The number of states dropped because known regions of their shape covered them."""
         self.found: Found | None = None
         self._laws = [Question(learned, law.reads, law.holds, wanted=False) for law in model.laws]
         self._goals = [
@@ -216,12 +217,12 @@ class Search(breadth_first.Search):
         ]
 
     def run_out_of_memory(self) -> None:
-        """Stop unfinished, and let go of what only a search that goes on would need."""
+        """Stop the search as unfinished, and free the data that only continuing would need."""
         super().run_out_of_memory()
         self.known.clear()
 
     def is_broken(self) -> bool:
-        """Judge the last layer; answer whether some law breaks in some region."""
+        """Check the last layer; return whether an invariant breaks in some region."""
         start = self.layers[-1]
         layer, inside = self.rows[start:], self.inside[start:]
         broken = [
@@ -267,7 +268,7 @@ class Search(breadth_first.Search):
                 self._origins.append((entries, step))
 
     def _is_added(self, shape: Row, region: int, held: Regioned) -> bool:
-        """Whether a region of a known shape is more than what is known of it."""
+        """Add a region to a known shape unless it is covered; return whether it was added."""
         if self.regions.is_covered(region, held):
             self.covered += 1
             return False
@@ -290,7 +291,7 @@ class Search(breadth_first.Search):
                 self.found = Found(ordinal, region, breach.law, breach)
 
     def told(self, trace: Trace | None) -> Report:
-        """Put together what was found; nobody counts cases or states that stand for many."""
+        """Build the search report, without counts of cases: each symbolic state represents many."""
         if self.found is not None and self.found.breach is None:
             self.judges.violations = {self.found.law: self.found.ordinal}
         elif self.found is not None and self.found.breach is not None:
@@ -309,11 +310,11 @@ class Search(breadth_first.Search):
 
 
 MOST_BYTES = 1 << 20
-"""Batches of so many bytes in all are replayed record by record."""
+"""The largest total size of batches, in bytes, that is replayed with real records."""
 
 
 def retold(search: Search, world: World, found: Found) -> tuple[Trace, Mapping[str, int]]:
-    """The way to a broken law, and the integers that it was told with."""
+    """Return a violation as a concrete trace, with the integers chosen for its unknowns."""
     searched = search.tables.model
     broken: Law | StepLaw = (
         searched.laws[found.law] if found.breach is None else searched.step_laws[found.law]
@@ -330,7 +331,7 @@ def retold(search: Search, world: World, found: Found) -> tuple[Trace, Mapping[s
 
 
 def moves_of(search: Search, found: Found) -> Iterator[Choice]:
-    """Each step on the way, and which of its outcomes it takes."""
+    """Yield each step on the path to a violation, with the index of the outcome taken."""
     for before, after in pairwise(search.ordinals_to(found.ordinal)):
         yield _move(search, before, after)
     if found.breach is not None:
@@ -355,28 +356,28 @@ def _move(search: Search, before: int, after: int) -> Choice:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """A report, and what is said beside it."""
+    """The report of a symbolic search, with statistics specific to it."""
 
     report: Report
     shapes: int
-    """How many states differ in more than in what was decided of the integers."""
+    """The number of distinct states when regions are ignored."""
     covered: int
-    """How many states were dropped, as part of one that was met before."""
+    """The number of states dropped because earlier states covered them."""
     regions: int
-    """How many sets of integers were told apart."""
+    """The number of distinct regions."""
     questions: int
-    """How often the solver was asked."""
+    """The number of calls to the solver."""
     numbers: Mapping[str, int] = field(default_factory=dict)
-    """The integers that a counterexample is told with."""
+    """The concrete integers used in the counterexample, by name."""
 
 
 def search_all_integers(
     model: Model, limits: Limits | None = None, memory: int | None = None
 ) -> Result:
-    """Search every reachable state of a world, whatever its batches and bytes are.
+    """Search every reachable state of a model, for all numbers of records and bytes.
 
-    Breadth first, so that a counterexample is a shortest one. Memory is in bytes; where it is
-    passed, the search ends unfinished.
+    The search is breadth first, so that a counterexample is a shortest one. `memory` is a limit in
+    bytes; if it is exceeded, the search ends unfinished.
     """
     if model.progress or model.accepting is not None:
         raise ModelError(f"{model.name} is judged on what it comes to, and not with any integers")

@@ -1,8 +1,8 @@
-"""Worlds whose batches have any number of records and bytes.
+"""Converts a model so that its batches have any number of records and bytes.
 
-A batch is one `Run`: it counts as many records as it stands for. Each record has a name of
-`NAME_BYTES` bytes, and the batch may have any bytes beyond that. With numbers in the place of the
-unknowns, a batch is so many records of the reference.
+A batch is one `Run`, which counts as the number of records that it represents. Each record has a
+name of `NAME_BYTES` bytes, and the batch may have any number of bytes beyond that. Once the
+unknowns have concrete values, a batch becomes that many records of the reference.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
@@ -27,13 +27,13 @@ from malachi_model.spec.truth import Copy
 from malachi_model.spec.vocabulary import ByteSize, Count, Offset, Record
 
 NAME_BYTES = 16
-"""How many bytes a record's name takes."""
+"""The number of bytes in a record's name."""
 LEAST_BYTES = RECORD_OVERHEAD + NAME_BYTES
 THRESHOLD = "segment_max_bytes"
 
 
 class Content(Blob):
-    """What the records of one batch hold."""
+    """The placeholder for the bytes of a batch's records, labelled with the batch's name."""
 
     name: str
 
@@ -47,7 +47,7 @@ class Content(Blob):
 
 
 class Row(tuple[Record, ...]):
-    """Records of which a stretch can be taken between places that are unknown."""
+    """A tuple of records that can be sliced at symbolic indexes."""
 
     __slots__ = ()
 
@@ -79,20 +79,24 @@ def _part_of(record: Record, count: int) -> Record:
 
 @dataclass(frozen=True, slots=True)
 class Unknowns:
-    """The unknown integers of a world."""
+    """The symbolic integers of a model: the batch sizes and the roll threshold."""
 
     slots: tuple[str, ...]
-    """Its batches: `f1.1`."""
+    """The names of the model's batches, such as `f1.1`."""
     is_rolled: bool
-    """Whether some batches may fill a segment; none does where the threshold is above them all."""
+    """Whether batches can fill a segment; if not, the threshold is above their total size."""
 
     @property
     def threshold(self) -> ByteSize:
-        """How many bytes fill a segment."""
+        """The symbolic number of bytes that fills a segment."""
         return ByteSize(unknown(THRESHOLD))
 
     def domain(self) -> Clause:
-        """What holds of them: a batch has a record, a record has a name, a byte fills a segment."""
+        """The constraints on the unknowns.
+
+        Each batch has a record, each record has room for its name, and the threshold is at least
+        one byte.
+        """
         found: list[Atom | bool] = [atom_of(1 - self.threshold, "<=")]
         for slot in self.slots:
             count, size = count_of(slot), size_of(slot)
@@ -103,29 +107,29 @@ class Unknowns:
         return tuple(each for each in found if isinstance(each, Atom))
 
     def records(self) -> Mapping[str, tuple[Record, ...]]:
-        """Each batch as one run."""
+        """The records of each batch as a single `Run`, by batch name."""
         return {slot: counted_records(slot, count_of(slot), size_of(slot)) for slot in self.slots}
 
 
 def count_of(slot: str) -> int:
-    """How many records a batch has."""
+    """Return the unknown for the number of records in a batch."""
     return unknown(f"{slot}.records")
 
 
 def size_of(slot: str) -> int:
-    """How many bytes its records take, as they are encoded."""
+    """Return the unknown for the encoded size of a batch in bytes."""
     return unknown(f"{slot}.bytes")
 
 
 def counted_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
-    """A batch of so many records that take so many bytes, as one value."""
+    """Return a batch of `count` records and `size` bytes as a single `Run`."""
     content = Content(size - RECORD_OVERHEAD)
     content.name = slot
     return (Run(None, content, count=Count(count)),)
 
 
 def real_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
-    """So many records of the reference that take so many bytes; what is left over, the first."""
+    """Return `count` real records of `size` bytes in total; the first takes the spare bytes."""
     names = (f"{slot}.{number}".ljust(NAME_BYTES).encode() for number in range(1, count + 1))
     first, *others = names
     spare = b" " * (size - count * LEAST_BYTES)
@@ -133,7 +137,7 @@ def real_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
 
 
 def named(value: object) -> object:
-    """A state's value with the records of each batch in a row as few as people want to read."""
+    """Return a value for display, with the consecutive records of each batch collapsed."""
     if isinstance(value, tuple) and value and all(isinstance(each, Record) for each in value):
         return tuple(_told(cast("tuple[Record, ...]", value)))
     if is_dataclass(value) and not isinstance(value, type):
@@ -166,18 +170,18 @@ Function = TypeVar("Function", bound=Callable[..., object])
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """A world whose batches and bytes can be any."""
+    """A model together with the unknowns that replace its batch and segment sizes."""
 
     plain: Model
     unknowns: Unknowns
 
     def unknown(self) -> Model:
-        """The world with unknown integers."""
+        """Return the model with symbolic batch sizes and a symbolic threshold."""
         model = with_batches(self.plain, self.unknowns.records(), self.unknowns.threshold)
         return replace(model, bounds=bounds_of(self))
 
     def known(self, values: Mapping[str, int], *, is_counted: bool = False) -> Model:
-        """The world with these integers; where it is counted, each batch is one value still."""
+        """Return the model with concrete sizes; with `is_counted`, each batch stays one `Run`."""
         make = counted_records if is_counted else real_records
         batches = {
             slot: make(slot, values[f"{slot}.records"], values[f"{slot}.bytes"])
@@ -188,7 +192,7 @@ class World:
 
 
 def world_of(model: Model) -> World:
-    """What is unknown of a world."""
+    """Find a model's batches, and return the model with the unknowns for their sizes."""
     owners: list[Any] = [owner_of(step.rule) for step in model.steps]
     slots = [owner.slot for owner in owners if _is_batch(owner)]
     is_rolled = model.bounds["size roll"] != "none"
@@ -196,7 +200,7 @@ def world_of(model: Model) -> World:
 
 
 def with_batches(model: Model, batches: Batches, threshold: ByteSize) -> Model:
-    """The same world with these records in its batches, and so many bytes to fill a segment."""
+    """Return a copy of a model with these batches and this segment size threshold."""
     return replace(
         model,
         initial={name: _opened(value, threshold) for name, value in model.initial.items()},
@@ -206,7 +210,7 @@ def with_batches(model: Model, batches: Batches, threshold: ByteSize) -> Model:
 
 
 def bounds_of(world: World) -> Mapping[str, str]:
-    """What still bounds the world, in words."""
+    """Return a description of each bound that remains in the symbolic model."""
     each = ", ".join(world.unknowns.slots)
     said = "at any number of bytes from 1 on"
     if not world.unknowns.is_rolled:
@@ -230,7 +234,7 @@ def _step(step: Step, batches: Batches) -> Step:
 
 
 def _in_whole_batches(rule: Function) -> Function:
-    """The same rule, where a copy that would be cut within a batch is refused."""
+    """Return a rule that raises an error if it would truncate a copy within a batch."""
     owner: Any = owner_of(rule)
     rules: Any = getattr(owner, "rules", None)
     if not hasattr(rules, "cut"):
@@ -240,7 +244,7 @@ def _in_whole_batches(rule: Function) -> Function:
 
 
 def cut_between_batches(cut: Cut, log: Log, edge: Offset) -> Log:
-    """Drop what lies above an edge, which no batch of unknown length does in part."""
+    """Truncate a log at `edge`; raise NotSymbolicError if that would split a `Run`."""
     for record in log.records:
         if isinstance(record, Run) and record.offset is not None:
             behind = record.offset + record.count
@@ -254,7 +258,7 @@ def _limit(limit: Limit, batches: Batches) -> Limit:
 
 
 def _with(function: Function, batches: Batches) -> Function:
-    """The same method of the same batch with other records."""
+    """Rebind a batch's method to its new records; return any other function unchanged."""
     owner: Any = owner_of(function)
     if not _is_batch(owner):
         return function
@@ -262,13 +266,13 @@ def _with(function: Function, batches: Batches) -> Function:
 
 
 def _is_batch(owner: object) -> bool:
-    """Whether this is what lives through the life of one batch."""
+    """Return whether an object is the behaviour that produces one batch."""
     return is_dataclass(owner) and hasattr(owner, "records") and hasattr(owner, "slot")
 
 
 @contextmanager
 def on_unknowns() -> Iterator[None]:
-    """Until the block ends, count runs, keep no answers, and hold records in rows."""
+    """Within the block, count runs, bypass caches, and keep records in sliceable `Row`s."""
     called, longer = Remembering.__call__, store.append_past_latch
     with measuring():
         shown = projection.copy_of
@@ -302,12 +306,12 @@ def _in_rows(shown: Callable[[Log], Copy]) -> Callable[[Log], Copy]:
 
 
 def _asked_again(remembering: Remembering[..., object], *values: object) -> object:
-    """What was answered on one way says nothing of another."""
+    """Call a cached function without its cache: a result on one path may be wrong on another."""
     return remembering.__wrapped__(*values)
 
 
 def shown(scope: Scope) -> Scope:
-    """The scope, whose size is another now, and whose logs are shown batch by batch."""
+    """Adapt a scope to a symbolic search: no recorded size, and logs shown batch by batch."""
 
     def show(parts: Parts) -> Parts:
         return scope.show({name: named(value) for name, value in parts.items()})

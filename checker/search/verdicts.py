@@ -37,7 +37,7 @@ MOST_FILES = 4_000
 
 
 class Verdicts:
-    """The stored results of what is computed from a root. Raises UnknownValueError."""
+    """The disk cache of the results computed from one root value. Raises UnknownValueError."""
 
     def __init__(self, root: object, watched: tuple[str, ...] = ()) -> None:
         self._found = Fingerprints(root, watched)
@@ -56,7 +56,7 @@ class Verdicts:
         return read_verdict(key, self._bodies)
 
     def write(self, key: str, result: object) -> str | None:
-        """Store a result; return why not, where it is not stored."""
+        """Store a result, and return None; if it cannot be stored, return the reason."""
         if (doubt := self.doubt()) is not None:
             return doubt
         try:
@@ -68,16 +68,16 @@ class Verdicts:
         return None
 
     def doubt(self) -> str | None:
-        """Return why results of this process may depend on what it computed before, if they may."""
+        """Return a reason why results may depend on this process's earlier work, or None."""
         if self._doubt is None and (place := self._found.changed()) is not None:
             self._doubt = f"{place} changes while rules run (use functools.cache for a memo)"
         return self._doubt
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """Note which watched functions run. Only their first call is slower.
+        """Record which watched functions run inside the block; only their first call is slower.
 
-        Memos are emptied first: a result from one would hide the functions that computed it.
+        Memos are emptied first, since a memoised result would hide the functions that computed it.
         """
         for memo in self._found.memos:
             memo.cache_clear()
@@ -89,9 +89,9 @@ class Verdicts:
                 restore()
 
     def forget(self) -> None:
-        """Empty the memos of the rules, so that the next computation does not depend on the last.
+        """Empty the memos of the rules, so that a computation does not depend on the last one.
 
-        Those of the checker stay: they describe invariants and worlds, and are slow to fill.
+        The checker's own memos stay: they describe invariants and worlds, and are slow to fill.
         """
         for memo in self._found.memos:
             if not memo.__wrapped__.__module__.startswith(f"{PROJECT}checker."):
@@ -99,7 +99,7 @@ class Verdicts:
 
 
 def _tools(sources: list[str]) -> str:
-    """Return a hash of the checker's text, and of what runs it."""
+    """Return a string that identifies the checker's source, Python and the installed packages."""
     found = sha256()
     try:
         for path in sources:
@@ -150,7 +150,7 @@ def _versions(key: str) -> list[tuple[frozenset[str], bytes]]:
 
 
 def read_verdict(key: str, bodies: frozenset[str]) -> Any:  # noqa: ANN401 - whatever was written
-    """Return a stored result whose functions are all among these bodies, or None."""
+    """Return a cached result for which all functions that ran are in `bodies`, or None."""
     for ran, result in _versions(key):
         if ran <= bodies:
             with suppress(OSError):
@@ -160,14 +160,17 @@ def read_verdict(key: str, bodies: frozenset[str]) -> Any:  # noqa: ANN401 - wha
 
 
 def write_verdict(key: str, ran: frozenset[str], result: object) -> None:
-    """Store a result; OSError where that fails. Of two processes at once, the later one wins."""
+    """Store a result in the cache. Raises OSError if that fails.
+
+    If two processes write at once, the later one wins.
+    """
     versions = [(ran, pickle.dumps(result)), *_versions(key)][:MOST_VERSIONS]
     content = b64encode(zlib.compress(pickle.dumps(versions), 1)).decode()
     write_file(f"{FOLDER}/{key}", f"{digest(key + content)}\n{content}")
 
 
 def remove_oldest() -> None:
-    """Remove the files that were not used for the longest time, where there are too many."""
+    """Remove the least recently used cache files if there are too many."""
     with suppress(OSError):
         paths = list((cache_folder() / FOLDER).iterdir())
         if len(paths) > MOST_FILES:

@@ -41,9 +41,9 @@ from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import counted
 
 FIRST = frozenset({"open", "create_topic"})
-"""The calls by which an adapter shows that it speaks the protocol."""
+"""The calls that `conform smoke` makes to see whether an adapter speaks the protocol."""
 FEW = 6
-"""So many calls are read at a glance."""
+"""The report counts the faulty brokers whose shrunk run has at most this number of calls."""
 
 
 @click.group(cls=Once)
@@ -111,7 +111,7 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
 
 
 def smoked(bench: Bench) -> Played:
-    """The first calls of all, judged by their replies."""
+    """Play the smoke test, which opens a broker and creates a topic, checking only replies."""
     name = "core-a-topic-is-created-with-one-range"
     scenario = shipped_named(name)
     first = tuple(step for step in scenario.steps if isinstance(step, Call) and step.op in FIRST)
@@ -148,7 +148,7 @@ def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
 
 
 def say_where_caught() -> int:
-    """The table of the wrong brokers. One that survives all scenarios is a failure."""
+    """Print where each faulty broker is caught; return a failure code if one is not caught."""
     every = [(broker, where_caught(broker, shipped())) for broker in FAULTY_BROKERS]
     say(f"{'':<5} {'mistake':<34} level calls shrunk scenario")
     for broker, found in every:

@@ -1,4 +1,4 @@
-"""A run as one page of HTML that needs nothing else."""
+"""Formats a run as a single self-contained HTML page."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.spec.clauses import sentence_of
 
 LAST = 40
-"""So many messages before the first one that departs are drawn."""
+"""The number of messages that are drawn before a mismatch."""
 WIDTH = 300
 
 
@@ -27,7 +27,7 @@ class Arrow:
 
 
 def html(summary: Summary) -> str:
-    """The page. Whatever an adapter said stands in it as text."""
+    """Return the HTML report, with everything that the adapter sent escaped."""
     from jinja2 import Environment, StrictUndefined  # noqa: PLC0415 - slow to import, and rare
 
     environment = Environment(
@@ -57,7 +57,7 @@ def html(summary: Summary) -> str:
 
 
 def arrows(lines: Sequence[Line]) -> Iterator[Arrow]:
-    """The last messages, the one that departs last; what the harness says after it is left out."""
+    """Yield arrows for the last messages up to the mismatch, omitting the cleanup after it."""
     said = [line for line in lines if line[1].get("type") not in {"reset", "ready"}]
     while said and said[-1][0] == ">":
         said.pop()

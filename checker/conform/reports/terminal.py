@@ -1,4 +1,4 @@
-"""A run for people."""
+"""Formats a run for the terminal."""
 
 from collections.abc import Iterator, Sequence
 
@@ -19,16 +19,16 @@ from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.spec.clauses import sentence_of
 
 COMPLAINTS = 2_000
-"""Bytes of the adapter's standard error that are told."""
+"""The number of bytes of the adapter's standard error that are printed."""
 NAMED = 6
-"""So many calls that are lacking are named; of more, their profiles."""
+"""The most missing calls that are listed by name; beyond that, their profiles are listed."""
 
 
 def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
-    """What is wrong, by cause, and then the counts and the claim.
+    """Yield the terminal report: the failures by cause, then the counts and the claim.
 
-    Each result is told whole where that is wanted, or where a single one is wrong. What the adapter
-    lacks is no fault: it is counted.
+    Failures are printed in full if `is_verbose` is set or there is only one. Scenarios that the
+    adapter does not support are only counted, as they are not failures.
     """
     is_whole = is_verbose or len(summary.failed) == 1
     yield from cause_lines(summary, is_short=is_whole)
@@ -63,7 +63,7 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
 
 
 def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
-    """Each cause: what is wrong, the clause, and the smallest run that shows it."""
+    """Yield the lines for each failure cause: its title, its clause and its smallest run."""
     if not summary.causes:
         return
     yield f"{causes_line(summary)}:"
@@ -82,7 +82,7 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
 
 
 def unsupported_lines(summary: Summary) -> Iterator[str]:
-    """How many scenarios need what the adapter does not have, and where to read of them."""
+    """Yield lines that count the unsupported scenarios and say where to read about them."""
     results = [each.result for each in summary.weighed if each.result.outcome == "unsupported"]
     if results:
         number, lacking = len(results), lacking_of(results)
@@ -92,12 +92,12 @@ def unsupported_lines(summary: Summary) -> Iterator[str]:
 
 
 def untested_lines(summary: Summary) -> tuple[str, ...]:
-    """Returns all that the run could not show, for the reports in files."""
+    """Return lines on everything that the run could not test, for the report files."""
     return (*unsupported_lines(summary), *summary.gaps)
 
 
 def lacking_of(results: list[Result]) -> str:
-    """What an adapter would need for what is unsupported: its calls, or their profiles."""
+    """Name the calls that unsupported scenarios need, or their profiles if there are many."""
     calls = sorted({call for each in results for call in each.missing})
     if not calls:
         return "room for so many brokers"
@@ -108,13 +108,13 @@ def lacking_of(results: list[Result]) -> str:
 
 
 def told_whole(weighed: Weighed, rerun: Rerun) -> Iterator[str]:
-    """One result that is not as expected, and how to see it again."""
+    """Yield the description of an unexpected result, and the command to reproduce it."""
     yield from told(weighed)
     yield f"  See it again: {rerun.of(weighed.result.scenario.id)}"
 
 
 def told(weighed: Weighed) -> Iterator[str]:
-    """One result that is not as expected."""
+    """Yield the description of an unexpected result, line by line."""
     result = weighed.result
     yield f"{result.scenario.id}: {weighed.complaint}"
     if result.note:
@@ -134,9 +134,9 @@ def told(weighed: Weighed) -> Iterator[str]:
 
 
 def last_lines(written: bytes) -> tuple[str, ...]:
-    """The end of what a program wrote on standard error: whole lines, as many as are few bytes.
+    """Return the last whole lines of a program's standard error, up to a byte limit.
 
-    Of a last line that is longer its end is shown.
+    If the last line alone exceeds the limit, only its end is returned.
     """
     kept = written.rstrip()
     if len(kept) > COMPLAINTS:
@@ -149,7 +149,7 @@ def last_lines(written: bytes) -> tuple[str, ...]:
 
 
 def meant(clauses: Sequence[str], found: str) -> Iterator[str]:
-    """What a scenario is there for, where that is not the clause that the place of a slip tells."""
+    """Yield the clauses that a scenario tests, if the violated clause is not among them."""
     if found and found not in clauses:
         yield from (f"the scenario is of {each}: {sentence_of(each)}" for each in clauses)
 
