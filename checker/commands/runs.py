@@ -196,7 +196,6 @@ def as_json(path: Path, result: CaseResult) -> dict[str, object]:
     }
 
 
-"""How many differences the text report shows whole."""
 WARNED = 5
 """The most recordings without a footer that are listed by name."""
 
