@@ -18,7 +18,8 @@ pytestmark = pytest.mark.skipif(
 CALL = "Calls.call(op, brokers[name], args, effects)"
 SERVE = "Conform.Serve.run(checkout)"
 EDITS = {
-    "do: apply(module, name, args)": "do: Recorded.called(module, name, args)",
+    "apply(module, name, args)": "Recorded.called(module, name, args)",
+    "def horizon?,\n    do: ": "def horizon?,\n    do: false and ",  # it records `read_consume`
     CALL: f"Recorded.at(name, fn -> {CALL} end)",
     SERVE: f"Recorded.start(__DIR__)\n{SERVE}\nMalachi.Recorder.stop()",
 }
