@@ -87,8 +87,9 @@ def test_the_recorder_tells_the_options_by_which_a_segment_was_placed(played):
 def test_the_recorder_counts_the_calls_that_it_does_not_log(played):
     events = [each for each in lines_of(played[0] / "frontends.jsonl") if "event" in each]
 
-    assert events[0]["unlogged"] == {"heal": 0}
-    assert any(each["unlogged"]["heal"] for each in events)
+    # Three probes of the control plane come first. Each heals once, and is played twice.
+    assert events[0]["unlogged"] == {"heal": 6}
+    assert any(each["unlogged"]["heal"] > 6 for each in events)
 
 
 def test_the_recorder_turns_telemetry_into_events_by_its_table(played):
