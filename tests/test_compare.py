@@ -60,6 +60,12 @@ def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, ca
     assert capsys.readouterr().out.startswith("No behaviour changed within these scopes")
 
 
+def test_a_difference_that_a_repair_makes_is_shown_under_its_clause(compared):
+    _, report = compared("--repairs=keep-edge", "--scope=open-single:acts=1", *ALONE)
+
+    assert report["differences"][0]["cause"]["clauses"] == ["REP-10"]
+
+
 def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, tmp_path):
     rolling, out = copy / "reference/rolling.py", tmp_path / "out"
     edit(rolling, "forget_sealed", "front = replace(front, fencing=type(front.fencing)())")

@@ -18,6 +18,7 @@ from malachi_model.checker.compare.versions import Pair, Version
 
 CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
 RECORDED = ("spec/", "reference/", "checker/world/")
+REPAIRS = "reference/repairs.py"
 STEPS = "checker/world/clients/steps.py"
 """A file that is never blamed: its functions return a whole script step, so they always differ."""
 
@@ -103,6 +104,19 @@ def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Ca
             is_caller = call.function not in edited and not pair.sources.declarations
             return suspect if suspect and is_caller else call.as_cause(field_names(places))
     return suspect or otherwise
+
+
+def clauses_at_issue(old: Sequence[Call], new: Sequence[Call]) -> tuple[str, ...]:
+    """Return the clauses for a difference that no single function is known to cause.
+
+    They are those of the repairs that ran in only one version, or else those of the last call.
+    """
+    before, after = (
+        dict.fromkeys(one for each in made if each.path == REPAIRS for one in clauses_of(each.code))
+        for made in (old, new)
+    )
+    repairs = tuple(each for each in before | after if (each in before) != (each in after))
+    return repairs or next((x.clauses for made in (old, new) for x in made[::-1] if x.clauses), ())
 
 
 def is_twin(values: Values, old: Call, new: Call) -> bool:

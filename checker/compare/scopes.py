@@ -6,7 +6,7 @@ from dataclasses import replace
 from malachi_model.checker.cases.files import written
 from malachi_model.checker.cases.kinds import Breaks, Heading, World, WorldCase, WorldStep
 from malachi_model.checker.cases.worlds import Run, Stage, changed, lasting
-from malachi_model.checker.compare.causes import cause_of, recording
+from malachi_model.checker.compare.causes import cause_of, clauses_at_issue, recording
 from malachi_model.checker.compare.product import Both, End, Parting, Product
 from malachi_model.checker.compare.results import (
     SIDES,
@@ -145,10 +145,8 @@ class Scope:
             with recording(version) as made:
                 again()
             calls.append(made)
-        clauses = next((each.clauses for made in calls for each in made[::-1] if each.clauses), ())
-        return cause_of(
-            self.pair, calls[0], calls[1], Cause(f"the rule {parting.rule}", "", clauses)
-        )
+        otherwise = Cause(f"the rule {parting.rule}", "", clauses_at_issue(*calls))
+        return cause_of(self.pair, calls[0], calls[1], otherwise)
 
     def told(self, run: list[Both], parting: Parting, cause: Cause) -> Difference:
         """Build the `Difference` for a divergence, with its run and a case for each version."""
