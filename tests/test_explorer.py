@@ -333,6 +333,14 @@ def test_what_cannot_be_opened_is_one_line(arguments, said, capsys):
     assert said in line
 
 
+def test_an_open_search_shows_the_acts_and_faults_that_are_left(monkeypatch, capsys):
+    monkeypatch.setattr(sys, "stdin", io.StringIO("q\n"))
+
+    assert main(["explore", "open-pair:acts=2", "--terminal"]) == Exit.OK
+
+    assert "setting up: 2 actions, acts: 2, faults: 1" in " ".join(capsys.readouterr().out.split())
+
+
 def test_outcomes_with_the_same_words_are_told_apart_and_never_saved_as_each_other():
     screen = after("client-opening", "f1 splits", "f2 refreshes")
     lost = [each for each in screen.choices if "register_segment is lost" in each.label]

@@ -14,6 +14,7 @@ from malachi_model.checker.differences import shown
 from malachi_model.checker.invariants.notes import History
 from malachi_model.checker.protocol.rules import NOW
 from malachi_model.checker.search.model import Parts
+from malachi_model.checker.system.open_search import Budget
 from malachi_model.checker.system.state import Callers, Surroundings, Task
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world import fencecore
@@ -229,10 +230,16 @@ def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
                 cluster.cursors.append(("consumer", range_id, mark.cursor))
                 given = Page(mark.records, mark.cursor, mark.skips)
                 cluster.facts[CONSUMERS][f"got of r{range_id.seq}"] = page_in_words(given)
+        case Budget(acts=acts, faults=faults, start=start):
+            cluster.facts[LEFT] |= {"setting up": counted(len(start), "action")} if start else {}
+            cluster.facts[LEFT] |= {"acts": str(acts), "faults": str(faults)}
         case tuple() if all(isinstance(each, Task) for each in value):
             cluster.messages += filter(None, map(_carried, value))
             title = {"first": "setting up", "last": "closing checks"}.get(name, name)
-            cluster.facts[LEFT][title] = counted(len(value), "action")
+            left = (
+                f"{len(value)} under way" if name == "messages" else counted(len(value), "action")
+            )
+            cluster.facts[LEFT][title] = left
         case _:
             return False
     return True

@@ -280,7 +280,9 @@ def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[s
     stage, case = walk.subject.stage(rule), walk.subject.case
     broken = list(violations(path, rule, case.breaks.law if case and case.breaks else ""))
     verdict = f"{counted(len(broken), 'invariant')} broken"
-    verdict = verdict if broken else f"All {len(stage.laws)} invariants hold"
+    if not broken:
+        judged = len(stage.laws)
+        verdict = "The invariant holds" if judged == 1 else f"All {judged} invariants hold"
     failed = reported(walk, path)
     return Side(
         rule_in_words(rule),
