@@ -213,7 +213,7 @@ def test_a_small_step_beyond_a_bound_is_counted_again(beyond: Beyond) -> None:
         ("roll:tries=2", "batches=N+N, segments=N, refreshes=N+N, rollat=N, faults=N; N is one"),
         ("crowd:faults=12", "segments=N, refreshes=N+N+N, rollat=N, faults=N; N is one digit"),
         ("healing:late=2", "reads=N, faults=N, stops=1, misses=1, turns=1, breaks=1, late=1"),
-        ("settling:faults=1", "settling has one size, and nothing stands behind a colon"),
+        ("settling:faults=1", "settling has one size, and takes no settings"),
     ],
 )
 def test_a_name_of_another_size_is_told_the_settings_that_there_are(name: str, said: str) -> None:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 
+from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.system.settings import KINDS_OF_ACTS
 from malachi_model.checker.wording import unknown
@@ -108,7 +109,7 @@ def scope_named(name: str) -> Scope | None:
     if constants is not None:
         frontends, segments, batches = map(int, constants.groups())
         return fencecore_scope(frontends, segments, batches)
-    return scope_with(name, "another size of a known world")
+    return scope_with(name, "a listed scope with other settings")
 
 
 OPEN = "open"
@@ -183,6 +184,22 @@ def _settings_of_script(base: str) -> str:
     return f"after {base}: may come {settings}; put commas between them, and N is one digit"
 
 
+def _wrong_setting(base: str, settings: str) -> str:
+    """Return a sentence about the first setting that a script does not take, or an empty string."""
+    for setting in settings.split(","):
+        if scope_named(f"{base}:{setting}") is not None:
+            continue
+        word, _, value = setting.partition("=")
+        known = {"repairs": REPAIRS, "without": REPAIRS, "kinds": KINDS_OF_ACTS}.get(word, ())
+        if known and (wrong := [each for each in value.split("+") if each not in known]):
+            kind = "kind of act" if word == "kinds" else "repair"
+            return f"{wrong[0]!r} is no {kind}; "
+        if setting == "acts=0":
+            return "an open search needs at least one act; "
+        return f"{base} does not take {setting!r}; "
+    return ""
+
+
 def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
     """Return the name of a scope with repairs added, and the repair it must leave out, if any."""
     refusing = listed_as(scope.name).get("refused_by", "")
@@ -192,7 +209,7 @@ def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
 
 def no_such_scope(name: str) -> str:
     """Return the message for an unknown scope, with similar names or the scope's valid settings."""
-    base, colon, _ = name.partition(":")
+    base, colon, given = name.partition(":")
     world = parsed(name).world
     if parsed(name).repairs and world_named(world) and not is_scripted(f"{world}-repaired"):
         return (
@@ -200,15 +217,17 @@ def no_such_scope(name: str) -> str:
             " rules: name a scope that begins with open- or client-"
         )
     if colon and is_scripted(base):
-        return f"there is no scope {name!r}: {_settings_of_script(base)}"
+        return (
+            f"there is no scope {name!r}: {_wrong_setting(base, given)}{_settings_of_script(base)}"
+        )
     if not colon or scope_named(base) is None:
         return unknown("scope", base, [each.name for each in SCOPES], "malachi-model scopes")
     if re.search(r"[:,]batches=0(\+0)+(,|$)", name):
         return f"there is no scope {name!r}: no frontend would send a batch; give one at least 1"
     settings = settings_of(base)
     if not settings:
-        return f"there is no scope {name!r}: {base} has one size, and nothing stands behind a colon"
+        return f"there is no scope {name!r}: {base} has one size, and takes no settings"
     return (
-        f"there is no scope {name!r}: behind {base}: may stand, with commas between them, "
+        f"there is no scope {name!r}: after {base}: may come, with commas between them, "
         f"{', '.join(settings)}; N is one digit"
     )
