@@ -10,7 +10,7 @@ INSTALLED = Path(__file__).resolve().parents[1]
 
 
 def is_version(folder: Path) -> bool:
-    """Return whether a folder is a checkout, or the installed package."""
+    """Return whether a folder holds the model, as a checkout and the installed package do."""
     with suppress(OSError):
         return all((folder / each / "__init__.py").is_file() for each in FOLDERS)
     return False

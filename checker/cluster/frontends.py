@@ -192,7 +192,7 @@ class Node:
     def _standing_in(
         self, host: Host, op: str, front: Frontend, args: Arguments, made: Made
     ) -> Frontend:
-        """Return a value with the view and the options that the implementation has now."""
+        """Return a `Frontend` with the implementation's view and options after a call."""
         if CALLS[op].is_query:
             return front
         if made.front is not None and self.member.is_local:

@@ -306,7 +306,7 @@ class Simulation(Traced):
         self.run.steps.append(Note(self.time, text))
 
     def was_read(self, view: View) -> View:
-        """Note a read of the control plane, and return a view by which it is recognised later."""
+        """Record a read of the control plane; return a copy of the view, whose id identifies it."""
         self.write_down(is_in_call=False)
         own, read = (
             replace(view),

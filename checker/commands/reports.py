@@ -449,7 +449,7 @@ def known_of(law: str) -> Iterator[str]:
     if names:
         yield (
             f"The documented protocol is known to break this invariant: {', '.join(names)}. "
-            "`malachi-model findings NAME` tells each; this may be one of them."
+            "`malachi-model findings NAME` shows each; this may be one of them."
         )
 
 

@@ -191,8 +191,8 @@ def judge_files(sources: Sequence[Source], *, is_complete: bool = False) -> Verd
     if kind is Kind.NATIVE:
         if is_complete:
             raise HistoryError(
-                f"{source.name} says itself what was read to the end, with `final`: "
-                "--complete is for formats that cannot"
+                f"{source.name} marks the readings that reached the end with `final`: "
+                "leave out --complete, which is for formats without such a mark"
             )
         return judge(events(source))
     from malachi_model.checker.judge import jepsen  # noqa: PLC0415 - slow to import, and rare

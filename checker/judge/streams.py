@@ -262,7 +262,7 @@ class Judge:
                 self._lost(each)
 
     def _lost(self, missing: Missing) -> None:
-        """Report a copy that a reading never got."""
+        """Report a stored copy of a record that a reader should have received and did not."""
         copy, page, witness = missing.copy, missing.page, missing.witness
         how = "is missing" if not copy.number else f"is missing for the {ordinal(copy)} time"
         lines = [] if copy.delivered == NEVER else [int(copy.delivered)]

@@ -47,7 +47,7 @@ class Draw(ABC):
             raise ExcludedError("an assumption does not hold")
 
     def once(self, name: str, make: Callable[["Draw"], Value]) -> Value:
-        """Answer what was made under this name, or make it."""
+        """Return the value cached under this name; the first call creates it with `make`."""
         if name not in self.made:
             self.made[name] = make(self)
         return cast("Value", self.made[name])

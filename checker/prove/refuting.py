@@ -62,7 +62,7 @@ def has_rules(defect: str) -> bool:
 
 
 class Refutation(NamedTuple):
-    """Where a defect shows."""
+    """The step of the proof and the invariant that fail under a defect."""
 
     step: str
     law: str

@@ -228,7 +228,7 @@ class Worker(Thread):
         self.process: subprocess.Popen[str] | None = None
 
     def run(self) -> None:
-        """Hand out names until none is left."""
+        """Take names from the queue until it is empty, and have the process prove each."""
         while self.waiting:
             try:
                 name = self.waiting.popleft()
@@ -239,7 +239,7 @@ class Worker(Thread):
         self._close()
 
     def end(self) -> None:
-        """End the process, whatever it is at; who reads from it then closes it."""
+        """Kill the process. The thread that reads its output then closes it."""
         process = self.process
         if process is not None:
             process.kill()

@@ -371,7 +371,7 @@ def repair_arguments(repairs: tuple[str, ...]) -> list[str]:
 
 
 def by(asked: Asked) -> str:
-    """What narrows the selection."""
+    """Return the options that select scenarios, as in " by --only roll-*", or an empty string."""
     named = {"--scenarios": asked.files, "--profile": asked.profiles, "--only": asked.only}
     said = [f"{option} {each}" for option, several in named.items() for each in several]
     return f" by {', '.join(said)}" if said else ""

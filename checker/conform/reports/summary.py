@@ -140,7 +140,7 @@ class Shown:
 
     @property
     def steps(self) -> int:
-        """How many steps it takes; one that is not known to be short counts as long."""
+        """The number of steps of the failing run, or of the whole scenario if there is none."""
         steps = () if self.failure is None else self.failure.steps
         return len(steps or self.weighed.result.scenario.steps)
 
@@ -342,7 +342,7 @@ class Summary:
 
     @property
     def known(self) -> int:
-        """Failures that were known."""
+        """The number of failures that the list of known failures expects."""
         return sum(each.known is not None and each.is_expected for each in self.weighed)
 
     @property

@@ -183,7 +183,7 @@ class Scene:
         self.claims.append((part, part(*given)))
 
     def require(self, *formulas: Formula) -> None:
-        """Claim that the step's result has the shape that states are drawn in."""
+        """Add a claim that the state after the step has the shape assumed of the state before."""
         self.conclude(invariant.a_step_ends_in_a_state_of_the_assumed_shape, all_of(*formulas))
 
     # Segments, views and messages
