@@ -304,7 +304,7 @@ def test_a_broker_as_in_production_fails_for_its_faults_alone(
     assert {name: each["clause"] for name, each in failed.items()} == FAULTS
     assert "not visible: it has listed-replicas; " in said
 
-    assert "9 failures of 6 causes:" in said
+    assert "9 failures of 5 causes:" in said
     assert "A segment without replicas makes the call crash (3 scenarios)" in said
     assert "crashed (argument): ArgumentError: " in said
     assert "A reader in a hole stays there for ever when the next segment is empty (2 scen" in said

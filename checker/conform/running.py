@@ -341,7 +341,7 @@ class Trial:
     ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
         """Return the smallest run that fails alike, and the causes that were met on the way."""
         if not self.is_shrunk:
-            return steps[: finding.step + 1], frozenset()
+            return steps, frozenset()
         near: set[CauseKey] = set()
         small = made_small(
             self.bench, replace(self.scenario, steps=steps), finding, self.level, near
@@ -369,7 +369,7 @@ class Trial:
                 steps = without(steps, found, is_op_left_out=True)
                 continue
             causes.add(found.cause)
-            small, near = self._small(steps, found)
+            small, near = self._small(small, found)
             shown = self._play(small).finding
             if shown is None or shown.signature != found.signature:
                 return
