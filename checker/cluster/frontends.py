@@ -51,17 +51,17 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Dispatch, Offset, RangeId
 
 STATES = 256
-"""A frontend that does not show its state is followed in up to so many possible ones."""
+"""The most possible states that are tracked for a frontend that does not show its state."""
 OF_OPTIONS = frozenset({"open", "set_brokers", "set_broker_attributes"})
 """The calls that change a frontend's options, which no implementation shows."""
 
 
 class AbortedError(Exception):
-    """A call crashed, or the implementation does not have it. Its act ends."""
+    """A call crashed, or the implementation lacks it, so the current act is abandoned."""
 
 
 class Host(Protocol):
-    """What a frontend needs of the simulation."""
+    """The interface that a simulated frontend needs from the simulation."""
 
     run: Run
     rules: Rules
@@ -74,23 +74,23 @@ class Host(Protocol):
         """Send a command to the control plane."""
 
     def write_down(self, *, is_in_call: bool) -> list[Happening]:
-        """Add what has happened to the run's steps, and return it."""
+        """Add the pending control plane and store changes to the run's steps, and return them."""
 
 
 @dataclass(slots=True)
 class Node:
-    """One frontend."""
+    """One frontend of the simulated cluster: its implementation, and what is known of its state."""
 
     name: str
     member: Member
     incarnation: int = 0
     planned: frozenset[RangeId] = frozenset()
     shown: Frontend | None = None
-    """Its state, if the implementation shows all of it."""
+    """The frontend's state, if the implementation shows all of it."""
     allowed: list[Frontend] = field(default_factory=list)
-    """The states of the reference that fit its calls. Empty once a call was not allowed."""
+    """The reference states that are consistent with the calls so far. Empty after a mismatch."""
     given: Frontend | None = None
-    """The value that stands for it in the cluster's state."""
+    """The value that represents this frontend in the cluster's state."""
 
     def call(
         self,
@@ -101,7 +101,7 @@ class Node:
         functions: Functions,
         read: Snapshot | None = None,
     ) -> Answered:
-        """Make and judge a call. `read` is the read of the control plane among its arguments."""
+        """Make a call and judge it. `read` is the control plane snapshot behind a view argument."""
         member, run, log = self.member, host.run, None
         if op not in member.ops:
             said = f"{member.name} does not have {op}: actions that need it were left out"
@@ -146,7 +146,7 @@ class Node:
     def _call_reference(
         self, host: Host, op: str, args: Arguments, functions: Functions, read: Snapshot | None
     ) -> Answered:
-        """Make a call in which the implementation is the reference, so that it needs no judge."""
+        """Make a call that the implementation shares with the reference, so it needs no judging."""
         run, before = host.run, self.shown
         assert before is not None, "the reference shows its state"
         effects = Surroundings(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS
@@ -288,7 +288,7 @@ class Surroundings(Ahead):
         """The control plane before the call, and after each of its commands."""
 
     def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
-        """Let an effect happen. One that the act does not provide for times out."""
+        """Pass an effect to the cluster. An effect that the current act cannot serve times out."""
         host, made = self._host, Exchanged(effect, TIMEOUT, False)
         if isinstance(effect, CommandEffect):
             # An adapter does not send its view along.
@@ -317,7 +317,7 @@ class Surroundings(Ahead):
         return Settled(self.world, made.answer, view)
 
     def _coming(self, replied: Replied) -> Coming:
-        """Return what becomes of the caller's view, as protocol 1 says it."""
+        """Return how a reply changes the caller's view, in the terms of protocol 1."""
         if not replied.is_answered:
             return "keep"
         if self._is_remote and self.world.mode == "raft":
@@ -330,7 +330,7 @@ class Surroundings(Ahead):
 
 
 def dispatch_of(batch: ReplicateEffect) -> Dispatch:
-    """Return the dispatch of a batch. Stores do not look at the offsets that were planned."""
+    """Build a `Dispatch` for a batch, with made-up planned offsets, which stores ignore."""
     count, base = len(batch.records), batch.base_offset
     return Dispatch(
         range_id=batch.segment.range_id,

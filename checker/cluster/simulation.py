@@ -1,4 +1,4 @@
-"""Runs the one cluster in simulated time: messages get delays, and faults are drawn."""
+"""Runs the cluster in simulated time, with random message delays and random faults."""
 
 import heapq
 from collections import Counter
@@ -41,9 +41,9 @@ from malachi_model.spec.vocabulary import ByteSize, Millis, VnodeId
 WINDOW = Millis(60)
 """How many milliseconds a fence is awaited before it is sent again."""
 RINGS = 6
-"""A produce that is still held after so many windows waits until things settle."""
+"""After this many fence windows, a held produce is not retried until the cluster settles."""
 FEW = 200
-"""Beyond so many records, what looks at all of them is done less often: see `is_turn_of`."""
+"""Above this many records, checks that scan all records run less often: see `is_turn_of`."""
 RACKS = "a b c a"
 CHANCES: Mapping[str, tuple[str, float]] = {
     **dict.fromkeys(("batches", "fences", "commands", "replies"), ("lose", 0.35)),
@@ -54,7 +54,7 @@ CHANCES: Mapping[str, tuple[str, float]] = {
     "late commands": ("delay", 0.2),
     "duplicates": ("duplicate", 0.35),
 }
-"""For each kind of fault of a message, its name in `--faults`, and how likely it is."""
+"""For each kind of message fault: its name in `--faults`, and its relative probability."""
 KINDS: Mapping[str, str] = {
     "no_acknowledged_record_is_lost": "lost",
     "no_acknowledged_record_is_hidden": "lost",
@@ -70,24 +70,24 @@ KINDS: Mapping[str, str] = {
     "no_loss_is_told_that_did_not_happen": "false skip",
     "every_loss_is_told": "no skip",
 }
-"""The short word for the harm that breaks an invariant."""
+"""Maps each invariant of harm to the short name of the harm that breaks it."""
 SHOWN = frozenset({"stop", "isolate", "come_back", "restart", "jump", "hold_topic"})
-"""The acts that a story names. The others show in their calls."""
+"""The acts that get their own line in a run's story. Other acts appear through their calls."""
 
 
 class Due(NamedTuple):
-    """Something that happens at a time."""
+    """An entry of the simulation's queue: a task or a function that is due at a certain time."""
 
     time: int
     number: int
     what: Task | Callable[[], object]
     dice: Dice
     action: int
-    """The seed of the action that it belongs to; 0 for none."""
+    """The seed of the action that this entry belongs to; 0 if there is none."""
 
 
 def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
-    """Return the cluster of a schedule, which hashes and ranks as `blank` does."""
+    """Return the cluster setup for a schedule, with the hash and rank functions of `blank`."""
     settings, shape = schedule.settings, schedule.shape
     topics, position = (TOPIC, OTHER)[: settings.topics], BLANK.options.position_fun
     ring = [(VnodeId(f"v{at}"), position(each.encode(), 1 << 32)) for at, each in enumerate(topics)]
@@ -115,11 +115,14 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
 
 
 DETOUR = "no_batch_goes_back_to_a_sealed_segment"
-"""The documented protocol breaks this in nine runs of ten, so it would hide all other harm."""
+"""An invariant that the documented protocol breaks in nine runs of ten.
+
+It is ignored once its hole has opened, because it would hide all other harm.
+"""
 
 
 class Simulation(Traced):
-    """One run while it is played."""
+    """The simulated cluster during one run: its clock, its message queue and its frontends."""
 
     def __init__(
         self, schedule: Schedule, members: Sequence[Member], coverage: Coverage | None = None
@@ -133,7 +136,7 @@ class Simulation(Traced):
         self.happenings: list[Happening] = []
         self._configuration = configuration_of(setup)
         self.world = world_of(mode, setup.ring, POLICIES)
-        """The control plane with the commands that led to it."""
+        """The state of the control plane, with the commands that led to it."""
         self.control = self.world.authority
         self.run = Run(schedule, self.world, blank)
         self.nodes = {
@@ -141,21 +144,21 @@ class Simulation(Traced):
         }
         self.time = 0
         self.indexes = dict.fromkeys(sorted(self.control.vnodes), 0)
-        """By vnode, how many entries its log has."""
+        """The number of entries in each vnode's replicated log."""
         self.is_final = False
         """Whether the faults and the writes have ended."""
         self._dice, self._coverage = Dice(0), coverage
         self._queue: list[Due] = []
         self._numbers, self._timers = count(), set[str]()
         self._held: Map[bytes, int] = Map()
-        """By the value of a record, how many copies hold it."""
+        """For each record value, the number of stored copies that hold it."""
         self._waited: Counter[str] = Counter()
         self._reads: dict[int, tuple[View, Snapshot]] = {}
         for member in members:
             member.begin()
 
     def close_down(self) -> None:
-        """End the run, and drop what refers back to the simulation: that saves a collection."""
+        """End the run, and break reference cycles to spare a garbage collection."""
         self.run.judged["acknowledged"] = len(self.history.acknowledged)
         self.run.events = self.events
         self.rules, self._queue = REFERENCE, []
@@ -165,11 +168,11 @@ class Simulation(Traced):
     def schedule(
         self, delay: int, what: Task | Callable[[], object], dice: Dice, action: int = 0
     ) -> None:
-        """Let a task be done, or a function be called, after so many milliseconds."""
+        """Schedule a task or a function to run after `delay` milliseconds."""
         heapq.heappush(self._queue, Due(self.time + delay, next(self._numbers), what, dice, action))
 
     def advance(self, until: int | None = None) -> None:
-        """Do what is due up to a time, or until nothing is left."""
+        """Run the queued entries that are due up to the time `until`, or all of them."""
         while self._queue and (until is None or self._queue[0].time <= until):
             self.time, _, what, dice, action = heapq.heappop(self._queue)
             if isinstance(what, Task):
@@ -179,12 +182,12 @@ class Simulation(Traced):
         self.time = max(self.time, until or 0)
 
     def do(self, *lines: str) -> None:
-        """Do some acts one after the other, each with all its messages and without faults."""
+        """Run script lines in order, each with all its messages and without faults."""
         for line in lines:
             self.step(task_of(line, is_whole=True), Dice(0))
 
     def step(self, task: Task, dice: Dice, action: int = 0) -> None:
-        """Do a task, judge what clients saw of it, and schedule its messages."""
+        """Run a task, judge what clients saw of it, and schedule its messages."""
         self._dice, self.is_whole, self.has_failed, self.possible = dice, task.is_whole, False, []
         if self.time != self.surroundings.now:
             self.surround(now=Millis(self.time))
@@ -231,7 +234,7 @@ class Simulation(Traced):
         return 1 + long
 
     def _set_timers(self, rung: int = 0) -> None:
-        """[ROL-42] Look at held produces again when the window has passed, a few times."""
+        """[ROL-42] Set timers that retry held produces after each window, up to `RINGS` times."""
         for name in sorted({each[0] for each in self.callers.held} - self._timers):
             self._timers.add(name)
             self.schedule(WINDOW, partial(self._ring, name, rung + 1), Dice(0))
@@ -245,9 +248,10 @@ class Simulation(Traced):
     # Long runs
 
     def is_turn_of(self, work: str) -> bool:
-        """Return whether to do work that looks at all records: with n times `FEW`, every n-th time.
+        """Return whether work that scans all records should run now.
 
-        The audit does all of it, so it finds each harm that lasts.
+        With n times `FEW` records, it runs every n-th time. The final audit always runs it, and so
+        finds each harm that lasts.
         """
         self._waited[work] += FEW
         if self._waited[work] < len(self.history.written) and not self.is_final:
@@ -256,7 +260,7 @@ class Simulation(Traced):
         return True
 
     def count_copies(self) -> None:
-        """Report how many copies hold each record, if it is the turn of that."""
+        """Report the number of copies of each record to the observer, if that check is due."""
         self._has_lost = False
         if self.is_turn_of("copies"):
             self.report(OnDisks(self._held))
@@ -273,7 +277,10 @@ class Simulation(Traced):
         super().keep(change)
 
     def report(self, fact: Fact) -> None:
-        """Report to the observer, which judges reads and retention only if it is their turn."""
+        """Pass a fact to the observer.
+
+        Reads and retention are judged only if their check is due.
+        """
         if type(fact) is Consuming:
             pages = (page for each in fact.ranges for page in each.pages)
             self.run.judged["delivered"] += sum(len(page.records) for page in pages)
@@ -302,7 +309,7 @@ class Simulation(Traced):
     _is_in_call = False
 
     def note(self, text: str) -> None:
-        """Add a line to the story."""
+        """Add a line of text to the run's story."""
         self.run.steps.append(Note(self.time, text))
 
     def was_read(self, view: View) -> View:
@@ -317,13 +324,13 @@ class Simulation(Traced):
         return own
 
     def happen(self, happening: Happening) -> None:
-        """Keep what the control plane and the stores do, for the run's steps."""
+        """Buffer a change of the control plane or a store, to be added to the run's steps."""
         super().happen(happening)
         if isinstance(happening, Applied | Replied | Copied):
             self.happenings.append(happening)
 
     def write_down(self, *, is_in_call: bool) -> list[Happening]:
-        """Add what has happened since last time to the run's steps, and return it."""
+        """Add the buffered control plane and store changes to the run's steps, and return them."""
         if not self.happenings:
             return []
         happened, self.happenings = self.happenings, []
@@ -345,9 +352,10 @@ class Simulation(Traced):
             self.run.steps.append(Entry(self.time, vnode, *entry))
 
     def _stored(self, change: Copied, *, is_in_call: bool) -> list[Stored]:
-        """Return what a store logs of a change. A copy that is made or cut is also fenced.
+        """Return the steps that a store logs for a change to its copy.
 
-        A new copy replaces what the broker had of the segment, so that is dropped first.
+        A fenced copy that is made or cut also logs a fence. A new copy replaces what the broker had
+        of the segment, so a drop comes first.
         """
         action, log, sent = change.action, change.log, change.dispatch
         step = Stored(self.time, change.broker, action, change.segment_id, log, change.reply)

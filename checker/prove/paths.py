@@ -1,9 +1,9 @@
-"""Every path of a function on unknown integers, by running it again for each.
+"""Symbolic execution: explores every path of a function by running it again for each path.
 
-A function draws its integers and picks its shapes from a `Draw`. An `Explorer` answers with unknown
-integers. A run decides as the one before up to the last place where another way is open, and takes
-that one; at each comparison the solver says which ways are open. `Given` and `Random` answer with
-known integers, so that the same function is one plain call.
+A function gets its integers and its structural choices (shapes) from a `Draw`. An `Explorer`
+returns symbolic integers. Each run repeats the previous run's decisions up to the last open branch,
+and takes that branch; at each comparison the solver says which branches are feasible. `Given` and
+`Random` return concrete integers, so the same function also runs as one plain call.
 """
 
 import random
@@ -27,22 +27,22 @@ class ExcludedError(Exception):
 
 
 class Draw(ABC):
-    """Where a function gets its values."""
+    """The source of a function's integers and structural choices."""
 
     def __init__(self) -> None:
         self.made: dict[str, object] = {}
-        """What was made once, by name."""
+        """The values cached by `once`, by name."""
 
     @abstractmethod
     def integer(self, name: str, at_least: int | None = None) -> int:
-        """Answer an integer with this name; each name is drawn once."""
+        """Return an integer with this name; each name may be drawn only once."""
 
     @abstractmethod
     def pick(self, name: str, options: Sequence[Value]) -> Value:
-        """Answer one of these shapes."""
+        """Return one of the given options."""
 
     def assume(self, holds: Callable[[], bool]) -> None:
-        """Speak only of values for which this holds."""
+        """Exclude all values for which the predicate is false."""
         if not holds():
             raise ExcludedError("an assumption does not hold")
 
@@ -58,7 +58,7 @@ DRAWS: list[Draw] = []
 
 @contextmanager
 def drawing(draw: Draw) -> Iterator[None]:
-    """Let what is drawn late be drawn from this one, until the end of the block."""
+    """Use this `Draw` for all lazily drawn values within the block."""
     DRAWS.append(draw)
     try:
         yield
@@ -67,13 +67,13 @@ def drawing(draw: Draw) -> Iterator[None]:
 
 
 def current() -> Draw:
-    """Where values come from now."""
+    """Return the `Draw` that currently supplies lazily drawn values."""
     assert DRAWS, "what is drawn late is asked for while somebody draws"
     return DRAWS[-1]
 
 
 class Given(Draw):
-    """Draws what a list says; what it does not name is the least there is, and the first."""
+    """A `Draw` that replays given values; anything not given is 0, or the first option."""
 
     def __init__(self, values: Mapping[str, int], picks: Mapping[str, int]) -> None:
         super().__init__()
@@ -81,19 +81,19 @@ class Given(Draw):
         self.picks = dict(picks)
 
     def integer(self, name: str, at_least: int | None = None) -> int:
-        """Answer the listed integer."""
+        """Return the given integer with this name, or 0."""
         value = self.values.get(name, 0)
         if at_least is not None and value < at_least:
             raise ExcludedError(f"{name} is {value}, and at least {at_least}")
         return value
 
     def pick(self, name: str, options: Sequence[Value]) -> Value:
-        """Answer the listed shape."""
+        """Return the option that was given for this name, or the first one."""
         return options[self.picks.get(name, 0)]
 
 
 class Random(Draw):
-    """Draws by chance, mostly small integers that often meet, and notes what it drew."""
+    """A `Draw` that returns and records random values, mostly small ones that often coincide."""
 
     def __init__(self, source: random.Random) -> None:
         super().__init__()
@@ -103,7 +103,7 @@ class Random(Draw):
         self.base = source.choice((0, 0, 0, source.randrange(LARGE)))
 
     def integer(self, name: str, at_least: int | None = None) -> int:
-        """Answer any integer."""
+        """Return a random integer."""
         value = self.base + self.source.randrange(-2, SMALL)
         if self.base and self.source.random() < 1 / 3:
             value -= self.base
@@ -111,7 +111,7 @@ class Random(Draw):
         return self.values[name]
 
     def pick(self, name: str, options: Sequence[Value]) -> Value:
-        """Answer any of the shapes."""
+        """Return a random option."""
         self.picks[name] = self.source.randrange(len(options))
         return options[self.picks[name]]
 
@@ -121,43 +121,43 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True, slots=True)
 class Path(Generic[Result]):
-    """One way through a function."""
+    """One execution path through a function, with its constraints and its result."""
 
     picks: Mapping[str, int]
-    """Which shapes were picked, by name."""
+    """The index of the option picked for each named choice."""
     domain: Clause
-    """What was laid down of the unknowns as they were drawn."""
+    """The constraints placed on the unknowns when they were drawn."""
     assumed: tuple[tuple[Clause, ...], ...]
-    """What was assumed: of each, one alternative holds."""
+    """The assumptions made on the path; each is a disjunction of clauses."""
     condition: Clause
-    """What was decided on the way."""
+    """The path condition: the comparisons decided along the path."""
     outcome: Result
     witness: Mapping[str, int]
-    """Integers that take this path."""
+    """Concrete integers that take this path."""
     quotients: Mapping[str, tuple[Number, int]]
-    """The unknowns that were not drawn: each the whole part of a sum divided by a constant."""
+    """The unknowns introduced by divisions, each with its dividend and its constant divisor."""
 
 
 @dataclass(slots=True)
 class _Turn:
-    """A place where a run decided."""
+    """A decision point of a run: a comparison, a pick or an assumption."""
 
     atom: Atom | None
-    """What was asked; none where a shape was picked or something assumed."""
+    """The constraint that was decided; None for a pick or an assumption."""
     taken: int
     ways: int
-    """How many there were."""
+    """The number of branches at this point."""
     frames: int = 0
-    """How many conditions it put on the solver's stack."""
+    """The number of frames that this decision pushed on the solver's stack."""
     clauses: tuple[Clause, ...] = ()
-    """What an assumption came to."""
+    """For an assumption, the alternative clauses under which it holds."""
     other: Values | None = None
-    """Integers that take the next way."""
+    """Concrete integers that take the next branch."""
 
 
 @dataclass(slots=True)
 class _Sofar:
-    """What a run has come to."""
+    """The decisions and constraints that the current run has collected so far."""
 
     position: int = 0
     picks: dict[str, int] = field(default_factory=dict)
@@ -168,7 +168,7 @@ class _Sofar:
 
 
 class Explorer(Draw):
-    """Explores one function; it is the `Draw` of its runs and decides their comparisons."""
+    """Explores all paths of a function, supplying its values and deciding its comparisons."""
 
     def __init__(self, solver: Solver | None = None) -> None:
         super().__init__()
@@ -182,9 +182,9 @@ class Explorer(Draw):
         self._known: dict[str, object] = {}
 
     def paths(self, run: Callable[[], Result]) -> Generator[Path[Result], None, None]:
-        """Yield each path, while the solver's stack still holds what leads to it.
+        """Yield each path while its constraints are still on the solver's stack.
 
-        Raises UndecidedError once the solver's time is used up, also where no path was found yet.
+        Raises UndecidedError once the solver's time is used up, even if no path was found yet.
         """
         is_open = True
         try:
@@ -212,7 +212,7 @@ class Explorer(Draw):
             self._drop(0)
 
     def integer(self, name: str, at_least: int | None = None) -> int:
-        """Answer an unknown, with the least that it can be."""
+        """Return a new symbolic integer, with `at_least` as its lower bound if given."""
         assert name not in self._names, f"{name} is drawn twice"
         self._names.add(name)
         if at_least is not None:
@@ -227,7 +227,7 @@ class Explorer(Draw):
         return unknown(name)
 
     def pick(self, name: str, options: Sequence[Value]) -> Value:
-        """Answer the first of the shapes that is still open."""
+        """Return the option for this path: the first one that is not yet fully explored."""
         if not self._is_replayed():
             self._turns.append(_Turn(None, 0, len(options), other=dict(self.witness)))
         taken = self._turns[self._sofar.position].taken
@@ -236,7 +236,7 @@ class Explorer(Draw):
         return options[taken]
 
     def assume(self, holds: Callable[[], bool]) -> None:
-        """Leave out what this does not hold of; where nothing is left, the path ends."""
+        """Restrict the path to values that satisfy a predicate; end it if there are none."""
         if not self._is_replayed():
             found = [
                 (path.condition, path.witness) for path in self.branches(holds) if path.outcome
@@ -258,7 +258,7 @@ class Explorer(Draw):
             self._sofar.assumed.append(clauses)
 
     def branches(self, run: Callable[[], Result]) -> Generator[Path[Result], None, None]:
-        """Yield the paths of a function of what this path has drawn; this path goes on after."""
+        """Yield the paths of a nested function under the current path, which then continues."""
         inner = Explorer(self.solver)
         inner.witness = dict(self.witness)
         inner._base = self._facts.copy()
@@ -266,7 +266,7 @@ class Explorer(Draw):
         return inner.paths(run)
 
     def decide(self, atom: Atom) -> bool:
-        """Answer whether a condition holds on this path."""
+        """Return whether a constraint holds on this path, branching if both are feasible."""
         plain = self._facts.verdict(atom)
         if plain is not None:
             return plain
@@ -281,7 +281,7 @@ class Explorer(Draw):
         return turn.taken == 0
 
     def quotient(self, number: Number, divisor: int) -> Number:
-        """Answer an unknown that is the whole part of a number divided by a constant."""
+        """Return a new unknown that equals the integer quotient of a number and a constant."""
         name = f"({number}) // {divisor}"
         if name not in self._names:
             whole = self.integer(name)
@@ -291,7 +291,7 @@ class Explorer(Draw):
         return Number(((name, 1),))
 
     def _asked(self, atom: Atom) -> _Turn:
-        """The ways that are open where a condition is asked for, the first of them taken."""
+        """Find the feasible branches of a comparison, take the first, and return the decision."""
         is_met = atom.is_true(self.witness)
         other = self._on_the_edge(atom, is_met=is_met)
         if other is None:
@@ -306,7 +306,10 @@ class Explorer(Draw):
         return _Turn(atom, 0, 2, frames=1, other=second)
 
     def _on_the_edge(self, atom: Atom, *, is_met: bool) -> Values | None:
-        """Integers for the other way, where an unknown that nothing else binds can make it."""
+        """Find integers for the other branch without the solver, or return None.
+
+        This works if the constraint has an unknown that nothing else constrains.
+        """
         free = [(name, times) for name, times in atom.parts if self.solver.is_free(name)]
         if not free or abs(free[0][1]) != 1:
             return None
@@ -317,7 +320,7 @@ class Explorer(Draw):
         return {**self.witness, name: value}
 
     def _turn(self) -> bool:
-        """Take the last way that is still open; answer whether there was one."""
+        """Backtrack to the last unexplored branch and take it; return whether there was one."""
         while self._turns:
             turn = self._turns[-1]
             self._drop(len(self._turns) - 1)

@@ -1,8 +1,9 @@
-"""What the prover refutes: known defects, and runs that reach a refuted state.
+"""Checks which defects the prover refutes, and searches for runs that reach a refuted state.
 
-A refuted step says that a law is false after it, from a state that fulfils all laws. Whether a run
-reaches that state is searched for, with small batches first, and then with unknown integers. Where
-no run is found, the state may be out of reach: the known laws that exclude it are named.
+A step is refuted if an invariant is false after it, from a state that satisfies all invariants. A
+search then looks for a run that reaches such a state, first with small batches and then with
+symbolic integers. If it finds none, the state may be unreachable, and the known invariants that
+exclude it are named.
 """
 
 import tomllib
@@ -41,16 +42,17 @@ from malachi_model.spec.vocabulary import ByteSize
 
 
 def rules_of(defect: str | None) -> Rules:
-    """The rules of a defect by its name; the reference's own for none."""
+    """Return the rules with the named defect, or the reference's rules for None."""
     if defect is None:
         return REFERENCE
     return exchanged(REFERENCE, FAULTS[defect].changes)
 
 
 def has_rules(defect: str) -> bool:
-    """Whether a defect is a change of the rules that are proved.
+    """Return whether a defect changes one of the rules that are proved.
 
-    What a caller never does breaks no step: that shows on the whole runs of `holding` alone.
+    An action that a caller omits breaks no single step; it shows only in the whole runs of
+    `holding`.
     """
     fault = FAULTS[defect]
     world = world_named(fault.scope)
@@ -67,7 +69,7 @@ class Refutation(NamedTuple):
     step: str
     law: str
     segments: int = 1
-    """So many segments are enough."""
+    """The number of segments that is enough to catch the defect."""
 
 
 _DATA = tomllib.loads(
@@ -76,11 +78,11 @@ _DATA = tomllib.loads(
 REFUTED = {name: Refutation(*where) for name, where in _DATA["steps"].items()}
 REFUTED_OF_PAGES = {name: Refutation(*where) for name, where in _DATA["pages"].items()}
 KNOWN: Mapping[str, Refutation] = ChainMap(REFUTED, REFUTED_OF_PAGES)
-"""All of them: each defect that changes a rule which is proved."""
+"""The recorded refutation of every defect that changes a proved rule."""
 
 
 def refuted(defect: str) -> Refutation | None:
-    """Where the prover refutes a defect now; none where it does not, or nothing is known."""
+    """Rerun a defect's recorded refutation; return it if it still works, else None."""
     known = KNOWN.get(defect)
     if known is None:
         return None
@@ -90,11 +92,11 @@ def refuted(defect: str) -> Refutation | None:
 
 
 MOST_STATES = 20_000
-"""So many states of each world are searched for all laws together."""
+"""The most states that are searched in each model, for all invariants together."""
 MOST_SYMBOLIC = 2_000
-"""So many states of each world whose integers are unknown, at most."""
+"""The most states that are searched in each model with symbolic integers."""
 OF_JOURNALS = frozenset({"a_refresh_replays_what_was_commanded_since_the_read"})
-"""The laws for which frontends keep a journal."""
+"""The invariants whose search needs frontends that keep a journal."""
 STEPS_ONLY = frozenset(
     {
         "a_batch_is_planned_below_the_counter",
@@ -104,23 +106,23 @@ STEPS_ONLY = frozenset(
         "a_recorded_seal_has_the_bytes_of_the_answer",
     }
 )
-"""Supporting laws of a step, not of a state."""
+"""The supporting invariants that concern a step and not a state."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """What the search found of some laws."""
+    """The result of searching for runs that break some invariants."""
 
     traces: Mapping[str, Trace]
-    """By law: a shortest run to where it breaks."""
+    """For each invariant, a shortest run that breaks it."""
     worlds: tuple[tuple[str, int], ...]
-    """The worlds that were searched, and how many states of each in the longest search."""
+    """The name of each model searched, with the number of states in its longest search."""
     numbers: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
-    """By law: the integers of its run, where it was found with unknown ones."""
+    """For each invariant whose run was found symbolically, the concrete integers of that run."""
 
 
 class _Reaching:
-    """Searches that are under way."""
+    """The state of an ongoing search for runs that break a set of invariants."""
 
     def __init__(self, rules: Rules, laws: Collection[str]) -> None:
         self.rules = rules
@@ -130,7 +132,7 @@ class _Reaching:
         self.worlds: list[tuple[str, int]] = []
 
     def look(self, name: str, bounds: World, most: int) -> None:
-        """Search a world of small batches for each law that is left."""
+        """Search a model with small batches for a violation of each remaining invariant."""
         states = 0
         for group in (self.left - OF_JOURNALS, self.left & OF_JOURNALS):
             while group:
@@ -144,7 +146,7 @@ class _Reaching:
             self.worlds.append((name, states))
 
     def look_again(self, name: str, bounds: World, most: int) -> None:
-        """Search the same world with batches of any size, if its rules can be run on them."""
+        """Search a model with batches of any size, if its rules work on symbolic integers."""
         states = 0
         with suppress(NotSymbolicError):
             while self.left - OF_JOURNALS:
@@ -164,7 +166,7 @@ class _Reaching:
 
 
 def reach(rules: Rules, laws: Collection[str], segments: int, most: int = MOST_STATES) -> Reach:
-    """Search for a run that breaks each of these laws."""
+    """Search for a run that breaks each of these invariants."""
     reaching = _Reaching(rules, laws)
     worlds = tuple(bounds_by_name(segments))
     for name, bounds in worlds:
@@ -175,14 +177,17 @@ def reach(rules: Rules, laws: Collection[str], segments: int, most: int = MOST_S
 
 
 def bounds_by_name(segments: int) -> Iterator[tuple[str, World]]:
-    """The worlds to search: the smaller ones first, and the one whose steps are proved."""
+    """Yield the names and settings to search: small scopes first, then the proved model."""
     names = ("faults", "roll", "race", "age")
     yield from ((name, worlds()[name]) for name in names)
     yield "prove", bounds_for(segments)
 
 
 def judged(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
-    """A world judged by these laws alone; nobody keeps a journal, unless they are about one."""
+    """Return a model that checks only these invariants.
+
+    Its frontends keep no journal unless an invariant needs one.
+    """
     model = model_of(name, bounds, rules)
     parts = dict(model.initial)
     if not OF_JOURNALS.issuperset(laws):

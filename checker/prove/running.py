@@ -1,8 +1,8 @@
-"""Work on obligations in several processes, and keep what was proved.
+"""Proves obligations in several processes, and caches the results.
 
-Each process takes the next name as soon as it is free: names come in, one a line, and results go
-out as JSON. A process that ends before its answer leaves its obligation unknown, and another takes
-its place.
+Each process takes the next obligation as soon as it is free: it reads names, one per line, and
+writes results as JSON. If a process ends before it answers, its obligation is unknown and a new
+process replaces it.
 
 The process that decides an obligation stores the result, under the key of the code that it has in
 memory: see `search.verdicts`.
@@ -52,22 +52,22 @@ from malachi_model.spec.vocabulary import Record
 _CACHE_IGNORES = ("Path",)  # the folder for scripts, which are only written
 
 Plain = dict[str, object]
-"""What can be written as JSON."""
+"""A dict that can be written as JSON."""
 
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """What is to be proved, and within what."""
+    """The settings of a proof: its invariants, its segment bound and its time limit."""
 
     segments: int = 3
     timeout: float = 300.0
-    """Seconds of a processor for each obligation, and seconds for each question to the solver."""
+    """The limit in seconds, both on CPU time per obligation and on each solver query."""
     laws: frozenset[str] | None = None
-    """None for all of them."""
+    """The names of the invariants to prove; None for all."""
     without: frozenset[str] = frozenset()
-    """The laws that states need not fulfil, and that are not asked for."""
+    """The invariants that are neither assumed of start states nor proved."""
     scripts: str | None = None
-    """A folder for the questions to the solver; None where nobody wants them."""
+    """The folder to which solver queries are written; None to write none."""
     repairs: tuple[str, ...] | None = None
     """For the proof of durability, the repairs that the mode `raft` has; else None."""
 
@@ -78,17 +78,17 @@ class Asked:
         return rules_with(self.repairs, {} if defect is None else FAULTS[defect].changes)
 
     def is_about(self, law: str) -> bool:
-        """Whether a law is asked for."""
+        """Return whether the named invariant is to be proved."""
         return law not in self.without and (self.laws is None or law in self.laws)
 
     def as_plain(self) -> Plain:
-        """The same as plain data."""
+        """Return the settings as a dict that can be written as JSON."""
         laws = None if self.laws is None else sorted(self.laws)
         return {**asdict(self), "laws": laws, "without": sorted(self.without)}
 
 
 def asked_in(given: Mapping[str, Any]) -> Asked:
-    """What was asked, from plain data."""
+    """Restore proof settings from the dict that `Asked.as_plain` returns."""
     laws = None if given["laws"] is None else frozenset(given["laws"])
     repairs = None if given["repairs"] is None else tuple(given["repairs"])
     sets: dict[str, Any] = {"laws": laws, "without": frozenset(given["without"])}
@@ -96,7 +96,7 @@ def asked_in(given: Mapping[str, Any]) -> Asked:
 
 
 def run(name: str, asked: Asked, rules: Rules = REFERENCE) -> Plain:
-    """Work on one obligation."""
+    """Try to prove one obligation, and return its result as a dict."""
     hear = None if asked.scripts is None else Scripts(Path(asked.scripts), name).hear
     if asked.repairs is not None:
         return prove_step(name, rules, asked.segments, asked.timeout, hear)
@@ -105,7 +105,7 @@ def run(name: str, asked: Asked, rules: Rules = REFERENCE) -> Plain:
 
 
 def as_plain(stage: Obligation, worked: Outcomes) -> Plain:
-    """What came of an obligation."""
+    """Convert the result of an obligation to a dict that can be written as JSON."""
     return {
         "step": worked.name,
         "shapes": worked.shapes,
@@ -134,7 +134,7 @@ def _law(stage: Obligation, worked: Outcomes, judged: Judged) -> Plain:
 
 
 def told(stage: Obligation, refuted: Refuted, law: str) -> Plain:
-    """A refuted step on plain integers: its label, the state before, what it changes."""
+    """Describe a refuted step with concrete integers: its label, start state and changes."""
     taken = again(stage, refuted, law)
     with measuring(), drawing(Given(refuted.values, refuted.picks)):
         before, after = shown(taken.before), shown(taken.after)
@@ -155,7 +155,7 @@ def told(stage: Obligation, refuted: Refuted, law: str) -> Plain:
 
 
 def shown(parts: Parts) -> dict[str, object]:
-    """A state in a few words for each part."""
+    """Return a short display form of each part of a state."""
     told: dict[str, object] = {
         name: value.words() for name, value in parts.items() if isinstance(value, InWords)
     }
@@ -164,12 +164,12 @@ def shown(parts: Parts) -> dict[str, object]:
 
 
 def in_lines(state: Mapping[str, object]) -> list[str]:
-    """A line for each part."""
+    """Return one line of text for each part of a state."""
     return [f"{name}: {words(said)}" for name, said in state.items()]
 
 
 def _counted(value: Hashable) -> Hashable:
-    """The same copies with a word in the place of records that are so many."""
+    """Return a segment's copies with their runs of records replaced by descriptions."""
     if not isinstance(value, Copies):
         return value
     logs = (value.primary, value.majority)
@@ -183,15 +183,15 @@ def _in_words(records: tuple[Record, ...]) -> tuple[Record, ...]:
 
 
 PAUSE = 0.1
-"""Seconds between two looks at whether a process has ended."""
+"""The interval in seconds at which a process is polled for its exit."""
 ROOT = str(Path(malachi_model.__file__).parent.parent)
-"""Where the packages that are running here stand."""
+"""The folder from which this process imported `malachi_model`."""
 Done = Callable[[Plain], None]
-"""Is told of each result as it comes."""
+"""A callback that receives each result as it arrives."""
 
 
 def run_all(names: Iterable[str], asked: Asked, defect: str | None, jobs: int, done: Done) -> None:
-    """Work on every name, on so many processes at once."""
+    """Prove the named obligations in `jobs` processes, and pass each result to `done`."""
     waiting = deque(names)
     results: SimpleQueue[Plain] = SimpleQueue()
     left = len(waiting)
@@ -211,7 +211,7 @@ def run_all(names: Iterable[str], asked: Asked, defect: str | None, jobs: int, d
 
 
 class Worker(Thread):
-    """Keeps one process busy."""
+    """A thread that feeds obligations to one prover process."""
 
     def __init__(
         self,
@@ -251,7 +251,7 @@ class Worker(Thread):
             process.communicate()
 
     def answer(self, name: str) -> Plain:
-        """Hand out one name, and wait for what comes of it."""
+        """Send one obligation's name to the process, and wait for its result."""
         try:
             process = self.own_process()
         except OSError as error:
@@ -270,7 +270,7 @@ class Worker(Thread):
         return answer
 
     def own_process(self) -> "subprocess.Popen[str]":
-        """The process, started if there is none."""
+        """Return this worker's process, and start it if necessary."""
         if self.process is None:
             self.process = subprocess.Popen(  # noqa: S603 - this very program
                 self.command(),
@@ -284,25 +284,28 @@ class Worker(Thread):
         return self.process
 
     def command(self) -> list[str]:
-        """What starts a process: its last argument says what is asked."""
+        """Return the command that starts a prover process; its last argument holds the settings."""
         given = json.dumps({"asked": self.asked.as_plain(), "defect": self.defect})
         # Not what stands in the current folder: -P keeps it off the path.
         return [sys.executable, "-P", "-c", f"from {__name__} import main; main()", given]
 
 
 def path() -> str:
-    """Where a process looks for modules: here first, and then where this one was told to."""
+    """Return a prover process's PYTHONPATH: this package's root, then the inherited path."""
     return os.pathsep.join(filter(None, (ROOT, os.environ.get("PYTHONPATH"))))
 
 
 def ended(name: str, why: str = "the process that worked on it ended") -> Plain:
-    """What is known of an obligation whose process ended before its answer: nothing."""
+    """Return the `unknown` result for an obligation whose process ended before answering."""
     nothing: Plain = {"step": name, "shapes": 0, "paths": 0, "seconds": 0.0, "drawing": 0.0}
     return {**nothing, "unknown": why, "laws": []}
 
 
 def main() -> None:
-    """Work on each name that is read. An answer says under `UNCACHED` why it was not stored."""
+    """Prove each obligation named on standard input, and write its result as JSON.
+
+    If a result was not cached, its `UNCACHED` field says why.
+    """
     # An interrupt is for whoever started this, also where somebody sends it to this process.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     given = json.loads(sys.argv[1])
@@ -318,7 +321,7 @@ UNCACHED = "uncached"
 
 
 class Proofs:
-    """The stored results of obligations, for what is asked of some rules."""
+    """The cache of obligation results for given proof settings and rules."""
 
     def __init__(self, asked: Asked, rules: Rules) -> None:
         self._asked, self._rules = asked, rules
@@ -335,9 +338,9 @@ class Proofs:
         return None if self._verdicts is None else self._verdicts.read(self._verdicts.key(name))
 
     def work_on(self, name: str) -> tuple[Plain, str | None]:
-        """Return the result of an obligation, and what kept it from being stored.
+        """Prove an obligation; return its result, and why it was not cached if it was not.
 
-        Only a result that is decided for every invariant is stored.
+        Only a result that is decided for every invariant is cached.
         """
         if self._verdicts is None:
             return run(name, self._asked, self._rules), self._reason

@@ -63,7 +63,7 @@ from malachi_model.checker.protocol.terms import printable
 
 @dataclass(frozen=True, slots=True)
 class Reports:
-    """The files that were asked for. The names are those of the options of `conform run`."""
+    """The paths of the requested reports. Fields are named after the options of `conform run`."""
 
     events_path: Path | None = None
     junit_path: Path | None = None
@@ -76,13 +76,13 @@ class Reports:
 
     @property
     def tell_messages(self) -> bool:
-        """Whether one of them shows what passed on the wire."""
+        """Whether a requested report needs the messages exchanged with the adapter."""
         return self.html_path is not None or self.transcript_path is not None
 
     def refuse_shared(self, known_path: Path | None) -> None:
-        """Two reports in one file would leave the last; one in the known failures, none of them.
+        """Raise CommandError if two reports, or a report and `--known`, name the same file.
 
-        What is no regular file, as a terminal or a pipe, takes both.
+        One would overwrite the other. A terminal, a pipe or another special file may be shared.
         """
         named = (
             (each.name.removesuffix("_path"), getattr(self, each.name)) for each in fields(self)
@@ -98,7 +98,7 @@ class Reports:
 
 
 def place_of(path: Path) -> object:
-    """What two names of one file have in common; none for what keeps nothing."""
+    """Return a key that is equal for all paths of one file; None for a special file."""
     if path.is_file():
         status = path.stat()
         return status.st_dev, status.st_ino
@@ -107,7 +107,7 @@ def place_of(path: Path) -> object:
 
 @dataclass(frozen=True, slots=True)
 class Earlier:
-    """What was known before a run, and the day."""
+    """The known failures from before a run, and today's date."""
 
     known: tuple[Known, ...]
     today: date
@@ -116,9 +116,9 @@ class Earlier:
 def report(
     reports: Reports, summary: Summary, stream: events.Writer, earlier: Earlier, *, is_verbose: bool
 ) -> None:
-    """The report for the terminal, and then every other one that was asked for.
+    """Print the terminal report, then write each requested report file.
 
-    One that cannot be written keeps no other from being so.
+    A report that cannot be written does not prevent the others.
     """
     for line in told(summary, is_verbose=is_verbose):
         say(printable(line))
@@ -128,7 +128,7 @@ def report(
 def write_files(
     reports: Reports, summary: Summary, stream: events.Writer, earlier: Earlier
 ) -> None:
-    """Every report that was asked for as a file."""
+    """Write each requested report file; raise CommandError at the end if any failed."""
     unwritten = []
     for path, write in writers(reports, summary, stream, earlier):
         try:
@@ -141,7 +141,7 @@ def write_files(
 
 
 def told(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
-    """The report on the terminal; in an action of GitHub with its annotations."""
+    """Yield the lines of the terminal report, with annotations under GitHub Actions."""
     if os.environ.get("GITHUB_ACTIONS") == "true":
         yield from markdown.annotations(summary)
     yield from terminal.lines(summary, is_verbose=is_verbose)
@@ -150,7 +150,7 @@ def told(summary: Summary, *, is_verbose: bool) -> Iterator[str]:
 def writers(
     reports: Reports, summary: Summary, stream: events.Writer, earlier: Earlier
 ) -> Iterator[tuple[Path, Callable[[Path], object]]]:
-    """Where each report goes, and what writes it there."""
+    """Yield the path of each requested report, with the function that writes it."""
     ways: tuple[tuple[Path | None, Callable[[Path], object]], ...] = (
         (reports.events_path, lambda _: stream.end(summary)),
         (reports.markdown_path, lambda path: put(path, markdown.text(summary))),
@@ -173,19 +173,19 @@ def writers(
 
 
 def put(path: Path, text: str) -> None:
-    """Write a report. What has no UTF-8 form is escaped: an adapter may say anything."""
+    """Write a report as UTF-8, escaping any invalid characters that an adapter sent."""
     path.write_text(text, "utf-8", errors="backslashreplace")
 
 
 def transcripts(summary: Summary) -> Iterator[bytes]:
-    """What passed in each scenario, or in the smallest run in which it fails."""
+    """Yield the message transcript of each scenario, or of its smallest failing run."""
     for each in summary.weighed:
         yield f"# {each.result.scenario.id}\n".encode()
         yield transcript(each.result.lines)
 
 
 def save(folder: Path, summary: Summary) -> None:
-    """Keep each failing run as a case that can be played again."""
+    """Save each failing run as a case that can be played again."""
     folder.mkdir(parents=True, exist_ok=True)
     for each in summary.weighed:
         result = each.result
@@ -208,7 +208,7 @@ OUT = click.Path(path_type=Path, dir_okay=False)
 
 
 def limit(option: str, default: int, said: str) -> Callable[[Callable[..., int]], Any]:
-    """An option that is a number within bounds."""
+    """Return a click option for a bounded integer."""
     name = f"--{option.replace('_', '-')}"
     return click.option(name, type=bounded(option), default=default, show_default=True, help=said)
 
@@ -319,7 +319,7 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Asked(Settings):
-    """What a run was asked for besides."""
+    """The options of `conform run`, including those that are not part of `Settings`."""
 
     reports: Reports
     scopes: tuple[str, ...]
@@ -329,7 +329,7 @@ class Asked(Settings):
 
 
 def asked_for(given: dict[str, Any]) -> Asked:
-    """The options as one value."""
+    """Collect the command-line options into an `Asked`."""
     left = dict(given)
     named = {name: left[name] for name in Adapter.__dataclass_fields__}
     left = {name: left[name] for name in left.keys() - named.keys() | {"repairs"}}
@@ -340,13 +340,14 @@ def asked_for(given: dict[str, Any]) -> Asked:
 
 
 DECIDING = {"files", "scopes", "level", "no_shrink", "known_path", "start_ms", "turn_ms", "effects"}
-"""Options that decide what comes of a scenario, or where it is found."""
+"""The options that affect a scenario's result, or where the scenario is found."""
 
 
 def rerun_of(given: dict[str, Any], adapter: Adapter) -> Rerun:
-    """How to play one scenario of this run again: with its configuration, and what stood before it.
+    """Return the command line that replays one scenario with this run's configuration.
 
-    The scenarios of a scope are numbered among those of the profiles that were asked for.
+    With scopes, it also repeats the profiles, because a scope's scenarios are numbered within the
+    selected profiles.
     """
     deciding = DECIDING | (
         {"profiles"} if given["scopes"] or DEFENSIVE in given["profiles"] else set()
@@ -378,12 +379,15 @@ def by(asked: Asked) -> str:
 
 
 def earlier_list(path: Path | None) -> tuple[Known, ...]:
-    """The list that is written anew: its reasons are kept, and another file is left alone."""
+    """Read the list of known failures that will be rewritten, so that its reasons are kept.
+
+    A file that is not such a list raises an error and is not overwritten.
+    """
     return known_failures(path if path is not None and path.is_file() else None)
 
 
 def refuse_unknown(scopes: tuple[str, ...]) -> None:
-    """Only some scopes have rules that note what they are called with."""
+    """Raise an error for a scope whose transitions cannot be tested exhaustively."""
     for scope in scopes:
         if scope not in SOURCES:
             raise unknown_name("scope of transitions", scope, SOURCES, "conform run --help")
@@ -391,18 +395,18 @@ def refuse_unknown(scopes: tuple[str, ...]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Judged:
-    """What came of all scenarios, or of those before the run was cut off."""
+    """The results of all scenarios, or of those played before the run was cut off."""
 
     summary: Summary
     stream: events.Writer
     trouble: KeyboardInterrupt | WorkerError | StartError | None
-    """What ended the run too early."""
+    """The exception that ended the run early, if any."""
 
 
 def judged(
     asked: Asked, bench: Bench, make: MakeBench, available: list[Scenario], known: KnownFailures
 ) -> Judged:
-    """Play the scenarios that were asked for."""
+    """Play the selected scenarios and return their results."""
     welcome = welcomed(asked.adapter, bench)
     level = asked.level or welcome.level
     if level == "L3" and welcome.capabilities.opaque:
@@ -466,7 +470,10 @@ def demanding(
 
 
 def nothing_judged(asked: Asked, error: StartError, count: int) -> tuple[Summary, events.Writer]:
-    """What reports say where the adapter did not start: a CI would take none for a lost run."""
+    """Return an empty summary and event stream for an adapter that did not start.
+
+    Reports are still written, because CI would take their absence for a lost run.
+    """
     name, level = "an adapter that did not start", asked.level or LEVELS[0]
     summary = Summary(
         name,
@@ -482,14 +489,14 @@ def nothing_judged(asked: Asked, error: StartError, count: int) -> tuple[Summary
 
 
 def files_of(asked: Asked) -> tuple[Path, ...]:
-    """The files that stand for a run: its configuration, and those of the adapter's command."""
+    """Return the run's configuration file and the files named in the adapter's command."""
     folder = asked.adapter.folder or Path()
     adapter = tuple(folder / each for each in asked.adapter.argv if is_file(folder / each))
     return adapter if asked.config is None else (asked.config, *adapter)
 
 
 def welcomed(adapter: Adapter, bench: Bench) -> Welcome:
-    """Who answers. Raises StartError where nobody does."""
+    """Return the adapter's `Welcome`. Raises StartError if it does not answer."""
     try:
         return bench.welcome()
     except ChannelError as error:
@@ -497,7 +504,7 @@ def welcomed(adapter: Adapter, bench: Bench) -> Welcome:
 
 
 def misspoken(error: ChannelError, adapter: Adapter, bench: Bench) -> CommandError:
-    """What is said of an adapter whose first word is wrong."""
+    """Return the command error for an adapter whose first message is wrong."""
     said = f"{error.outcome}: the adapter {error}"
     if NO_MESSAGE in said and adapter.argv and not adapter.tcp:
         said += "; standard output is for messages alone: write logs to standard error"
@@ -505,7 +512,10 @@ def misspoken(error: ChannelError, adapter: Adapter, bench: Bench) -> CommandErr
 
 
 def unstarted(error: StartError, summary: Summary | None = None) -> CommandError:
-    """What is said of an adapter that cannot be started: its broker is not at fault."""
+    """Return the command error for an adapter that cannot be started.
+
+    This is not reported as a failure of its broker.
+    """
     if summary is None:
         said, code = f"{error}; no broker was judged", Exit.USAGE
     else:
@@ -516,7 +526,7 @@ def unstarted(error: StartError, summary: Summary | None = None) -> CommandError
 def placed(
     asked: Asked, bench: Bench, make: MakeBench, scenarios: list[Scenario], level: Level
 ) -> Iterator[Placed]:
-    """What comes of each scenario, with its place: here, or in several processes."""
+    """Play the scenarios here or in worker processes, and yield each result with its index."""
     shrink = not asked.no_shrink
     if asked.jobs == 1:
         for place, scenario in enumerate(scenarios):
@@ -527,7 +537,7 @@ def placed(
 
 
 def today() -> date:
-    """The day, by which known failures expire."""
+    """Return today's date in UTC, against which known failures expire."""
     return datetime.now(UTC).date()
 
 
@@ -535,9 +545,9 @@ DEFAULT = Path("malachi-conform.toml")
 
 
 def with_configuration(given: dict[str, Any]) -> dict[str, Any]:
-    """The options, with those of the file where the command line says nothing.
+    """Return the options, filled in from the configuration file where they were not given.
 
-    `config` is the file that applies, and `folder` is where it has its program started.
+    `config` is the file that applies, and `folder` is the working directory of its program.
     """
     path = given["config"] or (DEFAULT if DEFAULT.exists() else None)
     merged = {**given, "config": path, "folder": None}
@@ -553,7 +563,7 @@ def with_configuration(given: dict[str, Any]) -> dict[str, Any]:
 
 
 def is_said(name: str) -> bool:
-    """Whether the command line has this option, or this argument."""
+    """Return whether an option or argument was given on the command line."""
     context = click.get_current_context()
     source = context.get_parameter_source(name)
     # Older releases of click say COMMANDLINE of an argument that takes many words and got none.

@@ -1,4 +1,4 @@
-"""A run as a whole: its failures by cause, its counts, its exit code, and what it may claim."""
+"""Summarises a run: its failures by cause, its counts, its exit code and its conformance claim."""
 
 import os
 import shlex
@@ -43,10 +43,12 @@ def claimed(
     *,
     is_whole: bool = True,
 ) -> str:
-    """The claim, and of how much: `L1 core (of a selection: 4 of the 61 scenarios that ship)`.
+    """Return the conformance claim of a run, with the extent of what was tested.
 
-    It is made of levels with the profiles that they count for, and the ids that had their turn. A
-    run that was interrupted claims nothing of what it did not come to, so `partial` stands first.
+    An example is `L1 core (of a selection: 4 of the 61 scenarios that ship)`. `shown` holds the
+    levels passed, each with the profiles that it counts for, and `seen` the ids of the scenarios
+    played. The claim of an interrupted run begins with `partial`, because it covers only what was
+    played.
     """
     levels = list(shown)
     said = claim_of(levels)
@@ -65,7 +67,7 @@ def claimed(
 
 
 def claim_of(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
-    """The claim of levels that were passed, each with the profiles that it is counted for."""
+    """Format a claim such as `L1 core` from levels passed and the profiles each counts for."""
     reached = heights(shown)
     said = []
     for height in range(len(LEVELS) - 1, -1, -1):
@@ -76,7 +78,7 @@ def claim_of(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
 
 
 def heights(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
-    """The lowest place among the levels of what counts for each profile; -1 where one is none."""
+    """Map each profile to the index of its lowest level passed; -1 if a scenario passed none."""
     reached: dict[str, int] = {}
     for level, profiles in shown:
         height = next((at for at, one in enumerate(LEVELS) if one == level), -1)
@@ -90,52 +92,52 @@ PROGRAM = ("malachi-model", "conform", "run")
 
 @dataclass(frozen=True, slots=True)
 class Rerun:
-    """The `conform run` of a run, less what it chose among the scenarios."""
+    """The `conform run` command line of a run, without its selection of scenarios."""
 
     options: tuple[str, ...] = ()
-    """Those that decide what comes of a scenario, or where it is found."""
+    """The options that affect a scenario's result, or where the scenario is found."""
     adapter: tuple[str, ...] = ()
-    """What names the adapter, as it stands at the end of the command."""
+    """The arguments that name the adapter, at the end of the command."""
 
     def of(self, scenario: str) -> str:
-        """The command that plays this scenario alone."""
+        """Return the command line that plays only this scenario."""
         # `--only` takes patterns, and the name of a file may look like one.
         only = ("--only", escape(scenario))
         return pasted((*PROGRAM, *self.options, *only, *self.adapter))
 
 
 def pasted(words: Iterable[str]) -> str:
-    """Words as a shell reads them, in one line that is fit for a terminal."""
+    """Join words into a shell command on one line, with unprintable characters escaped."""
     return " ".join(shlex.quote(each) if each.isprintable() else escaped(each) for each in words)
 
 
 def escaped(word: str) -> str:
-    """A word with line feeds and the like, in the quotes that know escapes."""
+    """Quote a word that has control characters, using the shell's `$'...'` syntax."""
     kept = frozenset(string.printable.encode()) - frozenset(b"\t\n\r\x0b\x0c\\'")
     escapes = (chr(one) if one in kept else f"\\x{one:02x}" for one in os.fsencode(word))
     return f"$'{''.join(escapes)}'"
 
 
 PLACES = 2
-"""So many places that differ are told of a cause."""
+"""The most differing fields that are printed for one cause."""
 CRASHES = 3
 """The most different exceptions that are printed for one cause."""
 MENDED = "Take the entry off the list, or let --write-known write the list again."
-"""What to do about a known failure that no longer shows."""
+"""The advice to print for a known failure that no longer occurs."""
 UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
-"""Outcomes that say nothing of a broker."""
+"""The outcomes that are neither a pass nor a failure of the broker."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """A scenario that shows a cause."""
+    """The result of one scenario in which a failure cause occurs."""
 
     weighed: Weighed
     failure: Failure | None = None
 
     @property
     def id(self) -> str:
-        """That of the scenario."""
+        """The id of the scenario."""
         return self.weighed.result.scenario.id
 
     @property
@@ -146,18 +148,18 @@ class Shown:
 
     @property
     def is_drawn(self) -> bool:
-        """Whether it is a random run."""
+        """Whether the scenario is a random walk."""
         return self.id.startswith(WALK)
 
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """All that comes of one cause."""
+    """All failing scenarios that share one cause."""
 
     title: str
-    """What is wrong, in a sentence."""
+    """A one-sentence description of the cause."""
     shown: tuple[Shown, ...]
-    """The scenarios that show it, the one with the fewest steps first."""
+    """The scenarios in which the cause occurs, the one with the fewest steps first."""
     mistake: Mistake | None = None
 
     @property
@@ -167,7 +169,7 @@ class Group:
 
     @property
     def finding(self) -> Finding | None:
-        """That of the smallest reproduction."""
+        """The mismatch of the smallest reproduction, if it has one."""
         return None if self.first.failure is None else self.first.failure.finding
 
     @property
@@ -185,12 +187,12 @@ class Group:
 
     @property
     def counted(self) -> str:
-        """`7 scenarios`."""
+        """The number of scenarios as a phrase, such as `7 scenarios`."""
         return counted(len(self.shown), "scenario")
 
     @property
     def crashes(self) -> tuple[str, ...]:
-        """Returns what the broker raised: each text once, that of the smallest run first."""
+        """The distinct exception texts that the broker raised, the smallest run's first."""
         findings = (each.failure.finding for each in self.shown if each.failure is not None)
         texts = dict.fromkeys(each.text for each in findings if each.outcome == "fail/crash")
         more = len(texts) - CRASHES
@@ -198,7 +200,7 @@ class Group:
         return (*list(texts)[:CRASHES], *rest)
 
     def lines(self, rerun: Rerun) -> Iterator[str]:
-        """The clause, what came, and the command that shows it."""
+        """Yield lines with the clause, the observed behaviour and the command to reproduce it."""
         finding = self.finding
         known = self.first.weighed.known
         if finding is None and known is not None:
@@ -217,7 +219,7 @@ class Group:
 
 
 def grouped(weighed: Iterable[Weighed], mistakes: Mistakes) -> tuple[Group, ...]:
-    """What is wrong, by cause: the cause that most scenarios show comes first."""
+    """Group the unexpected results by cause, the cause with the most scenarios first."""
     found: dict[tuple[object, str], list[Shown]] = {}
     for each in weighed:
         if not each.is_expected and each.result.outcome not in UNDETERMINED:
@@ -242,12 +244,12 @@ def grouped(weighed: Iterable[Weighed], mistakes: Mistakes) -> tuple[Group, ...]
 
 
 def is_plain(weighed: Weighed) -> bool:
-    """Whether a failure is one that nobody knew, the same each time."""
+    """Return whether a result is an ordinary failure: neither listed as known nor flaky."""
     return weighed.complaint in OUTCOMES and weighed.result.outcome != "flaky"
 
 
 def titled(weighed: Weighed, failure: Failure | None) -> str:
-    """What is wrong, in a sentence."""
+    """Return a one-sentence title for an unexpected result."""
     if failure is None:
         is_known = weighed.known is not None
         return (
@@ -259,28 +261,28 @@ def titled(weighed: Weighed, failure: Failure | None) -> str:
 
 @dataclass(frozen=True)
 class Summary:
-    """All results of a run, weighed against the known failures."""
+    """All results of a run, compared with the known failures."""
 
     implementation: str
     level: str
-    """At which it was judged."""
+    """The conformance level at which the run was checked."""
     rerun: Rerun
-    """How to play one of its scenarios again."""
+    """The command line that plays one of the scenarios again."""
     weighed: tuple[Weighed, ...]
     is_whole: bool = True
     """False where the run was interrupted."""
     left_out: tuple[str, ...] = ()
-    """Scenarios that need the hash of the source, where the adapter has another."""
+    """Scenarios that were skipped because they need Malachi's hash and the adapter has another."""
     exhausted: tuple[Exhaustive, ...] = ()
-    """Each scope that is to be exhausted, with its transitions that are no cases."""
+    """The scopes that are tested exhaustively, each with the transitions left out."""
     unplayed: int = 0
-    """Scenarios that had no turn before the run was interrupted."""
+    """The number of scenarios not yet played when the run was interrupted."""
     files: tuple[Path, ...] = ()
-    """Files of the user's that stand for the run, the best known first."""
+    """The user's files that reports can cite as the run's location, in order of preference."""
     unstarted: str = ""
-    """Why the adapter could not be started, at first or again."""
+    """Why the adapter could not be started or restarted; empty if it could."""
     unmatched: tuple[str, ...] = ()
-    """The options that name no scenario, as `--only roll-typo`."""
+    """The options that match no scenario, such as `--only roll-typo`."""
     repairs: tuple[str, ...] = ()
     """The repairs that were asked for."""
     probed: Probed | None = None
@@ -292,7 +294,7 @@ class Summary:
 
     @cached_property
     def mistakes(self) -> Mistakes:
-        """What one mistake explains of all that was found, also of what is known."""
+        """The defects that each explain several failure causes, known failures included."""
         level = next(each for each in LEVELS if each == self.level)
         findings = [failure.finding for each in self.weighed for failure in each.result.failures]
         hashed = {e.key: hash_ for hash_ in self.hashes for e in findings if explains(hash_, e)}
@@ -300,22 +302,22 @@ class Summary:
 
     @cached_property
     def causes(self) -> tuple[Group, ...]:
-        """What is wrong, by cause. All reports begin with it."""
+        """The unexpected failures, grouped by cause. All reports begin with them."""
         return grouped(self.weighed, self.mistakes)
 
     @property
     def failed(self) -> tuple[Weighed, ...]:
-        """The results that are wrong."""
+        """The results that make the run fail."""
         return tuple(each for each in self.weighed if exit_of(each) is Exit.BROKEN)
 
     @property
     def untested(self) -> tuple[Weighed, ...]:
-        """The results that say nothing, as the adapter lacks what they need."""
+        """The results that are undetermined, because the adapter lacks what they need."""
         return tuple(each for each in self.weighed if exit_of(each) is Exit.UNDETERMINED)
 
     @property
     def interruption(self) -> str:
-        """`interrupted after 66 of 91 scenarios`; nothing where the run is whole."""
+        """A phrase such as `interrupted after 66 of 91 scenarios`; empty for a complete run."""
         if self.is_whole:
             return ""
         played = len(self.weighed)
@@ -323,12 +325,12 @@ class Summary:
 
     @property
     def ending(self) -> str:
-        """The interruption with its cause, where that is known."""
+        """The description of the interruption, with its cause if that is known."""
         return ": ".join(filter(None, (self.interruption, self.unstarted)))
 
     @property
     def claim(self) -> str:
-        """What was shown, and whether that is all of the scenarios of its profiles."""
+        """The conformance claim, which also says if only some scenarios were played."""
         results = [each.result for each in self.weighed]
         shown = ((each.level, each.lacks or each.scenario.spoken_for) for each in results)
         seen = {*self.left_out, *(each.scenario.id for each in results)}
@@ -336,7 +338,7 @@ class Summary:
 
     @property
     def counts(self) -> Mapping[str, int]:
-        """Results by outcome, in the order of the design."""
+        """The number of results with each outcome, in the order of `OUTCOMES`."""
         found = Counter(each.result.outcome for each in self.weighed)
         return {outcome: found[outcome] for outcome in OUTCOMES if found[outcome]}
 
@@ -347,12 +349,12 @@ class Summary:
 
     @property
     def calls(self) -> int:
-        """Calls that were made, each scenario counted once."""
+        """The total number of calls, without reruns of a scenario."""
         return sum(each.result.calls for each in self.weighed)
 
     @property
     def scopes(self) -> tuple[str, ...]:
-        """Returns a line for each exhausted scope, which also says if only a part was played."""
+        """A line for each exhaustively tested scope, which says if only a part was played."""
         ids = {each.result.scenario.id for each in self.weighed}
         lines = []
         for scope in self.exhausted:
@@ -363,7 +365,7 @@ class Summary:
 
     @property
     def gaps(self) -> Mapping[str, Exit]:
-        """Returns what the run was asked to show and has no evidence for, with the exit codes."""
+        """Messages on what the run was asked to test but did not, each with its exit code."""
         found = {f"no scenario is selected by {each}": Exit.NOTHING for each in self.unmatched}
         for scope in self.exhausted:
             if scope.unsupported:
@@ -379,7 +381,7 @@ class Summary:
 
     @property
     def exit(self) -> Exit:
-        """The exit code for it."""
+        """The exit code of the run."""
         codes = [*map(exit_of, self.weighed), *self.gaps.values()]
         if not self.weighed:
             codes.append(Exit.NOTHING)
@@ -389,25 +391,25 @@ class Summary:
 
 
 def causes_line(summary: Summary) -> str:
-    """`31 failures of 8 causes`."""
+    """Return a line such as `31 failures of 8 causes`."""
     failures, causes = len(summary.failed), len(summary.causes)
     return f"{counted(failures, 'failure')} of {counted(causes, 'cause')}"
 
 
 def exit_of(weighed: Weighed) -> Exit:
-    """The exit code for one result."""
+    """Return the exit code for the result of one scenario."""
     if weighed.is_expected:
         return Exit.OK
     return Exit.UNDETERMINED if weighed.result.outcome in UNDETERMINED else Exit.BROKEN
 
 
 def plain(text: str) -> str:
-    """A text without what may not stand in XML and HTML: such characters are escaped."""
+    """Escape the unprintable characters in a string, which XML and HTML do not allow."""
     return "\n".join(map(printable, text.split("\n")))
 
 
 def counted_line(summary: Summary) -> str:
-    """`3 scenarios, 40 calls: 2 pass, 1 fail/state, 1 known`."""
+    """Return a line such as `3 scenarios, 40 calls: 2 pass, 1 fail/state, 1 known`."""
     said = ", ".join(f"{count:,} {outcome}" for outcome, count in summary.counts.items())
     known = f", {summary.known:,} known" if summary.known else ""
     played = f"{counted(len(summary.weighed), 'scenario')}, {counted(summary.calls, 'call')}"
@@ -415,9 +417,9 @@ def counted_line(summary: Summary) -> str:
 
 
 def profile_lines(summary: Summary) -> Iterator[str]:
-    """`core     L3    61 pass`: the level that was shown of each profile, and what came of it.
+    """Yield a line per profile with its level and outcomes, such as `core L3 61 pass`.
 
-    A scenario counts for every profile that it speaks for.
+    A scenario counts for every profile that it tests.
     """
     counts: dict[str, Counter[str]] = {}
     shown = []
