@@ -95,6 +95,11 @@ class Asked:
         if len(self.text) > LONGEST_TEXT:
             raise CommandError(f"--text may have {LONGEST_TEXT:,} characters")
 
+    def demo_name(self) -> str:
+        """Return what the report calls the demo cluster, or an empty string without --demo."""
+        defect = f" with the defect {self.wrong}" if self.wrong else ""
+        return f"the demo{defect}{' over TLS' if self.tls else ''}" if self.demo else ""
+
     def settings(self) -> Settings:
         """Return the settings of the run. Raises CommandError."""
         default = DEMO if self.demo else Settings()
@@ -143,7 +148,7 @@ def client_tls(
     try:
         context = ssl.create_default_context(cafile=ca)
     except OSError as error:
-        raise CommandError(f"{ca} is no certificate in PEM ({reason_of(error)})") from None
+        raise CommandError(f"{ca} is not a certificate in PEM ({reason_of(error)})") from None
     return with_certificate(context, cert, key) if cert else context
 
 
@@ -156,7 +161,7 @@ def with_certificate(context: ssl.SSLContext, cert: Path, key: Path | None) -> s
     try:
         context.load_cert_chain(cert, key, refuse)
     except OSError as error:
-        said = f"{cert} and {key or 'the key in it'} are no certificate and its key in PEM"
+        said = f"{cert} and {key or 'the key in it'} are not a certificate and its key in PEM"
         raise CommandError(f"{said} ({reason_of(error)})") from None
     return context
 
@@ -179,9 +184,8 @@ def test(asked: Asked) -> Exit:
     history = writable(asked.out) / f"{settings.topic}.jsonl"
     with REQUEST:
         ran = _recorded(run, history)
-        demo = f"the demo with the defect {asked.wrong}" if asked.wrong else "the demo" * asked.demo
         result = reports.Result(
-            ran, judge(events(history)), history, history.with_suffix(".html"), demo
+            ran, judge(events(history)), history, history.with_suffix(".html"), asked.demo_name()
         )
         _report(asked, result)
     if ran.problems:

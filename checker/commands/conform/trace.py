@@ -80,7 +80,8 @@ def cookie_from(path: Path | None) -> bytes:
     try:
         cookie = os.environ.get(COOKIE, "") if path is None else read_text(path).strip()
     except UnreadableError:
-        raise CommandError("the file of --cookie-file cannot be read as text") from None
+        said = "the file of --cookie-file cannot be read as text, or does not exist"
+        raise CommandError(f"{said}: give the path of the node's .erlang.cookie") from None
     if not cookie and path is None:
         raise CommandError(f"give the node's cookie in the variable {COOKIE}, or --cookie-file")
     if not (0 < len(cookie) <= LONGEST_COOKIE and cookie.isascii() and cookie.isprintable()):
@@ -127,7 +128,7 @@ def trace(
     node had no event.
     """
     if not NODE.fullmatch(node):
-        raise CommandError("NODE is no name of a node: write NAME@HOST, as in malachi@10.0.0.1")
+        raise CommandError("NODE is not the name of a node: write NAME@HOST, as in malachi@10.0.0.1")
     cookie, settings = cookie_from(cookie_file), Settings(duration, queue, skew_ms, values)
     with ExitStack() as stack:
         log = Log(out, node, stack)
