@@ -65,6 +65,15 @@ def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
     assert "malachi-model assumptions A6" in said
 
 
+def test_the_name_of_a_hole_is_shown_and_selects_its_findings(capsys):
+    assert all(f"({each.name})" in text_of(is_whole=False) for each in HOLES)
+
+    assert run(["findings", "closed-head", "F50", "--format", "json"]) == 0
+
+    report = json.loads(capsys.readouterr().out)
+    assert sorted(each["name"] for each in report["findings"]) == ["F50", "F52"]
+
+
 def test_a_corrected_finding_names_the_defect_that_it_became(capsys):
     assert run(["findings", "F13"]) == 2
     assert "malachi-model defects D150" in capsys.readouterr().err

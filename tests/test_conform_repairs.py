@@ -58,6 +58,15 @@ def test_a_hole_is_closed_by_its_repairs_alone():
     assert {after[hole] for hole in closed} == {"closed"}
 
 
+def test_a_closed_hole_names_its_finding_that_needs_another_repair():
+    def reason(*repairs):
+        found = verdicts(with_repairs(*repairs).probe("L3"))
+        return next(each.reason for each in found if each.hole == "uncommitted-read")
+
+    assert "F31 also needs fetch-topic" in reason("read-horizon")
+    assert "F31" not in reason("read-horizon", "fetch-topic")
+
+
 def test_no_hole_is_open_with_all_repairs_and_none_of_a_store_is_closed():
     found = statuses(with_repairs(*EVERY))
 

@@ -84,9 +84,9 @@ def findings(
     """Show where the documented protocol breaks a promise: by cause, the real holes first.
 
     FINDING is a name such as F6; then you see its shortest run, and the clauses that permit each
-    step. Every finding that is shown is searched, also with the callers of today's Malachi where
-    it has a script for that, and the command fails if one is not as it is listed. That takes
-    about 10 seconds on two cores.
+    step. The name of a hole, such as expired-range, selects all its findings. Every finding that is
+    shown is searched, also with the callers of today's Malachi where it has a script for that, and
+    the command fails if one is not as it is listed. That takes about 10 seconds on two cores.
     """
     if tests is not None and (is_account or are_closed or is_whole or folder or form == "json"):
         raise CommandError("--exunit writes tests, and takes FINDING alone: leave out the others")
@@ -98,6 +98,8 @@ def findings(
     for name in sorted(CORRECTED.keys() & map(str.upper, names)):
         said = f"{name} was a fault of the reference, and is corrected"
         raise CommandError(f"{said}: `malachi-model defects {CORRECTED[name]}` shows its run")
+    variants = {hole.name: tuple(hole.variants) for hole in HOLES}
+    names = tuple(each for name in names for each in variants.get(name.lower(), (name,)))
     chosen = named("finding", names, FINDINGS, finding_named)
     if are_closed:
         if folder is not None:

@@ -75,9 +75,9 @@ def overview(*, is_whole: bool) -> Iterator[str]:
                 "",
                 "The other real holes (`malachi-model findings --all` has them in full):",
             )
-        yield from ("", f"{number}. {cause.title}")
+        yield from ("", f"{number}. {cause.title} ({cause.name})")
         yield from in_full(cause) if number <= FOREMOST or is_whole else in_short(cause)
-    yield from ("", "These are no holes. Each needs an assumption to fail (`assumptions NAME`):")
+    yield from ("", "These are not holes. Each needs an assumption to fail (`assumptions NAME`):")
     for finding, each in assumed().items():
         yield indented(f"{finding:<5}", f"{each.name}: {each.sentence}")
     yield ""

@@ -128,7 +128,9 @@ def trace(
     node had no event.
     """
     if not NODE.fullmatch(node):
-        raise CommandError("NODE is not the name of a node: write NAME@HOST, as in malachi@10.0.0.1")
+        raise CommandError(
+            "NODE is not the name of a node: write NAME@HOST, as in malachi@10.0.0.1"
+        )
     cookie, settings = cookie_from(cookie_file), Settings(duration, queue, skew_ms, values)
     with ExitStack() as stack:
         log = Log(out, node, stack)

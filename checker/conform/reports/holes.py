@@ -8,7 +8,7 @@ from malachi_model.checker.conform.probes import Probe, Probed, Seen, probes
 from malachi_model.checker.conform.variants import OF_FRONTENDS
 from malachi_model.checker.protocol.repairs import OF_PLANE, REPAIRS, with_needs
 from malachi_model.checker.world.causes import Cause
-from malachi_model.checker.world.today import HOLES, VERSION, status_of
+from malachi_model.checker.world.today import HOLES, STATUSES, VERSION, status_of
 
 Status = Literal["open", "closed", "not visible"]
 OUTSIDE: Mapping[str, str] = {
@@ -68,7 +68,16 @@ def _verdict(cause: Cause, found: Probed) -> Verdict:
         return Verdict(cause.name, "open", f"{suffered}. It lacks {', '.join(lacking)}")
     if unknown:
         return Verdict(cause.name, "not visible", "; ".join(filter(None, (has, *unknown))))
-    return Verdict(cause.name, "closed", has)
+    return Verdict(cause.name, "closed", "; ".join((has, *_remaining(cause, found))))
+
+
+def _remaining(cause: Cause, found: Probed) -> Iterator[str]:
+    """Yield a note for each finding that needs a repair of another hole, which was not seen."""
+    for status in map(STATUSES.__getitem__, cause.variants):
+        lacking = [each for each in status.repairs if each not in found.repairs]
+        others = [each for each in lacking if each not in with_needs(cause.repairs)]
+        if status.is_reachable and others:
+            yield f"but {status.finding} also needs {', '.join(others)}"
 
 
 def _probes_of(repair: str, cause: Cause) -> list[Probe]:

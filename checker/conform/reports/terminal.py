@@ -78,7 +78,7 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
                 written = last_lines(group.first.weighed.result.complaints)
                 yield from (f"       {line}" for line in written)
     if not is_short:
-        yield "-v tells each scenario whole"
+        yield "-v shows each scenario in full"
 
 
 def unsupported_lines(summary: Summary) -> Iterator[str]:
