@@ -17,7 +17,7 @@ from malachi_model.checker.exits import Exit
 
 LIMIT = 3_600
 ROWS = ("busy", "cold", "unchanged", "fencecore", "memory")
-OPEN, STATES = "open-split:acts=4", (40_000, 400_000)
+OPEN, STATES = "open-split-repaired:acts=4", (40_000, 400_000)
 """The search whose memory is measured, and the two sizes at which it is stopped."""
 HEADING = """\
 | what | version | states | seconds | CPU seconds | peak MB |

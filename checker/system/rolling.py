@@ -102,7 +102,10 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited
         cluster.detail(f"{cluster.name} asks to retire {names}")
         cluster.front, reply = cluster.rules.reshape(cluster.front, parents, cluster.tell)
         # Between the steps of a split, a producer may open the next head.
-        cluster.respond(reply, is_excused=has_waited and not cluster.is_whole)
+        # A script may also name a range that an earlier fault has kept from being made.
+        listed = vnodes.merged(cluster.control).ranges
+        has_cause = has_waited or not all(each in listed for each in parents)
+        cluster.respond(reply, is_excused=has_cause and not cluster.is_whole)
         return
     ready = parents[: len(ready) + 1]
     roll = cluster.rules.active_roll(cluster.front, ready[-1])
