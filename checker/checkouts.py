@@ -22,7 +22,11 @@ def working_copy() -> Path:
 
 
 def unused_edit() -> Path | None:
-    """Return a model source file of the checkout that differs from the running copy, or None."""
+    """Return a model file that the user has edited but that this process does not use.
+
+    That is a file of the current checkout which differs from the installed copy. Returns None if
+    there is none.
+    """
     with suppress(OSError):
         root = working_copy()
         patterns = [f"{each}/**/*.{end}" for each in MODELLED for end in ("py", "toml")]
@@ -34,7 +38,10 @@ def unused_edit() -> Path | None:
 
 
 def in_model(file: str) -> str | None:
-    """Return a file's path relative to the running sources, or None if it defines no model."""
+    """Return a file's path relative to the installed sources, if it is part of the model.
+
+    Returns None for a file outside the folders in `MODELLED`.
+    """
     path = Path(file).resolve()
     is_modelled = any(path.is_relative_to(INSTALLED / each) for each in MODELLED)
     return path.relative_to(INSTALLED).as_posix() if is_modelled else None

@@ -269,19 +269,20 @@ TO_ZERO = bytes.maketrans(b"123456789E", b"000000000e")
 
 
 def has_point(line: bytes, decoder: json.JSONDecoder) -> bool:
-    """Return whether a JSON line may contain a float that `decoder` treats specially.
+    """Return whether a JSON line may contain a float that `decoder` would refuse or convert.
 
-    The test is approximate: text inside a string can match too.
+    `STRICT` refuses every float, and `WHOLE` turns 1.0 into 1. The test is approximate: text inside
+    a string can match too.
     """
     digits = line.translate(TO_ZERO)
     return b"0e" in digits or (b"0." in digits if decoder is STRICT else b".0" in line)
 
 
 def is_complete(value: object, line: bytes) -> bool:
-    """Return whether a parsed value serialises back to its JSON line, so that nothing was lost.
+    """Return whether a parsed value serialises back to its JSON line, ignoring spaces.
 
-    Spaces are ignored. This is a shortcut: checking every object for duplicate keys, and every
-    number for its size, takes longer than all the rest.
+    If it does, the fast parser dropped no duplicate key and rounded no large number. Checking for
+    these directly would take longer than all the rest of reading.
     """
     written = orjson.dumps(value)
     return written == line.removesuffix(b"\n") or written.translate(None, SPACES) == line.translate(

@@ -20,7 +20,7 @@ from malachi_model.checker.search.report import REQUEST
 Task = TypeVar("Task")
 Answer = TypeVar("Answer")
 Show = Callable[[str], None]
-"""Shows a line of progress."""
+"""The type of a function that shows a line of progress."""
 
 
 class Trouble:
@@ -52,7 +52,7 @@ def deliver() -> None:
 
 
 LONG = re.compile(r"\S{400,}")
-"""Matches a word that is longer than any name and almost any path."""
+"""Matches a word of 400 or more characters, which is shortened in messages."""
 
 
 def shortened(word: re.Match[str]) -> str:

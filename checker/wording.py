@@ -7,10 +7,10 @@ from difflib import get_close_matches
 FEW = 12
 """If no known name is similar, all known names are listed when there are at most this many."""
 LONG = 4
-"""The minimum length of a prefix for the names that begin with it to be suggested."""
+"""The shortest unknown name for which known names that begin with it are suggested."""
 MOST = 3
 COMMAND = re.compile(r"[a-z]+(_[a-z]+)+")
-"""Matches the name of a control plane command in a recorded term."""
+"""Matches the name of a control plane command, such as `seal_segment`."""
 LONGEST = 80
 """The maximum number of characters of an unknown name that a message quotes."""
 
@@ -53,9 +53,10 @@ def shortened(line: str, longest: int = 2_000) -> str:
 
 
 def in_brief(term: object, longest: int = 400) -> str:
-    """Format a recorded term as a short phrase, omitting empty parts and truncating if long.
+    """Format a JSON value from a recording of calls as a short phrase.
 
-    An id is one word: `t.0` for a range, `t.0.1` for a segment.
+    Empty parts are omitted, and a long phrase is truncated. An id is one word: `t.0` for a range,
+    `t.0.1` for a segment.
     """
     text = _phrase(term) or "empty"
     return text if len(text) <= longest else f"{text[:longest]}... ({len(text)} characters)"
@@ -97,6 +98,6 @@ def _reason(term: object) -> str:
 
 
 def _inner(term: object) -> str:
-    """Format a nested term, in parentheses if it has several parts."""
+    """Format a nested value of a recording, in parentheses if it has several parts."""
     said = _phrase(term)
     return f"({said})" if ", " in said else said

@@ -75,9 +75,10 @@ def expected_differences(expected: Mapping[str, Term], made: Called) -> Iterator
 def place_differing(
     key: str, path: str, value: Term, there: Term, known: list[str]
 ) -> Iterator[Difference]:
-    """Yield the differences at one path of the frontend, the control plane or the store.
+    """Yield how an expected value differs from the real one at a path of the state.
 
-    Raises MalformedError if the path does not begin with a name in `known`.
+    `key` says whether the path is in the frontend, the control plane or the store. Raises
+    MalformedError if the path does not begin with a name in `known`.
     """
     at = f"store{path}" if key == "store" else path
     root = at.partition(".")[0].partition("[")[0]
@@ -88,9 +89,9 @@ def place_differing(
 
 
 def place_differing_in(there: Term, at: str, value: Term, under: str) -> Iterator[Difference]:
-    """Yield the differences between `value` and the term at the path `at` in `there`.
+    """Yield the differences between the expected `value` and the value at path `at` in `there`.
 
-    A row that is expected to be None may be missing.
+    If None is expected for a path that ends in `[key]`, a missing entry matches too.
     """
     is_there, found = term_at(there, at)
     if is_there:
@@ -115,7 +116,10 @@ def effects_differing(expected: list[Term], there: list[Term]) -> Iterator[Diffe
 def store_differences(
     before: Mapping[SegmentId, Log], after: Mapping[SegmentId, Log]
 ) -> Iterator[Difference]:
-    """Yield how the stores changed, without encoding the records that a log has kept."""
+    """Yield each difference between the stores' logs before and after a step.
+
+    Records that a log kept unchanged are skipped without being encoded.
+    """
     for segment_id in (*sorted(before), *sorted(set(after) - set(before))):
         old, new = before.get(segment_id), after.get(segment_id)
         if old is new:
@@ -145,7 +149,7 @@ STAGES: Mapping[Stage, tuple[Verb, ...]] = {
     "heard": (),
     "lost": (),
 }
-"""The verbs that a step may apply to a message in each stage."""
+"""For each delivery stage of a batch or fence, the actions that a case's step may take on it."""
 
 
 @dataclass(slots=True)
@@ -166,7 +170,7 @@ class Messages:
         self.kept: dict[str, list[Message]] = {}
 
     def keep(self, name: str, made: Called) -> None:
-        """Save under `name` the messages that a call returned: a plan's batches, or fences."""
+        """Save the batches or fences that a call returned, for later steps to deliver by name."""
         match made.reply:
             case Planned(_, dispatches):
                 bodies: Sequence[Dispatch | Roll] = dispatches
@@ -179,7 +183,7 @@ class Messages:
         self.kept[name] = [Message(made.frontend, each) for each in bodies]
 
     def take(self, step: MessageStep) -> Called | None:
-        """Deliver a message, deliver its answer to the frontend, or lose either."""
+        """Run a step that delivers or loses a saved batch or fence, or the store's answer to it."""
         message = self.found(step)
         due: Stage = "answered" if step.verb == "hear" else "sent"
         if step.verb == "lose" and message.stage in {"sent", "answered"}:
@@ -272,7 +276,7 @@ ERRORS = (
 
 
 def run_calls(case: CallCase) -> CaseResult:
-    """Make the calls of a case in order, and check the control plane after each.
+    """Run a case whose steps are calls, check the invariants after each, and return the result.
 
     Raises MalformedError for a call that cannot be made.
     """
@@ -337,7 +341,10 @@ class Run:
         return made
 
     def caller_of(self, step: AnyStep) -> str:
-        """Return the frontend that a step concerns; for a replica step, the last call's."""
+        """Return the name of the frontend that a step concerns.
+
+        For a step that changes a replica directly, this is the frontend of the last call.
+        """
         match step:
             case CallStep():
                 return step.frontend
@@ -463,7 +470,10 @@ class Run:
             )
 
     def refuse_unknown_error(self, expected: Term, made: Called) -> None:
-        """Raise MalformedError if a step expects an error unknown to the reference and case."""
+        """Raise MalformedError if a step expects an error name that cannot occur.
+
+        The name must be one that the reference returns, or that the case injects.
+        """
         match expected:
             case {"error": str(name)} | {"error": [str(name), *_]} if expected != made.shown:
                 known = {*ERRORS, *(each for step in self.case.steps for each in errors_in(step))}

@@ -22,7 +22,7 @@ OTHER: Mapping[str, str] = {
     "read": "RDG-3",
     "retention_expired": "HEA-22",
 }
-"""The main clause of each call for which it is not the first that its docstring cites."""
+"""Overrides of a call's main clause, which is otherwise the first that its docstring cites."""
 
 
 def cited_by(function: Callable[..., object]) -> str:
@@ -152,7 +152,10 @@ def clause_of(call: Call, difference: Difference, mode: Mode) -> str:
 
 
 def of_reply(call: Call, difference: Difference) -> str:
-    """Return the clause that a differing reply violates. Each part of a page has its own."""
+    """Return the id of the clause that a call's wrong reply violates.
+
+    For a page, the clause depends on which part differs: the records, the cursor or the skips.
+    """
     if difference.expected == "metadata_unavailable":
         waiting = call.state.get("unrecovered") if isinstance(call.state, dict) else None
         return "RDG-16" if isinstance(waiting, list) and call.args["range"] in waiting else "RDG-41"

@@ -1,9 +1,10 @@
-"""The table of known deviations of a recorded broker.
+"""The table of the known ways in which a recorded broker deviates from the reference.
 
-An entry describes one kind of deviation: its clause, the call, the first path that differs, and the
-rule that the broker follows instead. It explains every call, in any recording of that broker, that
-the reference agrees with once it follows this rule. Any other mismatch stays unexplained. The table
-also lists the recordings that it was derived from, with their numbers of calls.
+An entry names the violated clause, the call, the first path that differs, and the rule that the
+broker follows instead. It explains a recorded call if the reference, run with that rule, gives the
+recorded result. Any other mismatch stays unexplained.
+
+The table also lists the recordings that it was derived from, with their numbers of calls.
 """
 
 from collections.abc import Iterator, Mapping
@@ -35,7 +36,7 @@ from malachi_model.spec.clauses import clause_of
 
 
 class Undiminished(int):
-    """An integer that subtraction leaves unchanged, used as a page budget that never shrinks."""
+    """An integer that subtraction leaves unchanged, so that a page's record limit never shrinks."""
 
     def __sub__(self, _used: int) -> "Undiminished":
         return self
@@ -47,7 +48,10 @@ def whole_budget(turn: Turn, args: Mapping[str, Any]) -> object:
 
 
 def inert_zero(turn: Turn, args: Mapping[str, Any]) -> object:
-    """Run `read_consume`, taking an unrecovered ancestor range's offset counter as its end."""
+    """Run `read_consume` like a broker that does not wait for ancestor ranges to be recovered.
+
+    It takes the offset counter of an unrecovered ancestor as that range's end.
+    """
     front = turn.front
     turn.front = replace(front, unrecovered=front.unrecovered & {args["range"]})
     try:
@@ -87,13 +91,13 @@ class Deviation:
     clause: str
     call: str
     path: str
-    """The first path that differs, without the indices in brackets."""
+    """The path of the first value in which the call differs, without indices in brackets."""
     rule: str
-    """The rule that the broker follows instead: one in `RULES`, which the reference can run."""
+    """The rule that the broker follows instead of the clause. `RULES` has code for it."""
     reason: str
-    """Why it is the broker, and not the reference, that deviates from the source."""
+    """Why the broker is wrong here, and not the reference."""
     seen_in: str = ""
-    """Where the deviation was observed, if none of the table's recordings shows it."""
+    """Where the deviation was observed, if no recording listed in the deviations table shows it."""
     shared_by: str = ""
     """Another implementation whose recordings may show the same deviation."""
 
@@ -108,7 +112,7 @@ class Deviations:
     """The table of known deviations of one implementation."""
 
     implementation: str
-    """The implementation named in the headers of the recordings behind this table."""
+    """The broker's name, as in the headers of the recordings that the table was derived from."""
     recordings: Mapping[str, int]
     """The recordings that the table was derived from, with the number of calls in each."""
     kinds: tuple[Deviation, ...]
@@ -120,7 +124,10 @@ class Deviations:
         return tuple(each for each in self.kinds if name in {broker, each.shared_by or broker})
 
     def unseen(self, recordings: set[str], seen: set[str]) -> Iterator[tuple[str, str]]:
-        """Yield each deviation that was never seen, if all the table's recordings were judged."""
+        """Yield the name of each known deviation that no recording showed, with a message.
+
+        Yields nothing unless all recordings that the table was derived from were replayed.
+        """
         if self.recordings and self.recordings.keys() <= recordings:
             for kind in self.kinds:
                 if kind.name not in seen and not kind.seen_in:
@@ -184,7 +191,7 @@ def deviation(term: Term, name: str) -> Deviation:
 
 
 def said(found: dict[str, Term], key: str, name: str) -> str:
-    """Return a string field of an entry. Raises MalformedError if it is blank."""
+    """Return a string field of a known deviation. Raises MalformedError if it is blank."""
     words = text(field(found, key, name), f"{name}.{key}")
     if not words.strip():
         raise MalformedError(f"{name}.{key} is blank")
@@ -192,7 +199,10 @@ def said(found: dict[str, Term], key: str, name: str) -> str:
 
 
 def clause(found: dict[str, Term], name: str) -> str:
-    """Return an entry's clause id. Raises MalformedError if the specification lacks it."""
+    """Return the clause id of a known deviation.
+
+    Raises MalformedError if the specification has no such clause.
+    """
     named = said(found, "clause", name)
     try:
         return clause_of(named).id

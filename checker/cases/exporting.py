@@ -126,9 +126,12 @@ class Exported:
     why_not: str = ""
     """Why there is no recording."""
     departs_at: int | None = None
-    """The first step after which the recorded calls diverge from the run, if any."""
+    """The first step after which the recorded calls no longer reproduce the run, or None."""
     case: str | None = None
-    """For a script: the calls up to `departs_at`, as a case file with separate replicas."""
+    """The text of a case file with the run's calls; only for a run of scripted clients.
+
+    Each replica has its own copy in it. It ends early if the calls stop reproducing the run.
+    """
 
 
 def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
@@ -160,7 +163,10 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
 
 
 def expecting(case: CallCase) -> CallCase:
-    """Return the case cut at the first step that breaks an invariant, expecting that violation."""
+    """Return the case up to the first step that breaks an invariant, set to expect that.
+
+    A case that breaks none is returned unchanged.
+    """
     broken = run_calls(case).broken
     if not broken:
         return case

@@ -1,7 +1,7 @@
-"""Reads and writes the faults that recordings and cases inject into the effects of a call.
+"""Reads and writes the faults that recordings and cases inject into a call's requests.
 
-A case gives either one answer for all effects of a kind, or a list with one answer for each in
-turn.
+A fault replaces the answer to a command, a batch or a read. A case gives either one answer for all
+requests of a kind, or a list with one answer for each in turn.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -30,7 +30,7 @@ from malachi_model.spec.vocabulary import Broker
 Faults = tuple[Fault, ...]
 KINDS: tuple[Kind, ...] = tuple(ANSWERS)
 RECORDED = ("error", "reply", "eof", "empty")
-"""The keys with which a recording gives the injected answer to an effect."""
+"""The JSON keys under which a recording gives the answer that a fault injects."""
 WHEN = ("at", "tag", "applied")
 LOST: Term = {"error": "timeout"}
 WORDS: Mapping[str, tuple[Term, bool] | None] = {
@@ -63,7 +63,10 @@ def recorded_faults(args: Mapping[str, Term]) -> Faults:
 
 
 def _recorded(kind: Kind, term: Term) -> Fault:
-    """Decode one recorded fault: an error string, or an object with a trigger and an answer."""
+    """Decode one fault of a recorded call.
+
+    It is an error string, or an object that says which request is affected and what it is answered.
+    """
     name = f"args.fault.{kind}"
     found: dict[str, Term] = {"error": term} if isinstance(term, str) else fields(term, name)
     unknown_ones = found.keys() - {*RECORDED, *WHEN}
@@ -113,10 +116,10 @@ def script_of(faults: Faults) -> dict[str, Term]:
 
 
 def as_recorded(faults: Faults, exchanges: Iterable[Exchange]) -> Faults:
-    """Convert the faults of a call into faults that a recording can express.
+    """Return the faults of a call, extended so that a recording reproduces its answers.
 
-    A recording has only one log for each segment, which would accept a batch that missed its
-    quorum. So each such failure becomes an explicit fault.
+    A recording has one log for each segment and no replicas, so a batch cannot miss its quorum
+    there. Each batch that did miss it therefore gets an explicit fault.
     """
     batches = [each for each in exchanges if isinstance(each.effect, ReplicateEffect)]
     return (
@@ -130,7 +133,7 @@ def as_recorded(faults: Faults, exchanges: Iterable[Exchange]) -> Faults:
 
 
 def faults_of(answers: Mapping[str, Term]) -> Faults:
-    """Decode the `answers` of a case's step into faults."""
+    """Decode a step's `answers` table, which overrides the answers to its requests, into faults."""
     for key in answers:
         if key not in KINDS:
             raise MalformedError(unknown("kind of effect called", key, KINDS))

@@ -234,7 +234,10 @@ def world_step(number: int, term: dict[str, Term]) -> kinds.WorldStep:
 
 
 def call_step(number: int, term: dict[str, Term]) -> AnyStep:
-    """Parse one step of a case of calls: a call, a message step or a replica step."""
+    """Parse one step of a case of calls.
+
+    The step calls a frontend, delivers or loses a message, or changes one replica directly.
+    """
     try:
         if "replica" in term:
             return replica(term)
@@ -323,7 +326,7 @@ def with_keys(name: str, term: Term) -> Term:
 
 
 def answers_of(term: dict[str, Term]) -> dict[str, Term]:
-    """Return a step's `answers` table, which injects answers to its effects."""
+    """Return a step's `answers` table, which overrides the answers to the call's requests."""
     return fields(plain(term.get("answers", {})), "answers")
 
 

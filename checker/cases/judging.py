@@ -29,7 +29,10 @@ TEMPTING = (
     "a_sealed_segment_is_led_by_a_copy_that_holds_it",
     "a_page_lists_every_loss_that_it_passed",
 )
-"""Invariants that known findings break, but that cases still check, as clients see the harm."""
+"""Invariants that cases check although known findings break them.
+
+They stay checked because clients can see the harm.
+"""
 OPERATIONS = frozenset({"authority_command", "store_fence", "store_drop", *APPENDS})
 KINDS = frozenset(
     {*CALLS, *OPERATIONS, "refresh", "restart", "store_copy", "failover_plan"}
@@ -58,7 +61,8 @@ def judging_invariants() -> tuple[str, ...]:
 def moment(machine: Machine, caller: str) -> Moment:
     """Return a snapshot of the stores and the control plane.
 
-    In the mode `memory`, the control plane is the caller's view.
+    In the mode `memory` there is no shared control plane, so the view of the frontend `caller` is
+    used.
     """
     world, front = machine.world, machine.frontends.get(caller)
     plane = front.view if world.mode == "memory" and front is not None else world.authority
@@ -68,7 +72,7 @@ def moment(machine: Machine, caller: str) -> Moment:
 class CaseJudge:
     """Checks the invariants on each step of a case of calls.
 
-    In the mode `memory`, each frontend is judged as a separate run.
+    In the mode `memory`, frontends share no control plane, so each is judged as a separate run.
     """
 
     def __init__(self, machine: Machine, plane: Plane) -> None:
@@ -80,11 +84,14 @@ class CaseJudge:
         self._took: dict[str, list[Command]] = {}
         """The commands of each frontend that the control plane has accepted."""
         self._read_at: dict[str, dict[str, int]] = {}
-        """For each snapshot, how many accepted commands each frontend had at that time."""
+        """For each saved snapshot, how many commands of each frontend had been accepted by then."""
         self.begin("")
 
     def of(self, caller: str) -> RunJudge:
-        """Return the judge of a frontend's run."""
+        """Return the invariant checker for a frontend's calls, creating it if needed.
+
+        All frontends share one, except in the mode `memory`.
+        """
         name = caller if self.plane.mode == "memory" else ""
         if name not in self._judges:
             self._judges[name] = RunJudge(self.plane.mode, self.plane.policies, TEMPTING)
@@ -98,8 +105,8 @@ class CaseJudge:
     def end(self, number: int, made: Called, *, is_planned: bool) -> tuple[Broken, ...]:
         """Judge the step since `begin`, and return the invariants broken for the first time.
 
-        `is_planned` means that a batch which the step delivers to a store was already counted as
-        sent.
+        Set `is_planned` if the step delivers a batch that an earlier step sent, so that the batch
+        is not counted twice.
         """
         event = self._event(made, self._front, is_planned=is_planned)
         if made.call == "snapshot":
@@ -144,7 +151,11 @@ class CaseJudge:
         return Event(made.frontend, call, args, made.made, made.reply, before or after, after)
 
     def _read(self, made: Called, front: Frontend) -> PendingRead:
-        """Return what a refresh installs, with the journaled commands that came after it."""
+        """Return the control plane state that a `refresh` call installs.
+
+        For a saved snapshot, the result also lists the frontend's commands that were accepted after
+        it, if its journal still holds them all.
+        """
         name, unread = made.args["snapshot"], made.args["unreachable"]
         view, since = self.machine.world.authority, list[Command]()
         if name is not None:
@@ -165,9 +176,10 @@ class CaseJudge:
         return OuterEvent("store_fence", args | {"start_offset": start}, made.reply)
 
     def _failovers(self, event: AnyEvent) -> Iterator[OuterEvent]:
-        """Yield a `failover_plan` event for each segment with individually fenced replicas.
+        """Yield a `failover_plan` event for each segment whose replicas the case fenced one by one.
 
-        Yields nothing unless the event is a call that can seal a segment.
+        This lets the failover invariants judge a seal of that segment. Yields nothing unless
+        `event` is a call that can seal a segment.
         """
         if event.call in {"apply_heal", "apply_heal_reply", "authority_command"}:
             lost = (reply for _, reply in heard_in(event) if is_unanswered(reply))

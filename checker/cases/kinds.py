@@ -20,7 +20,7 @@ class Heading:
     about: str = ""
     """One sentence that says what the case shows."""
     clauses: tuple[str, ...] = ()
-    """The clauses it is about."""
+    """The ids of the specification's clauses that the case is about."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Breaks:
     step: int
     """The number of the step that breaks it, from 1."""
     loop: int | None = None
-    """For a liveness violation: the number of steps before the cycle that repeats forever."""
+    """For a liveness violation, the number of steps before the cycle that repeats forever."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,9 +90,10 @@ class CallStep:
     keep: str | None = None
     """A name under which to save the reply, for later arguments or as messages to deliver."""
     expected: Mapping[str, Term] = field(default_factory=dict)
-    """The step's expectations.
+    """The values that the step expects, by key.
 
-    `reply` and `effects` are given whole; `reply_at`, `state`, `plane` and `store` by path.
+    `reply` and `effects` hold a whole value. `reply_at`, `state`, `plane` and `store` map paths to
+    the values expected there.
     """
 
 
@@ -105,16 +106,20 @@ class MessageStep:
     """A step that delivers or loses a saved batch or fence, or its answer."""
 
     verb: Verb
-    """`deliver` takes the message to its store, `hear` returns the answer, `lose` drops either."""
+    """What the step does with the batch or fence.
+
+    `deliver` takes it to its store, `hear` takes the store's answer to the frontend, and `lose`
+    drops the message or its answer.
+    """
     message: str
     item: int = 0
     """The index of the message among those saved under the name `message`."""
     now: int = 0
-    """The time at which an answer to a fence is recorded."""
+    """The current time to pass to the frontend when it records the answer to a fence."""
     again: bool = False
     """Whether to deliver the message again, even if it was already delivered or lost."""
     keep: str | None = None
-    """The name under which the answer is kept."""
+    """A name under which to save the answer, so that later steps can refer to it."""
     answers: Mapping[str, Term] = field(default_factory=dict)
     expected: Mapping[str, Term] = field(default_factory=dict)
 
@@ -209,14 +214,14 @@ class Taken:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How much a run of calls achieved, and how it left the cluster."""
+    """A summary of a case's run: how many writes succeeded, and what refuses writes at the end."""
 
     writes: int
     """How many batches were sent."""
     succeeded: int
     """How many of them were answered as stored."""
     is_empty: bool
-    """Whether the run ends without a topic and without a log, and never wrote."""
+    """Whether the run did nothing: it sent no batch, and ends with no topic and no log."""
     notes: tuple[str, ...]
     """Notes on the topics and ranges that refuse writes at the end. No invariant forbids that."""
 
@@ -229,9 +234,9 @@ class CaseResult:
     taken: tuple[Taken, ...]
     departures: tuple[Departure, ...]
     broken: tuple[Broken, ...]
-    """The broken invariants, each at its first violation.
+    """The broken invariants, each with the step that first breaks it.
 
-    A case that runs in a scope lists only those of the first step that breaks any.
+    A case that runs in a scope lists only the invariants of the earliest such step.
     """
     outcome: Outcome | None = None
     """The summary of the run's writes; None for a case that runs in a scope."""
@@ -265,7 +270,11 @@ class CaseResult:
 
     @property
     def is_broken_as_said(self) -> bool:
-        """Whether the expected violation first occurs at its step, or none is expected or found."""
+        """Whether the run breaks invariants as the case expects.
+
+        The expected invariant must first break at the expected step. If the case expects no
+        violation, there must be none.
+        """
         if self.breaks is None:
             return not self.broken
         said = (self.breaks.step, self.breaks.law)

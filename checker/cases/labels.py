@@ -10,9 +10,9 @@ REWORDED = (
     (r"\S+ hears that r\S+ is sealed at \d+", r"\g<0>, and fails {subject}"),
     (r"(.+ and ends at \d+; b\d) is ahead", r"\1 refuses it"),
 )
-"""Pairs of a pattern for a current label and a template for its older wording.
+"""Pairs of a regex for a step outcome's current label and a template for its older wording.
 
-`{subject}` is the first word of the step's name.
+In a template, `{subject}` is the first word of the step's name.
 """
 
 

@@ -1,8 +1,8 @@
-"""The machine that recorded and written calls are made on, and every call that it takes.
+"""The simulated cluster that runs the calls of recordings and cases, and the table of those calls.
 
-Beside the functions of a frontend these are the coordinators' decisions, and what happens around a
-broker: it is opened and restarted, reads the control plane anew, and others command the control
-plane and reach the stores. The arguments of each call follow from the signature of its function.
+The calls are the functions of a frontend, the coordinators' decisions, and outside actions:
+opening, restarting or refreshing a frontend, and a third party's requests to the control plane or
+the stores. The arguments of each call follow from the signature of its function.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -59,7 +59,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 FAULT = frozenset({"fault"})
-"""The extra argument that a call with effects accepts."""
+"""The name of the extra argument that injects faults into the requests of a recorded call."""
 FIRST = Offset(0)
 POLICIES = {None, "hard", "soft"}
 REFUSED: Term = {"raise": "ArgumentError"}
@@ -68,7 +68,7 @@ REFUSED: Term = {"raise": "ArgumentError"}
 
 @dataclass(slots=True)
 class Machine:
-    """The mutable state of one recording or case: its frontends and the world that they share."""
+    """The simulated cluster of one recording or case: frontends, control plane and stores."""
 
     world: World
     frontends: dict[str, Frontend] = field(default_factory=dict)
@@ -112,13 +112,13 @@ class Machine:
 
 
 def machine(header: Header) -> Machine:
-    """Return the initial machine for a recording's header."""
+    """Return the simulated cluster in the initial state that a recording's header describes."""
     return Machine(world_of(header.plane.mode, header.plane.vnodes, Map(header.plane.policies)))
 
 
 @dataclass(slots=True)
 class Turn:
-    """The context of one call: the machine, the frontend that is called, and the environment."""
+    """The context of one call: the simulated cluster, the called frontend and its environment."""
 
     machine: Machine
     name: str
@@ -126,9 +126,12 @@ class Turn:
     args: Mapping[str, Any] = field(default_factory=dict)
     reply: object = None
     other: Callable[..., Any] | None = None
-    """A replacement for the call's function; in a refresh, for `drop_stale_active_segments`."""
+    """A function to run in place of the reference's, such as a defect; None for the reference.
+
+    In a refresh, it replaces only `drop_stale_active_segments`.
+    """
     effects: Effects | None = None
-    """A wrapper that records the effects and forwards them to the environment, if needed."""
+    """An optional wrapper around the environment that records the call's requests and answers."""
 
     @property
     def front(self) -> Frontend:
@@ -141,7 +144,7 @@ class Turn:
 
     @property
     def is_alone(self) -> bool:
-        """Whether each frontend is its own control plane."""
+        """Whether the mode is `memory`, in which each frontend is its own control plane."""
         return self.machine.world.mode == "memory"
 
     @property
@@ -156,7 +159,10 @@ Run = Callable[[Turn, Mapping[str, Any]], object]
 
 @dataclass(frozen=True)
 class Entry:
-    """A call that recordings and cases may contain: its runner, arguments and reply encoder."""
+    """Describes one call that recordings and cases may contain.
+
+    It holds the function that makes the call, the call's arguments, and the encoder of its reply.
+    """
 
     function: Callable[..., object]
     """The function that implements the call. Its docstring cites the call's clause."""
@@ -184,10 +190,10 @@ class Entry:
 
 
 def make(turn: Turn, entry: Entry, terms: dict[str, Term], way: Run | None = None) -> Term:
-    """Make a call, with `way` if given, and return its reply encoded as in a recording.
+    """Make a call with encoded arguments, and return its reply encoded as in a recording.
 
-    The reference should not raise for any recorded call, so an exception is returned as a reply
-    that will differ.
+    `way`, if given, runs the call in place of the reference. The reference should never raise, so
+    an exception is returned as a reply, which then shows as a mismatch.
     """
     try:
         turn.args = read_args(entry.arguments, terms)
@@ -231,7 +237,7 @@ def options_of(
 
 
 def opened(turn: Turn, args: Mapping[str, Any]) -> Term:
-    """[PLC-2] Open a frontend on the control plane, or refuse options outside their domain."""
+    """[PLC-2] Open a frontend on the control plane, or refuse if its options are invalid."""
     running, (asked, keeps_journal) = turn.machine, options_of(**args)
     running.opened.setdefault(turn.name, (asked, keeps_journal))
     if not isinstance(args["brokers"], list) or args["placement_policy"] not in POLICIES:
@@ -315,7 +321,7 @@ def store_force(
 
 
 def store_drop(turn: Turn, segment: SegmentId) -> Ok:
-    """[ROL-34] Remove a log, with its latch."""
+    """[ROL-34] Delete a segment's log from the store, together with any fence on it."""
     turn.environment.world = drop_at(turn.environment.world, segment)
     return Ok()
 
@@ -331,7 +337,7 @@ def domain_violations(
 
 
 def of_frontend(call: Call) -> Entry:
-    """Return the `Entry` that runs a call of a frontend in a recording or a case."""
+    """Describe a function of a frontend as a call that recordings and cases can make."""
 
     def run(turn: Turn, args: Mapping[str, Any]) -> object:
         made = call.run if turn.other is None else partial(call.run_with, turn.other)
@@ -346,7 +352,7 @@ def of_frontend(call: Call) -> Entry:
 
 
 def around(function: Callable[..., object]) -> Entry:
-    """Return the `Entry` for an action around a frontend, such as a restart or a store fence."""
+    """Describe an outside action, such as a restart or a store fence, as a call for cases."""
     return Entry(
         function,
         lambda turn, args: function(turn, **args),
@@ -356,7 +362,10 @@ def around(function: Callable[..., object]) -> Entry:
 
 
 def of_coordinator(function: Callable[..., object], **said_as: str) -> Entry:
-    """Return the `Entry` for a coordinator's decision, made on the control plane's metadata."""
+    """Describe a coordinator's decision as a call that recordings and cases can make.
+
+    The function is given the control plane's current metadata.
+    """
     taken = {
         name: each._replace(said_as=said_as.get(name, name))
         for name, each in arguments_of(function).items()
@@ -439,7 +448,7 @@ class Called:
     reply: object = None
     exchanges: tuple[Exchange, ...] = ()
     made: tuple[Effected, ...] = ()
-    """The effects in the form that an `Event` has, including policy lookups."""
+    """The call's requests and their answers, including policy lookups, as `Event` holds them."""
 
 
 class Caller:
@@ -452,7 +461,10 @@ class Caller:
         self.unrecorded = ""
         """Why the run cannot be written as a recording; empty if it can."""
         self.is_shown = True
-        """Whether each call keeps the encoded state after it. Scenarios for brokers need none."""
+        """Whether to encode and keep the state after each call.
+
+        Conformance scenarios for brokers do not need it.
+        """
 
     def call(
         self, frontend: str, name: str, terms: Mapping[str, Term], faults: Faults = ()
@@ -497,7 +509,7 @@ class Caller:
         reply: object,
         terms: dict[str, Term] | None = None,
     ) -> Called:
-        """Return a `Called` for an action that was done outside `call`, such as one on a store."""
+        """Return the record of an action that did not go through `call`, such as a store append."""
         said = written_args(call, args) if terms is None else terms
         shown = self.machine.shown(frontend) if self.is_shown else (None, None, None)
         return Called(frontend, call, said, (), answer(reply), [], *shown, args, reply)

@@ -25,7 +25,8 @@ class Write(NamedTuple):
 def writes_in(step: int, made: Called) -> Iterator[Write]:
     """Yield a `Write` if the call tries to store a batch.
 
-    A plan counts only once it fails or its batch is delivered.
+    A `produce_plan` counts only if it fails. Otherwise the later delivery of its batch to the store
+    counts.
     """
     if made.call not in {"produce", "produce_plan", *APPENDS} or isinstance(made.reply, Planned):
         return

@@ -23,7 +23,7 @@ KEYED = frozenset(
         "store",
     }
 )
-"""The fields that are lists of rows, where each row begins with its key."""
+"""The recorded fields that are maps, written as lists of `[key, value]` rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,10 +121,10 @@ def named(term: Term) -> str | None:
 
 
 def said_at(parts: Mapping[str, object], path: str) -> str:
-    """Return the value at a path of a displayed state, formatted as a string.
+    """Return the value at a path in a state's display form, formatted as a string.
 
-    Raises MalformedError if the path's first name is unknown. A missing value deeper inside gives
-    `nothing`.
+    Raises MalformedError if the path's first name is unknown. If only a later part of the path is
+    missing, returns the string `nothing`.
     """
     roots = [name for name in parts if path == name or path.startswith((f"{name}.", f"{name}["))]
     if not roots:
@@ -146,13 +146,13 @@ def value_at(value: object, path: str) -> object:
 
 
 def leads(name: str, path: str) -> bool:
-    """Return whether a path begins with the whole member name `name`."""
+    """Return whether a path begins with `name`, followed by `.`, `[` or nothing."""
     rest = path.removeprefix(name)
     return path.startswith(name) and (not rest or rest[0] in ".[")
 
 
 def expected_text(term: Term) -> str:
-    """Format an expected value in the same way as the values of a displayed state."""
+    """Format a value that a case expects as a string, the way a state's values are displayed."""
     return shown(term)
 
 

@@ -1,7 +1,7 @@
 """Turns a trace of a scope into calls that can be made again on a broker.
 
-The calls are made on a machine of the reference. So the recording of a defect says what a broker
-without it answers.
+The answers come from running these calls on the unchanged reference. So for the trace of a defect,
+the recording shows what a correct broker would answer.
 """
 
 from collections.abc import Iterator
@@ -28,10 +28,10 @@ MODES: tuple[Mode, ...] = ("authoritative", "raft")
 def transcript_of(
     model: Model, trace: Trace, name: str, *, has_replicas: bool = False
 ) -> Transcript:
-    """Return the calls of a trace as a `Transcript`.
+    """Convert a model's trace into the steps of a case of calls.
 
-    It uses the mode, of the two, in which the reference follows the trace furthest. Raises
-    RecordingError if no calls can reach the trace's initial state.
+    Two modes of the control plane are tried, and the one in which the reference follows the trace
+    furthest is used. Raises RecordingError if no calls can reach the trace's initial state.
     """
     if not _fronts(trace.initial) or not isinstance(trace.initial.get("control"), View):
         raise RecordingError("this scope has no frontends that could be called")
@@ -58,7 +58,10 @@ def transcript_of(
 
 
 def has_new_vnode(trace: Trace, steps: int) -> bool:
-    """Return whether the vnode ring changed in the first `steps` steps, which no case can do."""
+    """Return whether the control plane's ring of vnodes changed in the first `steps` steps.
+
+    A case cannot express such a change.
+    """
     planes = (each["control"] for each in (trace.initial, trace.moves[steps - 1].parts))
     return len({each.ring for each in planes if isinstance(each, View)}) > 1
 

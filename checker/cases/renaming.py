@@ -1,8 +1,8 @@
 """Renames a model's keys and brokers, so that real hashing places them as the model does.
 
-In a model, a key's position is the number that it spells, and a script ranks brokers by their
-numbers. A real broker hashes both. So a recording has other keys, and `b1` may be called `b1-17` in
-it.
+Models do not hash: a key is a number that gives its position in the keyspace, and brokers are
+ranked for placement by their numbers. A real broker hashes both. So a recording has other keys, and
+`b1` may be called `b1-17` in it.
 """
 
 import string
@@ -21,14 +21,15 @@ from malachi_model.spec.vocabulary import Broker, Record, SegmentId
 ALPHABET = string.digits + string.ascii_lowercase
 MOST_TRIES = 100_000
 RANKS = 1 << 27
-"""The number of values that a rank can have."""
+"""The number of possible ranks. A rank is the hash that orders brokers for replica placement."""
 
 
 def record_like(record: Record, place: PositionFun, keyspace_size: int) -> Record:
-    """Return a record of the same size whose key hashes to the position that `place` gives.
+    """Return a record of the same size whose key really hashes to the model's position for it.
 
-    A missing or empty key has no alternative of its length, so it takes a byte from a header. The
-    timestamp is dropped, because no file format stores it.
+    `place` is the model's function from a key to its position. A missing or empty key must grow by
+    a byte, which is taken from a header to keep the size. The timestamp is dropped, because no file
+    format stores it.
     """
     key, headers, wanted = record.key, record.headers, place(record.key, keyspace_size)
     if hashing.position_of(key, keyspace_size) != wanted:
@@ -49,10 +50,11 @@ def _key_at(position: int, length: int, keyspace_size: int) -> bytes | None:
 def brokers_like(
     options: Options, brokers: Collection[Broker], segments: Collection[SegmentId]
 ) -> dict[str, str]:
-    """Return a new name for each broker, so that real ranks order them as `options` does.
+    """Return a new name for each broker, so that real hashing orders them as the model does.
 
-    The range of ranks is divided into one band for each broker, and a name is searched whose rank
-    is in the right band for every segment. If none is found, the broker keeps its name.
+    `options` holds the model's order. The possible hash values are divided into one interval for
+    each broker. A name is searched whose hash falls in the right interval for every segment. If
+    none is found, the broker keeps its name.
     """
     if options.rank_fun is hashing.rank_of or len(brokers) < 2 or not segments:  # noqa: PLR2004
         return {}

@@ -55,7 +55,10 @@ class Seen:
     """The reference's encoded control plane and store that last matched the recording."""
 
     def update(self, call: Call) -> None:
-        """Take over the control plane and store of a line. The first line must have both."""
+        """Remember the control plane and the store that a recorded call shows, if it shows them.
+
+        The first call of a recording must show both.
+        """
         if call.authority is not None:
             self.authority, self.agreed = call.authority, (None, None)
         if call.store is not None:
@@ -107,9 +110,10 @@ def judge(machine: Machine, call: Call, seen: Seen, known: Iterable[Deviation] =
 
 
 def is_free(machine: Machine, call: Call, seen: Seen, world: World, front: Frontend) -> bool:
-    """Return whether a call agrees with another allowed interpretation of the source.
+    """Return whether a recorded call matches an allowed alternative to the reference.
 
-    If so, the machine continues with that result. `world` and `front` are the state before the
+    Malachi's documentation can be read in several ways for some calls, and each is tried. If one
+    matches, the replay continues from its result. `world` and `front` are the state before the
     call.
     """
     after = machine.world, machine.frontends[call.frontend]
@@ -136,7 +140,10 @@ def explains(kind: Deviation, machine: Machine, call: Call, seen: Seen, first: D
 def compared(
     machine: Machine, call: Call, seen: Seen, way: Run | None = None
 ) -> tuple[Difference, ...]:
-    """Make a recorded call, with `way` if given, and return its differences from the record."""
+    """Replay a recorded call, and return how the result differs from the recording.
+
+    `way`, if given, runs the call in place of the reference's function.
+    """
     environment = Recorded(machine.world, call)
     turn = Turn(machine, call.frontend, environment)
     reply = make(turn, entry_of(call.call), call.args, way)
@@ -159,11 +166,11 @@ def compared(
 
 
 class Recorded(Environment):
-    """The environment of a recorded call, which answers effects as the recording does.
+    """The environment for replaying a call: it answers each request as the recording does.
 
-    The world answers an effect that was recorded with another request, or not at all. If only the
-    recorded answer differs, that is noted as a difference, and the call continues with the recorded
-    answer.
+    A request that is not in the recording, or differs from the recorded one, is answered by the
+    simulated control plane and stores. If the request matches but the simulated answer differs,
+    that is noted as a difference, and the call continues with the recorded answer.
     """
 
     def __init__(self, world: World, call: Call) -> None:
@@ -172,7 +179,7 @@ class Recorded(Environment):
         self._call = call
 
     def heard(self, kind: Kind, effect: Effect, answer: Answer) -> Answer:
-        """Compare an effect with the recorded one, and return the answer to continue with."""
+        """Compare a request and its answer with the recorded ones, and return the answer to use."""
         at, recorded = len(self.exchanges), self._call.effects
         path, theirs = f"effects[{at}]", recorded[at] if at < len(recorded) else None
         reply = answer.reply if isinstance(answer, CommandAnswer) else answer
@@ -196,7 +203,7 @@ class Recorded(Environment):
 
 
 def go_on_as_recorded(machine: Machine, call: Call, seen: Seen) -> None:
-    """Overwrite the machine's state with the recorded state, wherever the two differ."""
+    """Overwrite the replay's state with the recorded state, wherever the two differ."""
     world = machine.world
     state, authority, store = machine.shown(call.frontend)
     # A frontend whose state is not shown goes on with its own.
@@ -216,9 +223,10 @@ SCHEMA = "malachi-model/replay/1"
 Verdict = Literal["agrees", "differs", "malformed", "unfinished", "empty"]
 """The verdict of a replay.
 
-`agrees`: nothing is wrong. `differs`: a call differs, or a deviation is stale. `malformed`: some
-input could not be read. `unfinished`: the replay was interrupted. `empty`: there was no call at
-all, or a folder or a file held none. If several apply, the first in this order counts.
+`agrees`: nothing is wrong. `differs`: a call differs, or a known deviation no longer occurs.
+`malformed`: some input could not be read. `unfinished`: the replay was interrupted. `empty`: there
+was no call at all, or a folder or a file held none. If several apply, the first in this order
+counts.
 """
 
 EXIT_CODES: dict[Verdict, int] = {
@@ -343,7 +351,10 @@ class ReplayResult:
 
 
 def row(one: CallDifference | KnownDeviation | Complaint | Difference) -> dict[str, Term]:
-    """Return an entry of the report as a JSON object of its fields, without `places`."""
+    """Return one listed item of a replay report, such as a mismatch, as a JSON object.
+
+    All of its fields are included except `places`.
+    """
     return {each.name: getattr(one, each.name) for each in fields(one) if each.name != "places"}
 
 
@@ -377,7 +388,7 @@ class Tally:
     unselected: list[Complaint] = field(default_factory=list)
     without_footer: list[Complaint] = field(default_factory=list)
     pinned: set[str] = field(default_factory=set)
-    """The replayed recordings that the table of known deviations was derived from."""
+    """The names of the replayed recordings that the table of known deviations lists."""
     interrupted: bool = False
 
     def result(self) -> ReplayResult:

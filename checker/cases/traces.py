@@ -1,7 +1,7 @@
 """Reads a recording: a header with the implementation and mode, a line for each call, a footer.
 
-The header announces the footer; older recordings have neither the announcement nor the footer.
-Other fields of a line, such as the time of a call, are ignored.
+The header says whether a footer follows; older recordings have none. Unknown fields of a line, such
+as the time of a call, are ignored.
 """
 
 import os
@@ -66,7 +66,10 @@ class Call:
     store: Term = None
     """The store after the call; None if it is unchanged."""
     has_flags: bool = False
-    """Whether booleans may occur outside the arguments, and must be told apart from 1 and 0."""
+    """Whether the line may hold booleans outside the call's arguments.
+
+    If so, it needs a stricter comparison, because in Python True equals 1 and False equals 0.
+    """
 
 
 class Trace:

@@ -1,7 +1,8 @@
-"""Writes the events of a run as the steps of a case of calls.
+"""Converts the events of a run into the steps of a case of calls.
 
-Each step is also taken on a machine of the reference. So the case scripts only those answers that
-the machine would not give by itself, and its calls can be written as a recording.
+Each step is also run on the reference. So the case needs to inject only the answers that the
+reference's control plane and stores would not give by themselves, and its calls can be written as a
+recording.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -50,17 +51,17 @@ class Played(NamedTuple):
 
     events: Sequence[AnyEvent]
     plane: View
-    """The control plane afterwards."""
+    """The control plane's state after the step."""
     fronts: Mapping[str, Frontend] = {}
-    """The frontends afterwards, if the case is to be compared with them."""
+    """The frontends after the step, by name; empty if the case need not reproduce their states."""
 
 
 class Transcript:
     """Builds the steps of a case of calls from the events of a run.
 
-    With `has_replicas`, each broker has its own copy, which only `malachi-model run` can play.
-    Otherwise a segment has one log, as in a recording. With `is_exact`, a store's successful answer
-    is also scripted if the machine's log would answer differently.
+    With `has_replicas`, each broker has its own copy of a segment, and only `malachi-model run` can
+    run the case. Otherwise a segment has one log, as in a recording. With `is_exact`, the case also
+    injects a store's successful answer if the simulated store would give another.
     """
 
     def __init__(self, name: str, plane: Plane, *, has_replicas: bool, is_exact: bool) -> None:
@@ -78,7 +79,7 @@ class Transcript:
 
     @property
     def world(self) -> World:
-        """The control plane and the stores of the machine."""
+        """The simulated control plane and stores after the steps written so far."""
         return self.caller.machine.world
 
     def case(self, heading: Heading) -> CallCase:
@@ -86,9 +87,9 @@ class Transcript:
         return CallCase(heading, self._run.case.plane, tuple(self.steps))
 
     def write(self, first: Played, played: Sequence[Played]) -> "Transcript":
-        """Convert a run into steps.
+        """Convert the steps of a run into steps of the case, and return this object.
 
-        Raises RecordingError if no calls can reach its `first` state.
+        `first` is the run's initial state. Raises RecordingError if no calls can reach it.
         """
         self._anybody = min(first.fronts, default=self._anybody)
         for command in _founding(merged(first.plane)):
@@ -151,7 +152,11 @@ class Transcript:
             self._make(event)
 
     def _make(self, event: Event) -> None:
-        """Add a step for a frontend's call. With replicas, save the messages that it returns."""
+        """Add a step for a frontend's call.
+
+        If replicas are tracked separately, the batches and fences that the call returns are saved
+        for later steps to deliver.
+        """
         args = dict(event.args)
         for moment in {"now", "sealed_at"} & args.keys():
             args[moment] += self._clocks.get(event.frontend, 0)
@@ -170,9 +175,9 @@ class Transcript:
             self._messages[message] = keep or "", item
 
     def _answer(self, world: World, made: Effected, reached: frozenset[str] | None) -> Term:
-        """Return the `answers` entry that reproduces an effect.
+        """Return the answer that a step must inject, so that a request ends as it did in the run.
 
-        `reached` is None for a lost batch.
+        The result is an item of the step's `answers` table. `reached` is None for a lost batch.
         """
         got = made.answer[1] if made.kind == "command" else made.answer
         if made.kind == "command":
@@ -250,9 +255,10 @@ def _messages(reply: object) -> list[object]:
 
 
 def _reads_in(played: Sequence[Played]) -> dict[int, int]:
-    """Map the `id` of each refresh event to the first step that produced the state it read.
+    """Find, for each refresh in a run, the step whose control plane state it installs.
 
-    A refresh that installs the result of its own step's commands is left out.
+    Returns a map from the `id` of the refresh event to the first step that ended in that state. A
+    refresh that installs the result of its own step's commands is left out.
     """
     found, first = {}, dict[View, int]()
     for number, step in enumerate(played):

@@ -66,11 +66,11 @@ class Stage:
 
 
 def stage_of(world: World, law: str = "") -> Stage:
-    """Build the model that a case names.
+    """Build the model that a case names. Raises MalformedError for an unknown name.
 
-    Raises MalformedError for an unknown name. With a defect or a finding, the model checks only
-    that one's invariant and `law`, the invariant that the case expects to break. A violation of
-    `law` is reported even if it is a known finding.
+    `law` is the invariant that the case expects to break. If the case names a defect or a finding,
+    the model checks only `law` and the invariant of that defect or finding. A violation of `law` is
+    reported even if it is a known finding.
     """
     scope = scope_named(world.scope)
     if scope is None:
@@ -87,9 +87,9 @@ def stage_of(world: World, law: str = "") -> Stage:
 
 
 def whole_model(world: World, scope: Scope) -> tuple[Model, str]:
-    """Return the model with all its invariants, and the invariant of its defect or finding.
+    """Return a case's model with all invariants, and the one that its defect or finding breaks.
 
-    The invariant's name is empty if the case names neither.
+    That invariant is given by name, which is empty if the case names neither.
     """
     if world.finding in CORRECTED:
         world = replace(world, defect=world.finding, finding=None)
@@ -128,7 +128,8 @@ def found(name: str) -> Finding:
 def is_akin(one: str, other: str) -> bool:
     """Return whether a defect or finding of the scope `one` can be used in the scope `other`.
 
-    It can if both have the same kinds of parts, or if `other` is a scope of scripted clients.
+    It can if the states of both scopes have the same structure, or if `other` is a scope of
+    scripted clients.
     """
     if is_scripted(other):
         return True
@@ -182,12 +183,18 @@ def known(case: WorldCase, model: Model) -> None:
 
 
 def words_of(label: str) -> set[str]:
-    """Return a label's words in lower case. A label that shares none with any outcome is a typo."""
+    """Return the lower-case words of an outcome's label.
+
+    They are used to detect typos: a label that shares no word with any real outcome is one.
+    """
     return set(label.lower().split())
 
 
 def lasting(model: Model) -> list[LawReport]:
-    """Return a report for each invariant, progress goal and dead-end check of a model."""
+    """Return a `LawReport` marked `broken` for every property that a model checks.
+
+    These are its invariants, its liveness goals and its check for dead ends.
+    """
     laws: list[Law | StepLaw | ProgressGoal] = [*model.laws, *model.step_laws, *model.progress]
     judged = [LawReport(law.name, law.clause, law.sentence, "broken") for law in laws]
     if model.accepting is not None:
@@ -208,7 +215,10 @@ class Run:
         self.broken: tuple[Broken, ...] = ()
 
     def result(self) -> CaseResult:
-        """Run the steps until one cannot have its outcome, and return the result of the case."""
+        """Run the case's steps, and return its result.
+
+        The run stops early at a step that cannot have the outcome that the case names.
+        """
         self.broken = tuple(self.broken_in(self.model.initial))
         for number, taken in enumerate(self.case.steps, 1):
             if not self.take(number, taken):
@@ -298,7 +308,10 @@ class Run:
         return Broken(len(self.moves), law.name, law.clause, law.sentence)
 
     def trace(self) -> Trace:
-        """Return the trace so far, with the invariant that the case names, or one that broke."""
+        """Return the steps run so far as a `Trace`.
+
+        Its invariant is the one that the case expects to break, or else one that did break.
+        """
         said = self.case.breaks
         names = [said.law] if said else [each.law for each in self.broken]
         law = next(

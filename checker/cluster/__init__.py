@@ -2,7 +2,7 @@
 
 A seed becomes a `schedule` of actions, and `actions` turns each into acts of `checker.system`.
 `simulation` delays their messages and draws their faults; `frontends` makes and judges each call.
-`runs` plays a schedule to its end. A `campaign` plays many seeds, steered by `coverage`, and
-shrinks the failing runs. `stories`, `saving`, `recording` and `clients` write a run as readable
-text, as a case, as an event log and as a client history.
+`runs` plays a schedule to its end. A `campaign` plays many seeds, prefers those that add
+`coverage`, and shrinks the failing runs. `stories`, `saving`, `recording` and `clients` write a run
+as readable text, as a case file, as an event log and as a client history.
 """

@@ -27,7 +27,10 @@ RANGES = 12
 
 
 class Actions:
-    """The actions of one run. Each method takes a frontend's name and a random generator."""
+    """The random actions of a simulated run, such as a write, a split or a restart.
+
+    Each action takes a frontend's name and a random generator, and yields script lines and pauses.
+    """
 
     def __init__(self, cluster: Simulation) -> None:
         self.cluster = cluster
@@ -50,7 +53,10 @@ class Actions:
         return sorted(each for each, one in self.listed.ranges.items() if one.state is State.ACTIVE)
 
     def records(self, keys: Iterable[str]) -> str:
-        """Return the names of new records with these keys: `aa0`, `ab3`, and so on."""
+        """Return unique names for new records with these keys, such as `aa0 ab3`.
+
+        Each name ends in its record's key.
+        """
         names = []
         for key in keys:
             number, letters = self._records, ""
@@ -72,11 +78,11 @@ class Actions:
     # Clients
 
     def write(self, name: str, dice: Dice) -> Lines:
-        """Produce through `produce_plan`, whose batches travel while other things happen."""
+        """Yield a write through `produce_plan`, whose batches arrive later, among other events."""
         yield from (self._produces(name, dice), dice.below(5), f"{name} fences")
 
     def produce(self, name: str, dice: Dice) -> Lines:
-        """Produce through `produce`, which sends the batches itself."""
+        """Yield a write through the call `produce`, which waits until its batches are answered."""
         yield from (f"{self._produces(name, dice)} and waits", f"{name} fences")
 
     def consume(self, name: str, dice: Dice) -> Lines:
@@ -113,7 +119,7 @@ class Actions:
         yield f"{name} fences"
 
     def refresh(self, name: str, dice: Dice) -> Lines:
-        """Refresh and recover: in one callback, or as two independent tasks."""
+        """Refresh a frontend's view and recover its ranges, in one step or with a pause between."""
         if dice.one_in(2):
             yield f"{name} refreshes"
         else:
@@ -130,7 +136,10 @@ class Actions:
     # Operators
 
     def split(self, name: str, dice: Dice) -> Lines:
-        """Split a range that has more than one position. A write may race it, a merge undo it."""
+        """Split a range that covers more than one key position.
+
+        Sometimes a write races with the split, or a merge follows it.
+        """
         blocks = self.listed.ranges
         wide = [each for each in self.active if blocks[each].key_end - blocks[each].key_start > 1]
         if wide and (one := dice.pick(wide)).seq < RANGES:
@@ -142,7 +151,7 @@ class Actions:
                 yield from self.merge(name, dice)
 
     def merge(self, name: str, dice: Dice) -> Lines:
-        """Merge two ranges, mostly buddies."""
+        """Merge two ranges, usually the two halves of one key interval (buddies)."""
         blocks, is_careless = self.listed.ranges, dice.one_in(8)
         pairs = [
             f"{name_of(one)} and {name_of(other)}"
@@ -221,7 +230,11 @@ class Actions:
             yield from (reads, f"{name} expires what is older than 0", f"{name} restarts", reads)
 
     def heal(self, name: str, dice: Dice) -> Lines:
-        """[HEA-29] Run one round of the coordinator: failover, orphaned fences and healing."""
+        """[HEA-29] Run one round of the coordinator that repairs segments.
+
+        It fails over from stopped primaries, looks for segments that are fenced but not sealed, and
+        replaces lost replicas.
+        """
         is_any_down = bool(self.cluster.surroundings.down)
         yield from (f"{name} fails over", 15) if is_any_down else ()
         yield f"{name} looks for orphaned fences"
@@ -258,7 +271,10 @@ class Actions:
             yield from self._reinstate(name, broker, each, dice)
 
     def _reinstate(self, name: str, broker: Broker, segment_id: SegmentId, dice: Dice) -> Lines:
-        """Make a former primary the primary again and read it, if its copy outgrew the seal."""
+        """Make a former primary a segment's primary again, and read from it.
+
+        This is done only if its copy has records beyond the segment's sealed end.
+        """
         segment, log = (
             self.listed.segments.get(segment_id),
             self.cluster.copies(segment_id).get(broker),

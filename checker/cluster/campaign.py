@@ -1,8 +1,8 @@
-"""Plays many seeds: chooses the next seed, attributes each failure, and shrinks its run.
+"""Plays many seeds: chooses the next seed, finds the cause of each failure, and shrinks it.
 
-A frontend is blamed only if one of its calls is a mismatch with the specification. The harm of a
-mismatch is the harm that the same schedule does not show when all frontends are the reference. Harm
-without a mismatch is a hole in the documented protocol.
+A frontend is blamed only if one of its calls is a mismatch with the specification. Harm to clients
+is attributed to that mismatch if it disappears when the same schedule runs with the reference as
+every frontend. Harm without a mismatch is a hole in the documented protocol.
 """
 
 from collections import Counter
@@ -42,10 +42,13 @@ from malachi_model.spec.values import replace
 TRIALS = 400
 """The most runs that are tried to shrink a failure."""
 WARM = 8
-"""The number of new seeds that are played before any seed is mutated."""
+"""The number of fresh seeds that are played before the first mutation of an earlier one."""
 CONTROLS = 4
 LATE = 20
-"""The extra milliseconds after which a request counts as delayed. A message takes up to six."""
+"""How many milliseconds later than with the reference a request must end to count as late.
+
+For comparison, a message takes up to six.
+"""
 SERVICE = "worse service"
 OF_RECORDS = frozenset({"lost", "duplicated", "reordered", "phantom", "false skip", "no skip"})
 
@@ -55,14 +58,17 @@ class Damage(IntEnum):
 
     NONE = 0
     SERVICE = 1
-    """The first request whose outcome differs from the reference's has a worse outcome."""
+    """No guarantee is broken, but a client request fares worse than with the reference.
+
+    This is judged by the first request whose outcome differs.
+    """
     PROMISE = 2
-    """A guarantee to clients is broken that the reference keeps."""
+    """A guarantee to clients is broken, which holds when the reference runs the same schedule."""
 
 
 @dataclass(slots=True)
 class Failure:
-    """One cause of failure, with the run that shows it best."""
+    """One cause of failure, with the run in which it does the most harm to clients."""
 
     run: Run
     harm: Harm | None
@@ -83,7 +89,11 @@ def cause_of(run: Run) -> tuple[str, str] | None:
 
 
 def signature_of(run: Run) -> tuple[object, ...]:
-    """Return what shrinking has to keep: the departure with its place, or the broken invariant."""
+    """Return the key by which shrinking recognises the same failure.
+
+    It is the mismatch's call, clause and field, and whether the call crashed; without a mismatch,
+    it is the first broken invariant.
+    """
     if run.departure is None:
         return (bool(run.known), *(each.invariant for each in run.harm[:1]))
     reply = getattr(run.steps[run.departure.step], "reply", None)
@@ -99,8 +109,9 @@ def alone(run: Run, member: Local, schedule: Schedule | None = None) -> Run:
 def harm_of(run: Run, controls: int = 0) -> Harm | None:
     """Return the harm that clients suffer in a run, but not when the reference replays it.
 
-    Any mismatch shifts later events, and so may hit a hole of the protocol by chance. Each of the
-    `controls` plays the reference with slightly different times, and must not show the same harm.
+    Any mismatch shifts later events, and so may hit a hole of the protocol by chance. To rule that
+    out, the reference replays the run `controls` more times with slightly different timing, and
+    must not show the same harm.
     """
     reference = Local(repairs=run.schedule.shape.repairs)
     twin = alone(run, reference)
@@ -136,7 +147,7 @@ def is_worse(one: Served, other: Served) -> bool:
 
 
 def holes_in(run: Run) -> list[Cause]:
-    """Return the known holes that a run triggered, and that can cause its first harm."""
+    """Return the known holes that a run triggered and that can explain its first violation."""
     broken = run.harm[0].invariant
     opened = (each for each in CAUSES if each.name in run.opened)
     return [each for each in opened if broken in each.breaks or broken not in INVARIANTS]
@@ -166,14 +177,15 @@ def remedies_for(run: Run) -> list[str]:
 
 @dataclass(slots=True)
 class Parent:
-    """A seed that is worth mutating."""
+    """A seed from whose schedule further runs are derived, as it found something new."""
 
     seed: str
     worth: float
     departs: int
-    """The percentage of the seed's actions before its mismatch; 0 if it has none.
+    """The percentage of the seed's actions that precede its mismatch; 0 if it has none.
 
-    Mutations keep those actions, and search for resulting harm.
+    Runs derived from this seed keep those actions and vary the rest, to find harm that the mismatch
+    causes.
     """
 
 
@@ -186,7 +198,10 @@ def share_before_departure(run: Run) -> int:
 
 
 class Seeds(NamedTuple):
-    """A range of seeds. It is steered by its own runs alone, so it can be played anywhere."""
+    """A range of seeds that can be played on any machine.
+
+    Which seeds it mutates depends only on its own runs.
+    """
 
     first: str
     runs: int
@@ -196,7 +211,7 @@ class Seeds(NamedTuple):
 
 
 def ranges_of(first: str, runs: int, number: int) -> list[Seeds]:
-    """Split so many seeds into up to `number` ranges that have no seed in common."""
+    """Split `runs` seeds, starting at `first`, into at most `number` disjoint ranges."""
     starts = sorted({runs * at // number for at in range(number + 1)})
     base = int(first.partition(".")[0])
     return [Seeds(str(base + at) if at else first, end - at) for at, end in pairwise(starts)]
@@ -214,23 +229,27 @@ class Campaign:
     runs: int = 0
     calls: int = 0
     judged: Counter[str] = field(default_factory=Counter)
-    """The sum of `Run.judged`."""
+    """How many records were acknowledged and delivered, and answers judged, in all runs."""
     departures: dict[tuple[str, str], Failure] = field(default_factory=dict)
     holes: dict[str, Failure] = field(default_factory=dict)
-    """The failures that have harm but no mismatch, by the kind of harm."""
+    """The failures that harm clients although every call was allowed, by the kind of harm."""
     unjudged: set[str] = field(default_factory=set)
     known: Counter[tuple[str, str]] = field(default_factory=Counter)
-    """For each known failure, the runs that showed it. Their harm counts for no hole."""
+    """For each known failure, the number of runs that showed it.
+
+    Harm in those runs is not attributed to a hole of the protocol.
+    """
 
     @property
     def damage(self) -> Damage | None:
-        """The worst damage that any mismatch caused; None if there was no mismatch."""
+        """The worst effect of any mismatch on clients; None if there was no mismatch."""
         return max((each.damage for each in self.departures.values()), default=None)
 
     def played(self, first: str, number: int, *, is_steered: bool = True) -> Iterator[Run]:
         """Play `number` seeds, and yield each run.
 
-        If steered, every second seed is a mutation of a seed that reached new coverage.
+        With `is_steered`, every second seed is a mutation of an earlier seed that reached new
+        coverage.
         """
         corpus: list[Parent] = []
         fresh = int(first.partition(".")[0])
@@ -274,7 +293,7 @@ class Campaign:
             self.holes.setdefault(run.harm[0].kind, Failure(run, run.harm[0], 0)).seeds += 1
 
     def add(self, later: "Campaign") -> None:
-        """Take over what a later range of seeds showed."""
+        """Merge the counts, coverage and failures of a later range of seeds into these results."""
         self.seed = later.seed
         self.runs += later.runs
         self.calls += later.calls
@@ -313,7 +332,7 @@ class Campaign:
 
 
 def shrink(schedule: Schedule, fails: Callable[[Schedule], bool]) -> None:
-    """Try ever smaller schedules. The last one that fails is the smallest."""
+    """Call `fails` on ever smaller schedules; the last for which it is true is the smallest."""
 
     def with_actions(actions: tuple[Action, ...]) -> bool:
         return fails(replace(schedule, actions=actions))

@@ -25,12 +25,12 @@ class Producing:
 
 
 def cursor_of(cursor: object) -> object:
-    """Return a cursor as a history writes it."""
+    """Convert a consumer's cursor to its JSON form in a client history."""
     return list(cursor) if isinstance(cursor, tuple) else cursor
 
 
 def shown(records: Iterable[Record]) -> list[dict[str, str | None]]:
-    """Return records as a history writes them."""
+    """Convert records to their JSON form in a client history."""
     return [
         {
             "key": None if each.key is None else each.key.decode(errors="replace"),
@@ -47,9 +47,9 @@ class Clients:
         self.history: list[dict[str, Any]] = []
         """The events of malachi-history/1."""
         self.served: dict[tuple[int, str], Served] = {}
-        """The outcome of each request, by the seed of its action and its description."""
+        """The outcome of each client request, keyed by its action's seed and its description."""
         self.notes: dict[int, list[Note]] = {}
-        """Notes on the outcomes of produces, by the number of the run's steps before each."""
+        """Lines that say how each produce ended, keyed by the index of the step they precede."""
         self._producing: dict[bytes, Producing] = {}
         self._name = ""
         for each in run.seen:
@@ -94,7 +94,10 @@ class Clients:
         self.history.append({outcome: number, "time": self._time, **fields})
 
     def _serve(self, request: str, outcome: str, *rank: float) -> None:
-        """Record a request's outcome for comparison between runs, if it is a scheduled request."""
+        """Record a client request's outcome, to compare it with that in a run of the reference.
+
+        Requests that belong to no action of the schedule are skipped.
+        """
         if self._action:
             request = f"{request} at {self._name}"
             self.served[self._action, request] = Served(self._time, request, outcome, rank)

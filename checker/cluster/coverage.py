@@ -30,7 +30,7 @@ class Branch(NamedTuple):
     function: str
     way: str
     clauses: tuple[str, ...]
-    """The clauses that the docstring cites, for a function's entry; else the branch's comment."""
+    """The clauses that the function's docstring cites or, for a branch, that its comment cites."""
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line} {self.function}: {self.way}"
@@ -97,7 +97,7 @@ class Coverage:
         self.branches = instrumented()[0]
         self.reached: set[int] = set()
         self.pairs = 0
-        """The number of distinct clause pairs seen in consecutive calls of one frontend.
+        """The number of distinct pairs of clauses that two consecutive calls of a frontend reached.
 
         The first clause of a pair belongs to a call that can change the frontend.
         """
@@ -109,7 +109,7 @@ class Coverage:
         """Maps the set of branches that a call took to the bit set of its clauses."""
         self._last: dict[str, int] = {}
         self._after_call: dict[int, int] = {}
-        """Maps a call's clauses to all clauses seen in the next call, both as bit sets."""
+        """Maps the clauses that a call reached to all that any next call reached, as bit sets."""
         self._after_clause = dict.fromkeys(self._bits.values(), 0)
 
     @contextmanager
@@ -153,7 +153,7 @@ class Coverage:
             self._last[node] = clauses
 
     def add(self, other: "Coverage") -> None:
-        """Count what other runs have reached, too."""
+        """Merge the branches and clause pairs that other runs reached into this coverage."""
         self.reached |= other.reached
         for bit, after in other._after_clause.items():  # noqa: SLF001 - of the same class
             self.pairs += (after & ~self._after_clause[bit]).bit_count()

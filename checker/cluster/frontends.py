@@ -57,7 +57,7 @@ OF_OPTIONS = frozenset({"open", "set_brokers", "set_broker_attributes"})
 
 
 class AbortedError(Exception):
-    """A call crashed, or the implementation lacks it, so the current act is abandoned."""
+    """Raised to abandon the current act, as a call crashed or the implementation lacks it."""
 
 
 class Host(Protocol):
@@ -169,7 +169,7 @@ class Node:
         return after, reply
 
     def _go_on(self, run: Run, op: str, before: list[Frontend], made: Made) -> None:
-        """Judge on after a known failure, from the state that the frontend shows."""
+        """Resume judging a frontend after a known failure, from the state that it reports."""
         if CALLS[op].is_query or isinstance(made.reply, Crashed):
             self.allowed = before
         elif made.front is not None and self.member.is_local:
@@ -184,7 +184,7 @@ class Node:
             )
 
     def _crash(self, run: Run, op: str, crashed: Crashed) -> AbortedError:
-        """Note the harm of a crash, and return the exception that ends the act."""
+        """Record a frontend's crash as harm, and return the exception that abandons the act."""
         said = f"{op} crashes {self.name}: {crashed.text}"
         run.harm.append(Harm("crash", clause_of_call(op), said))
         return AbortedError()
@@ -250,9 +250,10 @@ class Node:
 
 
 def with_log(args: Arguments, read: Snapshot | None, now: World) -> tuple[Arguments, LoggedView]:
-    """Return the arguments of a call that takes a view, and the log that leads to that view.
+    """Return a call's arguments, and the log of commands that produces the view among them.
 
-    No log leads to a view that a caller has mixed (REP-2), so the newest read replaces that one.
+    This is for adapters that take a view only as a log. No log produces a view that a caller has
+    mixed from two reads (REP-2), so the current control plane replaces such a view.
     """
     world = now if read is None else read.world
     view, log = blanked(world.authority, world.logged, args.get("unreachable", ()))
@@ -260,13 +261,13 @@ def with_log(args: Arguments, read: Snapshot | None, now: World) -> tuple[Argume
 
 
 def written_reply(called: Called) -> Any:  # noqa: ANN401 # a term
-    """Return the reply of a call as an event writes it."""
+    """Encode a call's reply, or its crash, as JSON for an event log."""
     reply = called.reply
     return {"raise": reply.text} if isinstance(reply, Crashed) else reply_term(called.op, reply)
 
 
 class NoEffects(Ahead):
-    """The environment of a call of the reference that has no effects."""
+    """The environment for a call of the reference that sends no command, append or read."""
 
     made: tuple[Exchanged, ...] = ()
 
@@ -275,7 +276,7 @@ NO_EFFECTS = NoEffects(world_of("raft"))
 
 
 class Surroundings(Ahead):
-    """Passes the effects of one call on to the cluster. They take no time."""
+    """Executes one call's commands, appends and reads on the simulated cluster, without delay."""
 
     def __init__(
         self, host: Host, view: View, functions: Functions, *, is_remote: bool = False
@@ -288,7 +289,10 @@ class Surroundings(Ahead):
         """The control plane before the call, and after each of its commands."""
 
     def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
-        """Pass an effect to the cluster. An effect that the current act cannot serve times out."""
+        """Execute a command, an append or a read on the cluster, and return its answer.
+
+        An append or a read that the current act has no function for times out.
+        """
         host, made = self._host, Exchanged(effect, TIMEOUT, False)
         if isinstance(effect, CommandEffect):
             # An adapter does not send its view along.
@@ -317,7 +321,11 @@ class Surroundings(Ahead):
         return Settled(self.world, made.answer, view)
 
     def _coming(self, replied: Replied) -> Coming:
-        """Return how a reply changes the caller's view, in the terms of protocol 1."""
+        """Return what a command's reply does to the caller's view: keep, apply or replace.
+
+        These are the choices of the conformance protocol; `apply` means that the caller applies its
+        own command.
+        """
         if not replied.is_answered:
             return "keep"
         if self._is_remote and self.world.mode == "raft":

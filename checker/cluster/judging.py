@@ -1,4 +1,4 @@
-"""Judges the events of a run by the invariants of the table, as `check` and `run` do."""
+"""Checks the invariants on the events of a simulated run, as `check` and `run` do."""
 
 import re
 from collections.abc import Collection, Iterator, Sequence
@@ -16,7 +16,7 @@ from malachi_model.checker.world.causes import cause_of
 from malachi_model.spec.premises import clause_cited, in_words, is_tempting
 
 NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
-"""The events that occur in deep scopes, but never in the simulated cluster."""
+"""The events that occur in some scopes of `check`, but never in the simulated cluster."""
 
 
 def why_not_in_cluster(name: str) -> str | None:
@@ -32,10 +32,10 @@ def why_not_in_cluster(name: str) -> str | None:
 
 
 def judge_events(run: Run, members: Sequence[Member]) -> None:
-    """Check the invariants on a run with no mismatch or harm, and add the first violation.
+    """Check all invariants on a run with no mismatch or harm, and record the first violation.
 
-    The table of invariants describes the documented rules, so runs with repairs are skipped: only
-    the invariants of harm judge those.
+    Runs with repairs are skipped, because these invariants describe the documented rules. Such runs
+    are judged only by the guarantees to clients.
     """
     if not (run.departure or run.harm or run.schedule.shape.repairs):
         references = [f"f{at}" for at, each in enumerate(members, 1) if not each.own]

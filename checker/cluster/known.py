@@ -1,4 +1,4 @@
-"""The known failures of `conform run`, as a cluster recognises them: by the call and the place."""
+"""Matches the known failures of `conform run` in a simulated cluster, by call and field."""
 
 import re
 from collections.abc import Iterable
@@ -13,7 +13,10 @@ PARTS = frozenset(f"reply.{name}" for parts in REPLY_PARTS.values() for name in 
 
 
 def place_in(path: str) -> str:
-    """Return as much of a path as both commands name alike: `state.heads`, `reply.skips`."""
+    """Shorten a field's path to the part on which `conform run` and `cluster` agree.
+
+    Examples are `state.heads` and `reply.skips`.
+    """
     found = PLACE.search(path)
     if found is None or (found[0].startswith("reply") and found[0] not in PARTS):
         return "reply"
@@ -21,7 +24,7 @@ def place_in(path: str) -> str:
 
 
 def departures_of(entries: Iterable[Known], today: date) -> frozenset[tuple[str, str]]:
-    """Return the call and the place of each entry that has not expired."""
+    """Return the call and the differing field of each known failure that has not expired."""
     found = set()
     for each in entries:
         outcome, op, path, *_ = (*each.signature.split(), "", "")

@@ -1,4 +1,4 @@
-"""The implementations that can run a cluster's frontends: in this process, or over protocol 1."""
+"""The implementations that can run a cluster's frontends: in this process, or via an adapter."""
 
 from collections.abc import Collection, Mapping
 from functools import cache
@@ -52,7 +52,7 @@ class Made(NamedTuple):
     front: Frontend | None
     """The frontend after the call, if the implementation shows all of its state."""
     state: State | None = None
-    """The state as far as an adapter shows it."""
+    """The parts of the frontend's state that an adapter reports."""
 
 
 class Member(Protocol):
@@ -70,7 +70,7 @@ class Member(Protocol):
     is_local: bool
     """Whether the implementation runs in this process, directly on the `Frontend` it is given."""
     repairs: Repairs
-    """The repairs with which its own calls are judged."""
+    """The repairs that the implementation may or must follow when its calls are judged."""
 
     def begin(self) -> None:
         """Reset the implementation for a new run."""
@@ -87,7 +87,7 @@ class Member(Protocol):
         """Make a call. If given, `log` holds the commands that build the view in the arguments."""
 
     def bench(self) -> Bench:
-        """Return a bench that runs conformance tests on this implementation."""
+        """Return a `Bench`, which plays conformance scenarios against this implementation."""
 
 
 class Local:
@@ -128,14 +128,14 @@ class Local:
         return Made(reply, front)
 
     def bench(self) -> Bench:
-        """Return a bench that serves these functions over protocol 1, for conformance tests."""
+        """Return a `Bench`, which plays conformance scenarios against these functions."""
         operations = OPERATIONS if self._faulty is None else self._faulty.operations()
         adapter = reference_adapter(operations, repairs=self._names)
         return Bench(lambda: InProcess(adapter), Limits())
 
 
 class Remote:
-    """An implementation that is reached through an adapter over protocol 1.
+    """An implementation that is reached through an adapter, as in the conformance tests.
 
     Its methods raise ChannelError if the adapter breaks the protocol or goes away.
     """
@@ -164,7 +164,7 @@ class Remote:
         self._exchange(messages.reset(0), {"ready"})
 
     def bench(self) -> Bench:
-        """Return the bench that runs conformance tests on the adapter."""
+        """Return the `Bench` that plays conformance scenarios against the adapter."""
         return self._bench
 
     def call(
@@ -176,7 +176,7 @@ class Remote:
         effects: Environment,
         log: LoggedView | None,
     ) -> Made:
-        """Send the call, answer its effects, and read the reply and the state."""
+        """Send a call to the adapter, serve its requests, and read its reply and its state."""
         del front
         operation, show = OPERATIONS[op], self._is_shown and self._can.show
         told = operation.encode(args if log is None else {**args, "view": log})

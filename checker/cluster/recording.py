@@ -29,7 +29,7 @@ from malachi_model.spec.vocabulary import Record
 
 
 class Unlogged:
-    """Counts the calls that a log leaves out, for each incarnation of a frontend."""
+    """Counts the calls that an event log omits, for each frontend between two restarts."""
 
     def __init__(self, logged: Collection[str]) -> None:
         self._kinds = [each for each in SETS if each not in logged]
@@ -40,7 +40,10 @@ class Unlogged:
         self._counts[life, COUNTED.get(name)] += 1
 
     def field(self, life: object) -> Line:
-        """Return the `unlogged` field for the next event of a frontend's incarnation."""
+        """Return the field `unlogged` for a frontend's next event.
+
+        It counts the calls that the log has omitted since the frontend last started.
+        """
         counts = {each: self._counts[life, each] for each in self._kinds}
         return {"unlogged": counts} if counts else {}
 
@@ -89,7 +92,10 @@ def log_of(
 
 
 def placing_options(run: Run) -> Iterator[tuple[int, Line]]:
-    """Yield the `id` of each produce step that places a segment, with the frontend's options."""
+    """Yield the frontend's options for each produce that chooses a new segment's replicas.
+
+    Each comes with the Python `id` of that produce's step.
+    """
     given: dict[str, dict[str, Any]] = {}
     for step in (each for each in run.steps if isinstance(each, Called)):
         held = given.get(step.node)
@@ -187,7 +193,10 @@ def stamps_of(step: Called, event: Line) -> Line:
 
 
 def with_hashes(term: Any, position: PositionFun) -> Any:  # noqa: ANN401 # any value of JSON
-    """Return a term with a hash and size added to each record, for a custom hash function."""
+    """Return a JSON value with each record's key hash and size added.
+
+    A log needs these if the frontends use their own hash function.
+    """
     if isinstance(term, list):
         return [with_hashes(each, position) for each in term]
     if not isinstance(term, dict):

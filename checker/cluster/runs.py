@@ -1,4 +1,4 @@
-"""Plays one run: the actions of a schedule, a time without faults, and a closing audit."""
+"""Plays one run: the actions of a schedule, a time without faults, and a final check."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -80,7 +80,10 @@ def open_frontends(cluster: Simulation) -> None:
 
 
 def begin(actions: Actions, action: Action) -> None:
-    """Begin an action. Each of its acts draws faults from its own random generator."""
+    """Start one action of the schedule.
+
+    Each of its steps draws faults from its own random generator.
+    """
     cluster = actions.cluster
     dice = Dice(action.seed, action.faults, cluster.run.schedule.settings.fault_rate)
     lines = ACTIONS[action.name](actions, cluster.setup.frontends[action.frontend], dice)
@@ -104,7 +107,7 @@ def history_of(run: Run) -> Iterator[dict[str, Any]]:
 
 
 def come_to_rest(actions: Actions) -> None:
-    """End the faults, and let timers and the coordinator do what is left."""
+    """End the faults, and let timers and the coordinator finish their pending work."""
     cluster = actions.cluster
     cluster.note(CALM)
     setup, first = cluster.setup, cluster.setup.frontends[0]
@@ -120,9 +123,10 @@ def come_to_rest(actions: Actions) -> None:
 
 
 def catch_up(actions: Actions) -> None:
-    """Let the cluster settle once more if a frontend's view differs from the control plane.
+    """Refresh all frontends once more if one's view differs from the control plane.
 
-    A refresh replays the journal, so a second refresh may be needed to match what was read.
+    A refresh replays the frontend's journal, so a second refresh may be needed to match what was
+    read.
     """
     cluster = actions.cluster
     fronts = cluster.parts[: len(cluster.setup.frontends)]

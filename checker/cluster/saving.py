@@ -42,7 +42,10 @@ def _heading(run: Run, about: str, clause: str) -> Heading:
 
 
 def case_of_departure(run: Run, member: Member) -> CallCase | None:
-    """Return a shrunk case on which `conform run` sees a run's mismatch, or None if it cannot."""
+    """Convert a run to a shrunk case file on which `conform run` reproduces its mismatch.
+
+    Return None if `conform run` does not reproduce it.
+    """
     assert run.departure is not None, "a run of holes has a case of its own"
     found, bench = run.departure, member.bench()
     *earlier, last = run.events[: run.events_until_departure]
@@ -67,7 +70,7 @@ def case_of_departure(run: Run, member: Member) -> CallCase | None:
 
 
 def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
-    """Yield the events that reproduce an event for a case with only the frontend `node`.
+    """Rewrite an event for a case file in which `node` is the only frontend.
 
     Another frontend's call is reduced to its commands and appends.
     """
@@ -86,7 +89,10 @@ def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
 
 
 def case_of_hole(run: Run) -> tuple[CallCase, Broken | None]:
-    """Return a run as a case with separate replicas, and the invariant that it breaks, if any."""
+    """Convert a run that harmed clients without a mismatch to a case file.
+
+    The case keeps each replica's copy separately. Also return the invariant that it breaks, if any.
+    """
     played = (Played([it.event], it.after.plane) for it in run.events if it.event.call not in IDLE)
     case = _case(
         run, _heading(run, run.harm[0].text, run.harm[0].clause), played, has_replicas=True

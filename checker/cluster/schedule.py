@@ -14,7 +14,7 @@ from malachi_model.spec.values import replace
 
 Choice = TypeVar("Choice")
 SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")
-"""Matches a seed: an integer, followed by the number of each mutation after a dot."""
+"""Matches a seed: an integer, then a dot and a number for each mutation of its schedule."""
 WORD, MIX = (1 << 64) - 1, 0xBF58476D1CE4E5B9
 TIMES, PLUS = 6364136223846793005, 1442695040888963407
 """The constants of Knuth's generator for MMIX."""
@@ -27,7 +27,7 @@ OF_NODES: Mapping[str, float] = {
     "move": 1.5,
     "migrate": 0.5,
 }
-"""Faults that are actions, with their weights."""
+"""The faults that are scheduled as actions, such as a restart, with their random weights."""
 FAULTS = (*OF_MESSAGES, *OF_NODES)
 WORK: Mapping[str, float] = {
     "write": 22,
@@ -50,7 +50,7 @@ WORK: Mapping[str, float] = {
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """The user's options for a campaign, which apply to all seeds."""
+    """The user's options for `cluster` that apply to every seed."""
 
     frontends: int = 3
     actions: int = 80
@@ -60,9 +60,9 @@ class Shape:
     """The offset at which the first segment of each topic starts."""
     repairs: tuple[str, ...] = ()
     is_defensive: bool = True
-    """Whether frontends also get inputs that no caller and no control plane produce."""
+    """Whether frontends also get inputs that no real caller or control plane produces."""
     known: frozenset[tuple[str, str]] = frozenset()
-    """The departures that are known failures, each as its call and its place."""
+    """The mismatches that are known failures, each as its call and the field that differs."""
 
 
 class Settings(NamedTuple):
@@ -161,9 +161,10 @@ def schedule_of(seed: str, shape: Shape) -> Schedule:
 
 
 def drawn(dice: Dice, shape: Shape, number: int, at: int) -> Iterator[Action]:
-    """Yield `number` random actions after the time `at`, from one randomly weighted mix.
+    """Yield `number` random actions after the time `at`.
 
-    In each mix some faults are off, and some actions are much more frequent than others.
+    The weights are drawn once for all of them: some faults are off, and some actions are much more
+    frequent than others.
     """
     faults = [each for each in FAULTS if not dice.one_in(3) and each in shape.faults]
     weights = {**WORK, **{name: weight for name, weight in OF_NODES.items() if name in faults}}

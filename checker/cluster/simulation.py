@@ -41,7 +41,10 @@ from malachi_model.spec.vocabulary import ByteSize, Millis, VnodeId
 WINDOW = Millis(60)
 """How many milliseconds a fence is awaited before it is sent again."""
 RINGS = 6
-"""After this many fence windows, a held produce is not retried until the cluster settles."""
+"""The most timed retries of a produce that waits for a fence.
+
+After that it is retried only when the cluster settles.
+"""
 FEW = 200
 """Above this many records, checks that scan all records run less often: see `is_turn_of`."""
 RACKS = "a b c a"
@@ -70,9 +73,9 @@ KINDS: Mapping[str, str] = {
     "no_loss_is_told_that_did_not_happen": "false skip",
     "every_loss_is_told": "no skip",
 }
-"""Maps each invariant of harm to the short name of the harm that breaks it."""
+"""Maps each guarantee to clients to the short name of its violation, such as `lost`."""
 SHOWN = frozenset({"stop", "isolate", "come_back", "restart", "jump", "hold_topic"})
-"""The acts that get their own line in a run's story. Other acts appear through their calls."""
+"""The acts that get their own line in the printed run. Other acts appear through their calls."""
 
 
 class Due(NamedTuple):
@@ -83,7 +86,7 @@ class Due(NamedTuple):
     what: Task | Callable[[], object]
     dice: Dice
     action: int
-    """The seed of the action that this entry belongs to; 0 if there is none."""
+    """The seed of the scheduled action that this task belongs to; 0 if there is none."""
 
 
 def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
@@ -115,9 +118,9 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
 
 
 DETOUR = "no_batch_goes_back_to_a_sealed_segment"
-"""An invariant that the documented protocol breaks in nine runs of ten.
+"""An invariant that a known hole of the documented protocol breaks in nine runs of ten.
 
-It is ignored once its hole has opened, because it would hide all other harm.
+It is ignored once a run has triggered that hole, because it would hide all other harm.
 """
 
 
@@ -172,7 +175,7 @@ class Simulation(Traced):
         heapq.heappush(self._queue, Due(self.time + delay, next(self._numbers), what, dice, action))
 
     def advance(self, until: int | None = None) -> None:
-        """Run the queued entries that are due up to the time `until`, or all of them."""
+        """Run the queued tasks that are due up to the time `until`; all of them if it is None."""
         while self._queue and (until is None or self._queue[0].time <= until):
             self.time, _, what, dice, action = heapq.heappop(self._queue)
             if isinstance(what, Task):
@@ -234,7 +237,7 @@ class Simulation(Traced):
         return 1 + long
 
     def _set_timers(self, rung: int = 0) -> None:
-        """[ROL-42] Set timers that retry held produces after each window, up to `RINGS` times."""
+        """[ROL-42] Set timers that retry produces waiting for a fence, up to `RINGS` times."""
         for name in sorted({each[0] for each in self.callers.held} - self._timers):
             self._timers.add(name)
             self.schedule(WINDOW, partial(self._ring, name, rung + 1), Dice(0))
@@ -248,10 +251,10 @@ class Simulation(Traced):
     # Long runs
 
     def is_turn_of(self, work: str) -> bool:
-        """Return whether work that scans all records should run now.
+        """Return whether a check that scans all records should run now.
 
-        With n times `FEW` records, it runs every n-th time. The final audit always runs it, and so
-        finds each harm that lasts.
+        With n times `FEW` records, it runs every n-th time. The final check of a run always
+        includes it, and so finds any lasting harm.
         """
         self._waited[work] += FEW
         if self._waited[work] < len(self.history.written) and not self.is_final:
@@ -266,7 +269,7 @@ class Simulation(Traced):
             self.report(OnDisks(self._held))
 
     def keep(self, change: Copied) -> None:
-        """Change or remove one copy, and keep the count of copies up to date."""
+        """Change or remove a broker's copy of a segment, and recount the copies of its records."""
         old = self.copies(change.segment_id).get(change.broker)
         before, after = (
             {one.value for one in e.records} if e else set() for e in (old, change.log)
@@ -277,9 +280,9 @@ class Simulation(Traced):
         super().keep(change)
 
     def report(self, fact: Fact) -> None:
-        """Pass a fact to the observer.
+        """Pass a fact to the observer, which checks the guarantees to clients.
 
-        Reads and retention are judged only if their check is due.
+        Facts about reads and retention are passed only if their costly check is due.
         """
         if type(fact) is Consuming:
             pages = (page for each in fact.ranges for page in each.pages)
@@ -293,7 +296,7 @@ class Simulation(Traced):
     # Faults
 
     def goes_wrong(self, kind: str, phrase: str) -> bool:
-        """Draw whether a fault happens, and note it for the story."""
+        """Draw whether a fault happens, and if so add it to the run's description."""
         if kind not in CHANCES or not self._dice.hits(*CHANCES[kind]):
             return False
         if phrase.endswith("garbled answer") and not self.run.schedule.shape.is_defensive:
@@ -309,11 +312,14 @@ class Simulation(Traced):
     _is_in_call = False
 
     def note(self, text: str) -> None:
-        """Add a line of text to the run's story."""
+        """Add a line of text to the run's description."""
         self.run.steps.append(Note(self.time, text))
 
     def was_read(self, view: View) -> View:
-        """Record a read of the control plane; return a copy of the view, whose id identifies it."""
+        """Record a read of the control plane, and return a new copy of the view that was read.
+
+        The copy's Python `id` later links a call's argument to this read.
+        """
         self.write_down(is_in_call=False)
         own, read = (
             replace(view),
@@ -352,10 +358,10 @@ class Simulation(Traced):
             self.run.steps.append(Entry(self.time, vnode, *entry))
 
     def _stored(self, change: Copied, *, is_in_call: bool) -> list[Stored]:
-        """Return the steps that a store logs for a change to its copy.
+        """Return the steps that a store logs when its copy of a segment changes.
 
-        A fenced copy that is made or cut also logs a fence. A new copy replaces what the broker had
-        of the segment, so a drop comes first.
+        Creating or truncating a fenced copy also logs a fence. A new copy replaces what the broker
+        had of the segment, so a drop comes first.
         """
         action, log, sent = change.action, change.log, change.dispatch
         step = Stored(self.time, change.broker, action, change.segment_id, log, change.reply)
@@ -384,7 +390,7 @@ class Simulation(Traced):
                 self._coverage.called(node.name, is_query=call.is_query)
 
     def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
-        """Give the facts of a step to the observer, and note each invariant that breaks."""
+        """Check what clients saw in a step against their guarantees, and record each violation."""
         facts, self.facts = self.facts, []
         if len(facts) <= 1:  # only who acts
             return

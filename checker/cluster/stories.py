@@ -17,13 +17,13 @@ from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.replies import Refusal
 
 UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "view", "min_seq"})
-"""Arguments that a story leaves out."""
+"""The arguments of calls that are left out when a run is printed."""
 
 
 def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
     """Yield the lines that describe a run, or only its steps up to the mismatch.
 
-    After the faults end, only registrations, appends and each distinct page are listed.
+    After the faults end, only new segments, appends and each distinct read result are listed.
     """
     wrong = -1 if run.departure is None else run.departure.step
     is_calm, pages, notes = False, set(), Clients(run).notes
@@ -46,14 +46,14 @@ def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
 
 
 def is_write(step: Step) -> bool:
-    """Whether a step is a registration or an append."""
+    """Return whether a step registers a new segment or appends records to a store."""
     if isinstance(step, Entry):
         return isinstance(step.command, RegisterSegment)
     return isinstance(step, Stored) and step.name == "append"
 
 
 def in_words(step: Step) -> str:
-    """Describe a step in one line, or return an empty string if stories leave it out."""
+    """Describe a step in one line, or return an empty string if it is not worth printing."""
     if isinstance(step, Note):
         return step.text
     if isinstance(step, Entry):
@@ -117,5 +117,5 @@ def changes(step: Called) -> Iterator[str]:
 
 
 def value(one: object) -> str:
-    """Return a value in a few words."""
+    """Format a value briefly for the printed run."""
     return phrases.value(one, values_of)

@@ -28,12 +28,12 @@ class Snapshot(NamedTuple):
 
 
 class Exchanged(NamedTuple):
-    """An effect of a call."""
+    """A command, an append or a read that a call made, with its answer."""
 
     effect: Effect
     answer: Any
     is_done: bool = True
-    """Whether the effect took place, regardless of its answer."""
+    """Whether the command, append or read took effect, regardless of its answer."""
     entry: int | None = None
     """For a command: its index in the replicated log."""
     reached: frozenset[Broker] = frozenset()
@@ -41,7 +41,7 @@ class Exchanged(NamedTuple):
 
 
 class Called(NamedTuple):
-    """A call of a frontend. The entries and appends that it caused follow it in the trace."""
+    """A call of a frontend. The log entries and appends that it caused follow it in the run."""
 
     time: int
     node: str
@@ -56,7 +56,7 @@ class Called(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """An entry of the replicated log."""
+    """A command that the control plane applied, as an entry of a vnode's replicated log."""
 
     time: int
     vnode: VnodeId
@@ -78,14 +78,14 @@ class Stored(NamedTuple):
     """The store's copy of the segment after the step."""
     reply: Any = None
     records: tuple[Record, ...] = ()
-    """The batch that came, from a frontend or from the primary."""
+    """The records that the store received, from a frontend or from the primary."""
     dispatch: Dispatch | None = None
-    """The planned dispatch, for an append that no call waited for."""
+    """The batch as `produce_plan` planned it, if this append came from such a plan."""
     reached: frozenset[Broker] = frozenset()
 
 
 class Note(NamedTuple):
-    """A timed line of text in a run's story, such as a fault."""
+    """A timed line of text in a run's description, such as a fault."""
 
     time: int
     text: str
@@ -114,16 +114,16 @@ class Harm(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """The facts that one act or message reported to the observer."""
+    """What clients saw during one act or message, as it was reported to the observer."""
 
     facts: Sequence[Fact]
     time: int
     action: int
-    """The seed of the action that the act or message belongs to; 0 if there is none."""
+    """The seed of the scheduled action that caused these facts; 0 if there is none."""
     steps: int
-    """The number of steps that the run had after the act or message."""
+    """The number of steps that the run had when these facts were reported."""
     is_final: bool
-    """Whether the faults and the writes had ended."""
+    """Whether these facts come from the end of the run, after all faults and writes."""
 
 
 class Served(NamedTuple):
@@ -149,13 +149,16 @@ class Run:
     events_until_departure: int = 0
     """The number of events up to and including the one with the mismatch."""
     seen: list[Seen] = field(default_factory=list)
-    """The facts from which `Clients` builds a client history."""
+    """What clients saw in each act or message; `Clients` builds a client history from it."""
     acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)
-    """The planned batches that a frontend learned were stored, each with its last offset."""
+    """The batches of `produce_plan` that a frontend learned were stored.
+
+    Each comes with its last offset.
+    """
     departure: Departure | None = None
     harm: list[Harm] = field(default_factory=list)
     known: set[tuple[str, str]] = field(default_factory=set)
-    """The known failures that it showed."""
+    """The known failures that this run showed, each as its call and the field that differs."""
     opened: frozenset[str] = frozenset()
     """The protocol holes that had been triggered when clients were first harmed."""
     unjudged: set[str] = field(default_factory=set)

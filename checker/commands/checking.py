@@ -110,7 +110,7 @@ def with_repairs(
 ) -> tuple[Scope, ...]:
     """Return the scopes with the given repairs applied.
 
-    If the scopes come from a level and were not named, only the scripted ones are kept.
+    If the user named no scopes, only the scopes that run a script of acts are kept.
     """
     names = []
     for scope in scopes:
@@ -150,7 +150,7 @@ def states_in(scope: Scope) -> float:
 
 
 def job_of(scope: Scope) -> Job:
-    """Return the search of a scope, for a core of its own."""
+    """Return the job that searches a scope on one core."""
     return Job(scope.build, scope.name, states_in(scope) <= PLAIN_STATES)
 
 
@@ -169,7 +169,7 @@ class Run:
     most_traces: int = 1
     """The maximum number of shortest counterexamples to show."""
     is_verbose: bool = False
-    """Whether each invariant, goal and bound of every scope is shown."""
+    """Whether the report lists every invariant, reachability goal and limit of each scope."""
     is_recording: bool = False
     is_cached: bool = True
     has_records: bool = False
@@ -198,7 +198,7 @@ class Run:
 
     @property
     def word(self) -> str:
-        """The verdict for display: `changed` if the only failure is a mismatch with the record."""
+        """The verdict for display: `changed` if no invariant broke, but recorded results differ."""
         is_broken = any(report.trace for _, report in self.reports) or any(
             each.complaints for each in self.seen.values()
         )
@@ -211,11 +211,11 @@ class Run:
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
 
     def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-        """Return those of the scopes that this run searches."""
+        """Return the scopes that this run searches: all of them, as the run is not sharded."""
         return tuple(scopes)
 
     def side_by_side(self, scopes: Sequence[Scope]) -> list[Scope]:
-        """Return those of the scopes that are searched side by side."""
+        """Return the scopes that are small enough to be searched in parallel, one per core."""
         moderate = [each for each in scopes if each.is_moderate and self.is_ordinary]
         return moderate if len(moderate) > 1 else []
 
@@ -228,7 +228,10 @@ class Run:
     def reports_of(
         self, scopes: Sequence[Scope], records: "Sequence[Record]"
     ) -> Generator[tuple[int, Report], None, None]:
-        """Yield the reports as they come, each with its index among the scopes and the records."""
+        """Search scopes, defects and findings, and yield each report as its search ends.
+
+        Each comes with its index in `scopes` followed by `records`.
+        """
         jobs = [*map(job_of, scopes), *(record.job for record in records)]
         with closing(self.searches.all(jobs, self.given["workers"])) as answers:
             yield from watched(answers, len(jobs))
@@ -258,7 +261,7 @@ class Run:
                 self.exits.append(Exit.UNDETERMINED)
 
     def locate(self, scope: Scope, report: Report) -> None:
-        """Find the first new and the first lost state of a scope whose size has changed."""
+        """Find the first state gained and the first state lost in a scope whose size changed."""
         from malachi_model.checker.compare.states import first_states  # noqa: PLC0415 - slow to import
 
         found = first_states(scope, report)
@@ -372,7 +375,10 @@ class Run:
         return self.searches.cached(job) or self.searches.searched(job, how)
 
     def searched(self, scope: Scope, show: Show | None) -> Report:
-        """Search one scope, with any requested audit and extra traces, and return its report."""
+        """Search one scope and return its report.
+
+        Audit its model and find further counterexamples, if the user asked for that.
+        """
         complaints = audit(scope.build()) if self.is_audited else None
         report = self.report_of(scope, show)
         self.exits.append(Exit.BROKEN if complaints else Exit.OK)
@@ -414,7 +420,7 @@ class Run:
         return sorted(names, key=lambda name: (len(name), name))
 
     def answer(self) -> Iterator[str]:
-        """Yield the lines on what is broken or has changed, and then those on every scope."""
+        """Yield report lines: first what is broken or has changed, then each scope's result."""
         yield from headlines(self.reports, self.expected)
         if self.verdict == "holds":
             but = f", but for the known findings {', '.join(self.known)}" if self.known else ""
@@ -517,7 +523,7 @@ class SymbolicRun(Run):
 
 
 def progress_to(show: Show | None, name: str) -> ProgressFun | None:
-    """Return the function that shows how far a search of that name has come."""
+    """Return a callback that shows the progress of the named search; None if `show` is None."""
     return None if show is None else lambda far: show(progress_text(name, far))
 
 

@@ -69,7 +69,7 @@ from malachi_model.spec.clauses import sentence_of
 
 RUNS = 100
 RANGE = 1_000
-"""More seeds than this are split into ranges."""
+"""The most seeds in one batch; a run with more seeds is split into several ranges of seeds."""
 FRONTENDS = 16
 SHRUNK = 3
 """The maximum number of mismatches that are shrunk and shown step by step."""
@@ -85,7 +85,7 @@ NEEDED = {
     for name, each in OPERATIONS.items()
     if each.profile in {"core", "plan", "roll", "cache", "recover"}
 }
-"""The calls that an adapter needs so that a simulated cluster can settle."""
+"""The calls that an adapter must have so that a simulated cluster can recover from faults."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,14 +139,14 @@ class Asked:
 
     @property
     def ranges(self) -> list[Seeds]:
-        """The ranges of seeds that are played: all, or those of the shard."""
+        """The ranges of seeds to play: all of them, or only this shard's with `--shard`."""
         least = self.shard.total if self.shard else 1
         number = self.parts or max(least, math.ceil(self.count / RANGE))
         found = ranges_of(self.seed or "1", self.count, number)
         return self.shard.share(found) if self.shard else found
 
     def check_sharing(self) -> None:
-        """Raise CommandError if the work cannot be shared as it is asked for."""
+        """Raise CommandError if the seeds cannot be shared among workers or shards as requested."""
         if self.address is not None and (self.events or self.history):
             raise CommandError("--events and --history hold one run: leave out --scheduler")
         if self.address is not None and OWN in self.names:
@@ -277,14 +277,17 @@ def adapter_of(asked: Asked) -> tuple[Adapter, Limits]:
 
 
 def known_path_of(asked: Asked) -> Path | None:
-    """Return the list of known failures: that of `--known`, or else that of the configuration."""
+    """Return the file of known failures that `--known` or else the configuration names."""
     if asked.known is not None or asked.config is None:
         return asked.known
     return configuration.read(asked.config).get("known_path")
 
 
 def remotes_of(asked: Asked, adapter: Adapter, limits: Limits, stack: ExitStack) -> list[Remote]:
-    """Return the adapter of each frontend that has one. Another is started when one is full."""
+    """Start adapters, and return one for each frontend that the user's implementation runs.
+
+    One adapter serves as many frontends as it has room for; then another is started.
+    """
     remotes: list[Remote] = []
     while (left := asked.names.count(OWN) - len(remotes)) > 0:
         remote = started(adapter, limits, asked.repairs, stack)
@@ -293,7 +296,11 @@ def remotes_of(asked: Asked, adapter: Adapter, limits: Limits, stack: ExitStack)
 
 
 def repairs_of(asked: Asked, remotes: list[Remote]) -> tuple[str, ...]:
-    """Return the cluster's repairs: those asked for, and the adapter's that others must share."""
+    """Return the repairs with which the whole simulated cluster runs.
+
+    These are the requested ones, and those of the adapter's repairs that work only if all frontends
+    and the control plane have them.
+    """
     if not remotes:
         return asked.repairs
     found = remotes[0].repairs.allowed
@@ -309,7 +316,7 @@ def repairs_of(asked: Asked, remotes: list[Remote]) -> tuple[str, ...]:
 def members_of(
     names: list[str], remotes: Iterable[Remote], repairs: Collection[str]
 ) -> Iterator[Member]:
-    """Yield the member behind each frontend."""
+    """Yield the implementation for each frontend: an adapter, the reference or a faulty broker."""
     left = iter(remotes)
     for name in names:
         if name == OWN:
@@ -353,12 +360,12 @@ def played(asked: Asked, campaign: Campaign, kinds: Collection[str]) -> Exit:
 
 
 def is_over(asked: Asked, campaign: Campaign) -> bool:
-    """Return whether no more seeds are played, since a departure has broken a promise."""
+    """Return whether to stop playing seeds, as a mismatch has broken a guarantee to clients."""
     return campaign.damage is Damage.PROMISE and not asked.keep_going
 
 
 def unplayed(asked: Asked, campaign: Campaign) -> int:
-    """Return how many seeds are missing from a campaign."""
+    """Return how many requested seeds were not played; 0 if the run stopped at a failure."""
     due = sum(each.runs for each in asked.ranges)
     return 0 if is_over(asked, campaign) else due - campaign.runs
 
@@ -382,7 +389,7 @@ def play_here(asked: Asked, campaign: Campaign, kinds: Collection[str], show: Sh
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """A range of seeds for a worker."""
+    """A range of seeds that one worker plays, with the options of the run."""
 
     asked: Asked
     shape: Shape
@@ -392,7 +399,7 @@ class Range:
         return str(self.seeds)
 
     def played(self, show: Show) -> Campaign:
-        """Play the seeds, and return their campaign without its members."""
+        """Play the seeds and return their results, without the implementations that ran them."""
         first, runs = self.seeds
         asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
         with rarely_collecting():
@@ -403,7 +410,7 @@ class Range:
 
 
 def play_on_workers(asked: Asked, address: str, campaign: Campaign, show: Show | None) -> None:
-    """Have the workers of a scheduler play the ranges, and take these over in their order."""
+    """Play the ranges of seeds on a Dask scheduler's workers, and merge the results in order."""
     from malachi_model.checker.distribution.scheduler import connected  # noqa: PLC0415 - rarely needed
 
     tasks = [Range(asked, campaign.shape, each) for each in asked.ranges]
@@ -505,7 +512,10 @@ def content_of(
 
 
 def saved(asked: Asked, campaign: Campaign, run: Run) -> dict[str, Any]:
-    """Convert a run to a case, write it if a folder is given, and return its report fields."""
+    """Convert a failing run to a case file, and return the report fields that describe it.
+
+    The file is written only if the user gave a folder.
+    """
     content: dict[str, Any] = {}
     if run.departure is None:
         hole, broken = case_of_hole(run)

@@ -95,7 +95,10 @@ def compare(
 
 
 def save(result: Result, folder: Path) -> None:
-    """Write the cases of each difference, replacing those of an earlier comparison."""
+    """Write case files that show each difference between the two versions.
+
+    They replace the files of an earlier comparison.
+    """
     for stale in folder.glob("difference-*.toml"):
         if SAVED.fullmatch(stale.name):
             stale.unlink()

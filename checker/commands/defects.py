@@ -125,7 +125,7 @@ def defects(  # noqa: C901 - one case for each option
 
 
 def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
-    """Search the scopes with clients for each defect, until an invariant of harm breaks."""
+    """Search for a run in which each defect breaks a guarantee to clients; print the results."""
     chosen = named("defect", names, DEFECTS, defect_named)
     found = dict(side_by_side(harm_of, chosen, cores()))
     caught: list[Caught] = []

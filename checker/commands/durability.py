@@ -14,7 +14,7 @@ from malachi_model.checker.world.causes import CAUSES
 from malachi_model.spec.premises import in_words
 
 Refuted = Sequence[tuple[str, Mapping[str, Any]]]
-"""Each step with a part of the invariant that it breaks."""
+"""The proof steps that fail, each with the part of the inductive invariant that it breaks."""
 
 WIDTH = 100
 THEOREM = (
@@ -38,16 +38,16 @@ LEFT_OUT: Mapping[str, str] = {
     "reads": "the theorem is about what is stored, not about what a consumer is served",
     "other topics, and changes of topics or vnodes": "one topic on one vnode",
 }
-"""What only the search covers, and why."""
+"""The subjects that the proof leaves to the model checker, each with the reason."""
 
 
 def bound_of(segments: int) -> str:
-    """Return the one bound on a number."""
+    """Return the sentence that states the proof's limit on the number of segments in a range."""
     return f"the range lists at most {counted(segments, 'segment')} at one time"
 
 
 def holes_in(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
-    """Return the known holes at which steps fail, each with the repairs that it lacks."""
+    """Return the known holes that explain failed proof steps, each with its missing repairs."""
     found: dict[str, dict[str, Any]] = {}
     for name, need in NEEDED.items():
         steps = [step for step in need.steps if step in dict(refuted)]
@@ -65,7 +65,7 @@ def functions_in(results: Iterable[Mapping[str, Any]]) -> dict[str, list[str]]:
 
 
 def write_theorem(verdict: str, repairs: Sequence[str], segments: int, defect: str | None) -> None:
-    """Print the theorem in one sentence, and then its scope."""
+    """Print the theorem in one sentence, and then what the proof covers and assumes."""
     missing = [each for each in REPAIRS if each not in repairs]
     protocol = f"the protocol with {', '.join(repairs)}" if repairs else "the documented protocol"
     if len(missing) < len(repairs):
@@ -98,7 +98,7 @@ def write_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> 
 
 
 def write_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
-    """Print the known holes at which steps fail, and a counterexample for each other failure."""
+    """Print the known holes that explain failed proof steps, and a counterexample for the rest."""
     holes = holes_in(refuted, repairs)
     for each in holes:
         closed = " and ".join(each["repairs"])

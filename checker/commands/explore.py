@@ -137,7 +137,7 @@ def is_log(path: Path) -> bool:
 
 
 def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
-    """Judge an event log, and return the link to its excerpt."""
+    """Judge an event log, and return an explorer link that holds an excerpt of the log."""
     # Loading the judge would slow the start of everything else.
     from malachi_model.checker.conform.parallel import rarely_collecting  # noqa: PLC0415
     from malachi_model.checker.judge.logs.lines import events_of  # noqa: PLC0415

@@ -124,9 +124,9 @@ def findings(
 
 
 def searched_today(statuses: Sequence[Status]) -> dict[str, Run] | None:
-    """Search scripts with today's callers, and return the runs that harm, by finding.
+    """Search each finding with the callers of today's Malachi; return the runs that harm clients.
 
-    Returns None, and reports it, if a verdict is not the one that is listed.
+    The runs are keyed by finding. If a result contradicts `today.toml`, print that and return None.
     """
     runs = {each.finding: shortest_run(each.scope) for each in statuses if each.scope}
     wrong = [
@@ -189,7 +189,7 @@ def causes_json(chosen: Sequence[Finding]) -> dict[str, object]:
 
 
 def status_json(status: Status) -> dict[str, object]:
-    """Return what a finding is in today's Malachi, for programs."""
+    """Return a JSON object that says whether a finding is real in today's Malachi, and why."""
     return {name: getattr(status, name) for name in ("verdict", "evidence", "note", "scope")}
 
 
@@ -252,7 +252,10 @@ def remedy_json(finding: Finding, closed: Closed) -> dict[str, object]:
 
 
 def show_places(form: Format) -> Exit:
-    """Print the areas in which findings were sought, and the scopes that showed no others."""
+    """Print each area of the protocol that was searched for findings.
+
+    Each comes with its findings, and with the scopes that showed no further ones.
+    """
     if form == "json":
         write_json("places", {"places": [place_json(place) for place in PLACES]})
         return Exit.OK
@@ -268,7 +271,7 @@ def show_places(form: Format) -> Exit:
 
 
 def place_lines(place: Searched) -> Iterator[str]:
-    """Yield the lines for one area in which findings were sought."""
+    """Yield the report lines for one area of the protocol that was searched for findings."""
     yield f"{place.name}: {place.sentence}"
     for finding in (each for each in FINDINGS if each.name in place.findings):
         yield f"  found      {finding.name} {finding.title}: {finding.meaning}"
@@ -284,7 +287,7 @@ def place_lines(place: Searched) -> Iterator[str]:
 
 
 def place_json(place: Searched) -> dict[str, object]:
-    """Return one area in which findings were sought as a JSON object."""
+    """Return one area of the protocol that was searched for findings, as a JSON object."""
     return {
         "name": place.name,
         "sentence": place.sentence,
@@ -304,14 +307,14 @@ def place_json(place: Searched) -> dict[str, object]:
 
 
 def scope_of(sound: Sound) -> Scope:
-    """Return the scope that was searched without showing any further finding."""
+    """Return the scope that `sound` names: one whose search showed no new finding."""
     scope = scope_named(sound.scope)
     assert scope is not None, f"{sound.scope} is a scope"
     return scope
 
 
 def states_of(sound: Sound) -> int:
-    """Return the number of states of a scope that showed no further finding."""
+    """Return the number of states of a scope whose search showed no new finding."""
     if sound.states is not None:
         return sound.states
     size = scope_of(sound).size

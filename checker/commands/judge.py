@@ -23,7 +23,7 @@ from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import shortened
 
 AT_THE_END = frozenset({"open", "empty", "end"})
-"""The kinds of log flaws that need no early warning, because the report usually follows at once."""
+"""The kinds of problems in a log that need no early warning: the report follows at once."""
 
 
 @click.command()

@@ -92,7 +92,7 @@ COMMANDS = MappingProxyType(
 )
 """The import path of every command, by name."""
 OF_MODELS = frozenset({"check", "prove", "simulate", "defects", "findings", "assumptions"})
-"""The commands whose verdict users would assume to be about the current checkout."""
+"""The commands that warn if they run installed code instead of the edited checkout."""
 
 
 @click.group(

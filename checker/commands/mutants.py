@@ -93,7 +93,7 @@ def mutants(
 def opened(
     plan: Plan, path: Path | None, show: Callable[[str], None] | None, *, resume: bool
 ) -> Run:
-    """Return the mutation run for a plan, with its journal, after validating the plan."""
+    """Validate the selection of mutants, and return the mutation run with its results journal."""
     return Run(plan, found(plan), Journal(path, sources(ROOT), resume=resume), show)
 
 
@@ -109,7 +109,7 @@ def found(plan: Plan) -> tuple[Mutant, ...]:
 
 
 def named(plan: Plan) -> list[Mutant]:
-    """Return the mutants that the plan selects by name."""
+    """Return the mutants whose names the user selected."""
     return [mutant for mutant in found(plan) if is_named(mutant, plan.names)]
 
 
@@ -134,7 +134,7 @@ def exit_of(result: Result) -> Exit:
 
 
 def is_conclusive(result: Result) -> bool:
-    """Return whether any mutant was killed, or all survived and are listed as survivors."""
+    """Return whether any mutant was killed, or else all are listed as known survivors."""
     return bool(result.of("killed")) or not (result.of("raised") or result.unlisted())
 
 

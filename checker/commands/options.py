@@ -129,7 +129,7 @@ MOST_PARTS = 10_000
 
 
 def shard(text: str) -> Shard:
-    """Return the shard that `2/4` names."""
+    """Parse a shard such as `2/4`, the second of four."""
     found = SHARD.fullmatch(text)
     if found is None or not 1 <= int(found[1]) <= int(found[2]) <= MOST_PARTS:
         said = f"write it as 2/4; shards count from 1, and there are up to {MOST_PARTS:,}"
@@ -138,7 +138,10 @@ def shard(text: str) -> Shard:
 
 
 def sharing_options(parts: str) -> Callable[[Callable[..., Any]], Any]:
-    """Give a command `--scheduler`, `--shard`, and `--parts` with this help."""
+    """Return a decorator that adds the options `--scheduler`, `--shard` and `--parts`.
+
+    `parts` is the help text of `--parts`.
+    """
     options = (
         click.option(
             "--scheduler",

@@ -91,7 +91,10 @@ class Outcome:
                 self.unknown.append((f"{law['law']}, {result['step']}", law["unknown"]))
 
     def assume(self, everything: "Outcome") -> None:
-        """Mark proved invariants as unknown if another one that they may assume is unproved."""
+        """Downgrade proved invariants to unknown if their proofs may assume an unproved one.
+
+        `everything` is the result for all invariants, including those that were not requested.
+        """
         others = sorted(everything.rows.keys() - self.rows.keys() - LAW_NAMES)
         failed = [everything.rows[law] for law in others]
         failed = [row for row in failed if row.verdict != "proved"]
@@ -135,7 +138,7 @@ class Outcome:
 
 
 def write_table(outcome: Outcome, *, is_long: bool) -> None:
-    """Print a line for each invariant, and if it is long one for each of its steps."""
+    """Print a line for each invariant; with `is_long`, also one for each of its proof steps."""
     rows = sorted(outcome.rows.values(), key=lambda row: row.law)
     width = max((len(row.law) for row in rows), default=0)
     for row in rows:
@@ -218,7 +221,10 @@ def write_steps(outcome: Outcome, law: str) -> None:
 
 
 def write_refuted(step: str, law: Mapping[str, Any], reach: Reach) -> None:
-    """Print a refuted step: its two concrete states, and whether a run reaches them."""
+    """Print a step that breaks an invariant, with the states before and after it.
+
+    Also print whether a run from the initial state reaches such a violation.
+    """
     told = law["refuted"]
     say(f"REFUTED {law['law']} [{law['clause']}] at {step}")
     say("  before:")
@@ -277,7 +283,7 @@ def _in_batches(parts: Parts) -> Parts:
 
 KEPT = "what is proved is kept until the code changes"
 MOST_SEGMENTS = 8
-"""The upper limit for `--segments`, against typos: each segment multiplies the shapes."""
+"""The upper limit for `--segments`, against typos: each segment multiplies the proof's cases."""
 
 
 @click.command()
@@ -409,7 +415,7 @@ def prove(
 def report_durability(
     results: list[Plain], asked: Asked, defect: str | None, form: Format, *, is_verbose: bool
 ) -> Exit:
-    """Report what came of the proof in the mode `raft`, and return the exit code."""
+    """Print the result of the proof in the mode `raft`, and return the exit code."""
     outcome, repairs = Outcome(results, (each.__name__ for each in PARTS)), asked.repairs or ()
     if form != "json":
         write_durability(outcome, asked, defect, is_verbose=is_verbose)
@@ -432,7 +438,7 @@ def report_durability(
 
 
 def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str, ...]:
-    """Return some repairs but for those that are left out. Those that need one of them stay."""
+    """Return the repairs except those in `without`, even if a remaining repair needs them."""
     for name in without:
         if name not in REPAIRS:
             raise CommandError(unknown("repair", name, REPAIRS, "malachi-model spec repairs"))
@@ -442,7 +448,7 @@ def repairs_without(repairs: Sequence[str], without: Sequence[str]) -> tuple[str
 
 
 def taken_out(names: Sequence[str]) -> frozenset[str]:
-    """Validate and return the names of the invariants that start states need not satisfy."""
+    """Validate and return the names of the invariants that the induction must not assume."""
     known = [law.__name__ for law in TAKEN_OUT]
     for name in names:
         if name not in known:
@@ -542,7 +548,7 @@ def _not_proved(defect: str) -> CommandError:
 
 
 def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> list[Plain]:
-    """Return the result of every obligation in order, from the cache or newly computed."""
+    """Return the result of every proof obligation in order, from the cache or newly computed."""
     names = list(obligations(REFERENCE, asked.segments) if asked.repairs is None else STEPS)
     proofs = None if is_fresh else Proofs(asked, asked.rules(defect))
     results = {name: found for name in names if proofs and (found := proofs.kept(name))}
@@ -568,7 +574,7 @@ def worked(asked: Asked, defect: str | None, jobs: int, *, is_fresh: bool) -> li
 
 
 def limited(result: Plain, laws: frozenset[str] | None) -> Plain:
-    """Filter an obligation's result to these invariants.
+    """Filter the result of a proof obligation to these invariants.
 
     All invariants are always proved and cached together.
     """

@@ -44,7 +44,11 @@ def size_problem(scope: Scope, report: Report) -> str | None:
 
 
 def problem_of(scope: Scope, report: Report) -> str | None:
-    """Return how a scope differs from its record: in size, in counts, or in idle invariants."""
+    """Describe how a scope's search differs from the results recorded for it, or return None.
+
+    It may differ in its size, in how often invariants were checked, or in which invariants never
+    apply.
+    """
     size = size_problem(scope, report)
     counts = count_problem(scope, report, is_resized=size is not None)
     found = [size, *idle_problems(scope, report), counts]
@@ -66,15 +70,15 @@ def why_undetermined(report: Report) -> str | None:
 
 
 def verdict_of(report: Report) -> str:
-    """Return the verdict of a search: `holds` needs a step, and an invariant that applied."""
+    """Return the verdict of a search; `undetermined` if no step ran or no invariant applied."""
     return report.verdict if why_undetermined(report) is None else "undetermined"
 
 
 def weighed(scope: Scope, report: Report) -> Report:
-    """Return the report, ignoring missed goals and dead rules if no size is recorded.
+    """Return the report; for a scope without a recorded size, only invariants decide its verdict.
 
-    A scope with other bounds may be too small for them. They are still shown, but say nothing about
-    an invariant.
+    Such a scope has the user's own limits, and may be too small to reach each goal state and to
+    fire each rule. Those misses are still shown, but do not fail the search.
     """
     fails = any(law.verdict == "broken" for law in report.laws)
     if scope.size is not None or fails or report.verdict != "broken":
@@ -83,7 +87,7 @@ def weighed(scope: Scope, report: Report) -> Report:
 
 
 def law_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield a line for each invariant, each goal, and anything else that fails the search."""
+    """Yield a report line for each invariant, each reachability goal, and any other failure."""
     for law in report.laws:
         word = with_findings(law.verdict, law.but_for)
         yield (f"{word:<10} [{law.clause}] {law.name}{in_cases(law)}{when_met(scope, law)}")
@@ -123,14 +127,14 @@ def when_met(scope: Scope, law: LawReport) -> str:
 
 
 def in_states(goal: GoalReport) -> str:
-    """Return a phrase with the number of states in which a goal is reached."""
+    """Return a phrase with the number of states that satisfy a reachability goal."""
     if not goal.states:
         return ""
     return f": in {'' if goal.is_all else 'at least '}{counted(goal.states, 'state')}"
 
 
 def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield the counts of invariants held and goals reached, then a line for each other."""
+    """Yield how many invariants hold and goals are reached, then a line for each exception."""
     held = sum(law.verdict == "holds" for law in report.laws)
     reached = sum(goal.reached for goal in report.goals)
     hit = [bound.name for bound in report.bounds if bound.felt == "hit"]
@@ -145,7 +149,7 @@ def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def bound_lines(report: Report) -> Iterator[str]:
-    """Yield a line for each bound, which says whether the bound cut off any step."""
+    """Yield a line for each limit of the scope, which says whether it cut off any step."""
     for bound in report.bounds:
         yield f"{bound.felt:<10} the bound {bound.name}: {bound.text}"
 
@@ -196,7 +200,7 @@ def law_json(scope: Scope, law: LawReport) -> dict[str, object]:
 
 
 def goal_json(goal: GoalReport) -> dict[str, object]:
-    """Return the JSON report entry for one goal."""
+    """Return the JSON report entry for one goal, a kind of state that the search must reach."""
     content: dict[str, object] = {"name": goal.name, "reached": goal.reached}
     if goal.states is not None:
         content |= {"states": goal.states, "is_all": goal.is_all}
@@ -208,7 +212,7 @@ class Seen:
     """The results of optional extra analyses of one scope, in addition to its report."""
 
     complaints: tuple[Complaint, ...] | None = None
-    """The problems that the audit found; None if no audit was requested."""
+    """The problems that `--audit` found in the model; None if no audit was requested."""
     traces: tuple[Trace, ...] = ()
     """The shortest counterexamples, if more than one was requested."""
     symbolic: "Result | None" = None
@@ -216,10 +220,10 @@ class Seen:
     difference: tuple[str, ...] = ()
     """The scope's first new and first lost state, if its size differs from the recorded one."""
     parts: tuple[tuple[int, ...], int] | None = None
-    """If it was split: the numbers of the parts that were searched, and how many parts it has."""
+    """For a search that was split into parts: the numbers of those searched, and their total."""
 
     def as_json(self, scope: Scope) -> dict[str, object]:
-        """Return the fields that these analyses add to the scope's JSON report."""
+        """Return the fields that optional analyses, such as `--audit`, add to the JSON report."""
         added: dict[str, object] = {}
         if self.complaints is not None:
             added["complaints"] = [each._asdict() for each in self.complaints]
@@ -236,7 +240,7 @@ class Seen:
         return added
 
     def lines(self, scope: Scope, command: str) -> Iterator[str]:
-        """Yield the lines that these analyses add to the scope's text report."""
+        """Yield the lines that the optional analyses, such as `--audit`, add to the text report."""
         yield from (f"  {line}" for line in self.difference)
         if self.parts is not None:
             said = f"{len(self.parts[0]):,} of its {self.parts[1]:,} parts searched"
@@ -253,9 +257,9 @@ class Seen:
 WIDTH = 110
 """The line width for lists of names, in characters."""
 MOST = 6
-"""The most broken invariants, or names of one kind, that are listed after the first."""
+"""The most further broken invariants, or names in one list, that the summary prints."""
 ROOM = 24
-"""The most state changes that a counterexample may have and still be shown with all of them."""
+"""The most state changes that are all printed for a counterexample; longer ones are abridged."""
 
 Searched = Sequence[tuple[Scope, Report]]
 
@@ -325,7 +329,10 @@ def headlines(searched: Searched, expected: "Expected | None") -> Iterator[str]:
 
 
 def changes_of(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield each difference from the record in a scope that has no broken invariant."""
+    """Yield each way in which a scope differs from its recorded results.
+
+    Yield nothing if an invariant is broken in the scope.
+    """
     if report.trace is not None:
         return
     problem = problem_of(scope, report)
@@ -403,13 +410,13 @@ def time_of(report: Report) -> str:
 
 
 def word_of(scope: Scope, report: Report) -> str:
-    """Return a search's verdict, or `changed` if it only differs from the record."""
+    """Return a search's verdict, or `changed` if it only differs from its recorded results."""
     is_changed = any(changes_of(scope, report))
     return "changed" if is_changed else with_findings(verdict_of(report), report.but_for)
 
 
 def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> Iterator[str]:
-    """Yield the full report of a search: its counterexample, invariants, goals and bounds."""
+    """Yield the full report of a search: its counterexample, invariants, goals and limits."""
     problem = problem_of(scope, report)
     mode = f", mode {scope.mode}" if scope.mode else ""
     yield (
@@ -441,7 +448,7 @@ def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> It
 def known_of(law: str) -> Iterator[str]:
     """Yield a hint that names the known findings which break an invariant.
 
-    A scope of unrecorded size may have hit one of them again.
+    A search with the user's own limits may have found one of them again.
     """
     from malachi_model.checker.world.findings import FINDINGS  # noqa: PLC0415 - slow to import
 

@@ -39,7 +39,7 @@ def scopes(form: Format) -> None:
 def symmetries_of(scope: Scope) -> list[str]:
     """Return the names of a scope's symmetries.
 
-    Scopes made of behaviours declare none, so they are not built, which would be slow.
+    Scopes composed of behaviours have none, so their models are not built, which would be slow.
     """
     return [] if world_named(scope.name) else [each.name for each in scope.build().symmetries]
 

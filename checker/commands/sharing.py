@@ -1,4 +1,4 @@
-"""A run of `malachi-model check` whose searches are shared among shards, workers or parts."""
+"""A run of `malachi-model check` that shares its searches among CI jobs, workers or cores."""
 
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import ExitStack, closing
@@ -33,18 +33,28 @@ if TYPE_CHECKING:
     from malachi_model.checker.pages.recorded import Record
 
 LARGE = 4
-"""An open search with so many acts is split."""
+"""The number of acts from which an open search is split into parts by default.
+
+An open search tries every sequence of up to that many acts, such as a produce or a restart.
+"""
 LEAST = 2
-"""One with fewer acts is not worth a process for each part."""
+"""The fewest acts for which an open search may be split into parts.
+
+An open search tries every sequence of up to that many acts. A smaller one is not worth a process
+for each part.
+"""
 
 
 class TooDeepError(Exception):
-    """A search has come so far that it cannot find a counterexample that is short enough."""
+    """Raised to stop a search that is deeper than a counterexample that is already known."""
 
 
 @dataclass(frozen=True, slots=True)
 class ScopeSearch:
-    """The search of a scope or of a part of it, by name, so that any process can do it."""
+    """A request to search a scope, or one part of its states, that any process can carry out.
+
+    It holds the scope's name instead of its model.
+    """
 
     name: str
     without: tuple[str, ...]
@@ -53,7 +63,7 @@ class ScopeSearch:
     max_seconds: float | None
     part: Part | None = None
     steps: int | None = None
-    """The length of a counterexample that another part has found."""
+    """The depth limit: the length of a counterexample found in another part of this search."""
 
     def __str__(self) -> str:
         return f"{self.name}, {self.part}" if self.part else self.name
@@ -85,7 +95,7 @@ class ScopeSearch:
 
 @dataclass(frozen=True, slots=True)
 class RecordSearch:
-    """The search of a defect or a finding, by name."""
+    """A request to search for the counterexample of a defect or a finding, given by name."""
 
     name: str
 
@@ -93,7 +103,7 @@ class RecordSearch:
         return self.name
 
     def report(self, _show: Show | None) -> Report | None:
-        """Search on one core. Return None if the search does not come to its end."""
+        """Search on one core and return the report; None if a limit or an interrupt stops it."""
         from malachi_model.checker.pages.recorded import expected_records  # noqa: PLC0415 - slow to import
 
         job = next(each.job for each in expected_records() if each.name == self.name)
@@ -111,12 +121,12 @@ class Batch:
         return ", ".join(map(str, self.searches))
 
     def reports(self, show: Show) -> list[Report | None]:
-        """Return the report of each."""
+        """Run each search of the batch, and return their reports."""
         return [each.report(show) for each in self.searches]
 
 
 def acts_of(scope: Scope) -> int:
-    """Return the budget of acts of an open search; 0 for any other scope."""
+    """Return how many freely chosen acts an open search allows in a run; 0 for other scopes."""
     world = world_named(scope.name)
     return world.script.acts if world is not None and world.script is not None else 0
 
@@ -130,19 +140,20 @@ class SharedRun(Run):
     parts: int | None = None
     scheduler: Scheduler | None = None
     split: dict[str, list[Part]] = field(default_factory=dict)
-    """By scope, the parts that this run searches."""
+    """For each scope whose search is split, the parts of it that this run searches."""
     searched_parts: dict[str, tuple[int, ...]] = field(default_factory=dict)
-    """By scope, the numbers of the parts whose search has ended."""
+    """For each scope whose search is split, the numbers of the parts that have finished."""
     own_records: "list[Record] | None" = None
-    """The defects and findings of the shard."""
+    """The defects and findings that this shard searches; None if the run is not sharded."""
 
     # Who does what
 
     def parts_of(self, scope: Scope, machines: int) -> list[Part]:
-        """Return all parts of a scope; none if it is searched whole.
+        """Return the parts into which a scope's search is split; an empty list if it is not split.
 
-        Only a whole search can be compared with a recorded size. And no shard could tell from its
-        own parts that a listed hole does not occur.
+        A scope with a recorded size is not split, because only a whole search can be compared with
+        that size. Nor is one with known findings split among shards: no shard could tell from its
+        own parts that a finding no longer occurs.
         """
         acts = acts_of(scope)
         total = self.parts or (machines if acts >= LARGE else 1)
@@ -152,7 +163,10 @@ class SharedRun(Run):
         return parts_of(acts, total)
 
     def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-        """Deal out parts, then scopes by size, then records; return the scopes of this shard."""
+        """Divide the work among the shards, and return the scopes that this shard searches.
+
+        The scopes, or their parts, are dealt out largest first, and then the defects and findings.
+        """
         self.refuse_options(scopes)
         if self.shard is None:
             return tuple(scopes)
@@ -175,7 +189,7 @@ class SharedRun(Run):
         return tuple(each for each in scopes if each.name in names)
 
     def refuse_options(self, scopes: Sequence[Scope]) -> None:
-        """Raise UsageError for options that cannot have their effect."""
+        """Raise UsageError for options that cannot work with `--scheduler` or `--parts`."""
         for name in ("spill", "checkpoint", "resume") if self.address is not None else ():
             if self.given[name]:
                 raise click.UsageError(f"--{name} is for this machine: leave out --scheduler")
@@ -200,18 +214,21 @@ class SharedRun(Run):
             Run.go_through(self, scopes)
 
     def ask_for_evidence(self, scopes: Sequence[Scope]) -> None:
-        """Do as any run, but let a shard pass that has defects and findings alone."""
+        """Keep the run from passing if it checked nothing.
+
+        A shard that has no scopes, but has defects and findings to search, may pass.
+        """
         if scopes or not self.own_records:
             Run.ask_for_evidence(self, scopes)
 
     # Whole scopes
 
     def search_of(self, scope: Scope) -> ScopeSearch:
-        """Return the search of a scope with the options of this run."""
+        """Return a request to search a scope with the options of this run."""
         return ScopeSearch(scope.name, scope.without, self.given, self.max_states, self.max_seconds)
 
     def side_by_side(self, scopes: Sequence[Scope]) -> list[Scope]:
-        """Return those of the scopes that are searched side by side: on workers, all whole ones."""
+        """Return the scopes to search in parallel: with a scheduler, all that are not split."""
         if self.scheduler is None:
             return Run.side_by_side(self, scopes)
         return [each for each in scopes if each.name not in self.split]
@@ -219,7 +236,7 @@ class SharedRun(Run):
     def reports_of(
         self, scopes: Sequence[Scope], records: "Sequence[Record]"
     ) -> Generator[tuple[int, Report], None, None]:
-        """Yield the reports as they come from the cache and from the workers."""
+        """Yield each search's report with its index, from the cache or as a worker finishes it."""
         if self.scheduler is None:
             yield from Run.reports_of(self, scopes, records)
             return
@@ -240,7 +257,11 @@ class SharedRun(Run):
                     yield from ((at, report) for at, report in pairs if report is not None)
 
     def go(self, scope: Scope) -> bool:
-        """Report one scope. One that the workers have not searched is not searched here either."""
+        """Report one scope, and return whether the run should continue.
+
+        A scope that the workers failed to search is not searched locally, and leaves the run
+        unfinished.
+        """
         is_due = self.scheduler is not None and scope.name not in self.split
         if is_due and scope.name not in self.ahead and not REQUEST.is_made:
             self.exits.append(Exit.UNFINISHED)
@@ -250,7 +271,7 @@ class SharedRun(Run):
     # Parts
 
     def report_of(self, scope: Scope, show: Show | None) -> Report:
-        """Return the report of one scope, or of the parts of it that this run has."""
+        """Return the report of one scope; if its search is split, of this run's parts combined."""
         parts = self.split.get(scope.name)
         if parts is None:
             return Run.report_of(self, scope, show)
@@ -270,7 +291,11 @@ class SharedRun(Run):
     def ends_of(
         self, scope: Scope, parts: Sequence[Part], show: Show | None
     ) -> dict[Part, Report | None]:
-        """Search parts. After the first counterexample, the others start again to its depth."""
+        """Search the parts of a split search, and return the report of each.
+
+        Once one part finds a counterexample, the unfinished parts are restarted with its length as
+        their depth limit.
+        """
         ends: dict[Part, Report | None] = {}
         count, whole = Count(show, f"parts of {scope.name} ", len(parts)), self.search_of(scope)
         with closing(self.part_reports(whole, parts, count)) as answers:
@@ -286,7 +311,10 @@ class SharedRun(Run):
     def part_reports(
         self, whole: ScopeSearch, parts: Sequence[Part], count: "Count"
     ) -> Generator[tuple[Part, Report | None], None, None]:
-        """Yield the report of each part as it comes, from the workers or from the local cores."""
+        """Search the parts of a split search, and yield each with its report as it ends.
+
+        They run on the scheduler's workers, or else on local cores.
+        """
         tasks = [replace(whole, part=each) for each in parts]
         if self.scheduler is not None:
             answers: Any = self.scheduler.answers(ScopeSearch.report, tasks, count.tell)
@@ -300,7 +328,7 @@ class SharedRun(Run):
                 yield parts[at], report
 
     def searched(self, scope: Scope, show: Show | None) -> Report:
-        """Return the report of one scope, and note which of its parts were searched."""
+        """Return a scope's report; if its search is split, note which parts were searched."""
         report = Run.searched(self, scope, show)
         if scope.name in self.split:
             parts = self.searched_parts[scope.name], self.split[scope.name][0].total
@@ -310,11 +338,11 @@ class SharedRun(Run):
     # The report
 
     def added(self) -> dict[str, object]:
-        """Return what else is in the JSON report."""
+        """Return the additional fields of the JSON report, including which shard this is."""
         return Run.added(self) | (self.shard.as_json() if self.shard else {})
 
     def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
-        """Yield the report. That of a shard ends with a line that says that it is a part."""
+        """Yield the lines of the text report; a shard adds a line saying that it is partial."""
         yield from Run.lines(self, skipped)
         if self.shard is not None:
             yield self.shard.notice()
@@ -322,7 +350,7 @@ class SharedRun(Run):
 
 @dataclass(slots=True)
 class Count:
-    """The line of progress: how many searches have ended, and how far one of the others is."""
+    """The progress line: how many searches have ended, and how far a running one has come."""
 
     show: Show | None
     what: str
@@ -330,11 +358,11 @@ class Count:
     done: int = 0
 
     def add(self, ended: int) -> None:
-        """Count searches that have ended."""
+        """Add `ended` to the number of finished searches, and update the progress line."""
         self.done += ended
         self.tell("")
 
     def tell(self, said: str) -> None:
-        """Show the count, with what a search says of itself."""
+        """Show the number of finished searches, followed by a running search's progress text."""
         if self.show is not None:
             self.show(f"{self.done} of {self.total} {self.what}searched{said and '; '}{said}")

@@ -20,7 +20,10 @@ CITED = re.compile(r"\[([A-Z]+-\d+(?:, [A-Z]+-\d+)*)\]")
 RECORDED = ("spec/", "reference/", "checker/world/")
 REPAIRS = "reference/repairs.py"
 STEPS = "checker/world/clients/steps.py"
-"""A file that is never blamed: its functions return a whole script step, so they always differ."""
+"""The file whose functions are never named as the cause of a difference between versions.
+
+They return a whole step of a client script, so they differ whenever anything in that step does.
+"""
 
 
 @dataclass(slots=True)
@@ -30,7 +33,10 @@ class Call:
     path: str
     code: CodeType
     clauses: tuple[str, ...]
-    """The clauses that the function's docstring begins with, or else its nearest caller's."""
+    """The clause ids that the function's docstring begins with.
+
+    If it has none, these are the ids of the nearest caller that has some.
+    """
     arguments: dict[str, object]
     answer: object = None
 
@@ -107,9 +113,10 @@ def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Ca
 
 
 def clauses_at_issue(old: Sequence[Call], new: Sequence[Call]) -> tuple[str, ...]:
-    """Return the clauses for a difference that no single function is known to cause.
+    """Return the clauses to cite for a difference that no single function is known to cause.
 
-    They are those of the repairs that ran in only one version, or else those of the last call.
+    `old` and `new` are the function calls of each version. The clauses are those of the repair
+    functions that ran in only one version, or else those of the last call that has any.
     """
     before, after = (
         dict.fromkeys(one for each in made if each.path == REPAIRS for one in clauses_of(each.code))
@@ -120,7 +127,10 @@ def clauses_at_issue(old: Sequence[Call], new: Sequence[Call]) -> tuple[str, ...
 
 
 def is_twin(values: Values, old: Call, new: Call) -> bool:
-    """Return whether two calls are to the same function, with equal shared arguments."""
+    """Return whether an old and a new call are to the same function with equal arguments.
+
+    Arguments that only one version has are ignored.
+    """
     return old.function == new.function and not any(
         values.places(old.arguments[name], new.arguments[name])
         for name in old.arguments.keys() & new.arguments.keys()
@@ -128,7 +138,7 @@ def is_twin(values: Values, old: Call, new: Call) -> bool:
 
 
 def cause_of_overlay(version: Version) -> Cause:
-    """Return a `Cause` that names the defect or remedy that is applied to a version."""
+    """Return a `Cause` that names the seeded defect or the remedy applied to a version."""
     if version.defect is None:
         return Cause(version.name, "checker/world/findings.toml", version.finding.remedy.amends)
     code = unwrap(version.defect.function).__code__

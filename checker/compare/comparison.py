@@ -24,7 +24,10 @@ from malachi_model.checker.world.scopes import no_such_scope, scope_named
 
 PARTS = ("scopes", "findings", "scenarios")
 FEWER_ACTS = ":acts=1"
-"""The setting added to the default `open-` scopes, because searching pairs of states is slow."""
+"""The setting that limits the `open-` scopes to one act when they are compared by default.
+
+Searching two versions in lockstep is too slow for more.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,9 +50,9 @@ class Task(NamedTuple):
 
 
 class Overdue(KeyboardInterrupt):
-    """A task took too long.
+    """A comparison task exceeded its time limit.
 
-    As an interrupt, it bypasses the handlers that catch a rule's errors.
+    It is raised as an interrupt, so that the handlers for a rule's exceptions do not catch it.
     """
 
 
@@ -97,16 +100,20 @@ def compare(pair: Pair, selection: Selection) -> Result:
 
 
 def completed(selection: Selection, pair: Pair) -> Selection:
-    """Return the selection with the scopes and skips that repairs, defects or remedies imply."""
+    """Return what to compare, adjusted for any repairs, defects or remedies in the versions.
+
+    These imply default scopes. Repairs also skip findings and scenarios, which describe the
+    unrepaired protocol.
+    """
     if pair.new.repairs:  # findings and scenarios describe the documented protocol
         return replace(selection, skipped={*selection.skipped, "findings", "scenarios"})
     return replace(selection, scopes=selection.scopes or [each.scope for each in pair.overlays])
 
 
 def unshown(pair: Pair, scopes: Sequence[str]) -> Iterator[Gap]:
-    """Yield a gap for each defect or remedy whose own scope was not compared.
+    """Yield a "not compared" note for each defect or remedy whose own scope was left out.
 
-    Its code may never have run.
+    Its code may never have run in the compared scopes.
     """
     for each in pair.overlays:
         if each.scope not in scopes:
@@ -135,7 +142,7 @@ def shortened(suites: Suites, difference: Difference) -> Result:
 def shared_scopes(pair: Pair, named: Sequence[str], result: Result) -> Iterator[str]:
     """Yield the named scopes, or else the default ones, that both versions have.
 
-    A scope that only one version has is added to `result` as a gap.
+    A scope that only one version has is noted in `result` as not compared.
     """
     listed = [each for version in (pair.new, pair.old) for each in version["SCOPES"]]
     default = dict.fromkeys(each.name for each in listed if each.level == "quick")
@@ -168,7 +175,10 @@ def suites_of(pair: Pair, selection: Selection, result: Result) -> Suites | None
 
 
 def done(pair: Pair, tasks: Sequence[Task], seconds: float) -> Result:
-    """Run the tasks in parallel, and merge their results. Interrupted tasks become gaps."""
+    """Run the comparison tasks in parallel, and merge their results.
+
+    An interrupted task is noted as not compared.
+    """
     gc.freeze()  # three copies of the program: the collector need not walk them again and again
     with REQUEST:
         answers = side_by_side(partial(attempt, pair, seconds), tasks, cores())
@@ -184,7 +194,10 @@ def done(pair: Pair, tasks: Sequence[Task], seconds: float) -> Result:
 
 
 def attempt(pair: Pair, seconds: float, task: Task) -> Result:
-    """Run one task with a time limit. An exception or a timeout becomes a gap in the result."""
+    """Run one comparison task with a time limit, and return its result.
+
+    If it raises or times out, the result notes it as not compared.
+    """
 
     def overdue(*_: object) -> None:
         raise Overdue
@@ -224,9 +237,10 @@ def failure(pair: Pair, error: BaseException) -> str:
 
 
 def merged(differences: Iterable[Difference]) -> list[Difference]:
-    """Merge the differences with the same cause, and sort them by clause.
+    """Merge the differences between versions that have the same cause, and sort them by clause.
 
-    Each keeps its shortest run in a scope, if it has one.
+    Each merged difference keeps the shortest example run, preferring one from a scope to one from a
+    scenario.
     """
     found: list[Difference] = []
     for each in sorted(differences, key=lambda x: (not x.scopes, x.kind == "free", len(x.run))):
@@ -257,7 +271,7 @@ def sentences(version: Version) -> dict[str, str]:
 
 
 def reworded(pair: Pair) -> Iterator[Gap]:
-    """Yield a gap for each clause that was added, removed or reworded."""
+    """Yield a "not compared" note for each clause that was added, removed or reworded."""
     old, new = map(sentences, pair)
     for name in old | new:
         if old.get(name) != new.get(name):

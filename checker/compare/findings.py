@@ -1,4 +1,4 @@
-"""Determines which findings a change between two versions opens or closes."""
+"""Determines which findings appear or disappear between two versions of the specification."""
 
 from collections.abc import Collection, Iterator
 from contextlib import suppress
@@ -19,8 +19,8 @@ from malachi_model.checker.search.report import Trace
 def findings_in(pair: Pair, scopes: Collection[str]) -> list[str]:
     """Return the names of the findings to compare; all findings if no scope is given.
 
-    Otherwise these are the findings of the given scopes, whatever their settings, and those that
-    share a remedy under comparison.
+    Otherwise these are the findings of the given scopes, ignoring settings such as `:acts=1`. If a
+    version has a remedy applied, the findings with that same remedy are included too.
     """
     bases = {each.partition(":")[0] for each in scopes}
     remedied = [each.finding for each in pair if each.is_remedied]
@@ -56,9 +56,10 @@ def model_of(version: Version, finding: Any) -> Model:  # noqa: ANN401 - of that
 
 
 def plain_model(version: Version, finding: Any) -> Iterator[Model]:  # noqa: ANN401 - of either
-    """Yield a finding's scope, judged by its invariant, if the version has both.
+    """Yield the model in which to search for a finding that this version does not list.
 
-    This is for a version that does not list the finding, as a fix also removes it from the list.
+    A fix also removes its finding from the list, so the model is the finding's scope with only the
+    finding's invariant. Yields nothing if the version lacks either.
     """
     if version.overlay is None and version["scope_named"](finding.scope) is not None:
         with suppress(CommandError):  # the first release cannot add a law to a scope
@@ -68,7 +69,7 @@ def plain_model(version: Version, finding: Any) -> Iterator[Model]:  # noqa: ANN
 
 
 def compare_finding(pair: Pair, name: str, max_states: int) -> Result:
-    """Search each version for a finding, and report if it was opened or closed."""
+    """Search both versions for a finding, and report if it occurs in only one of them."""
     old, new = (each["finding_named"](name) for each in pair)
     title = f"{name} {(new or old).title}"
     if old is None or new is None:
@@ -97,7 +98,7 @@ def compare_finding(pair: Pair, name: str, max_states: int) -> Result:
 
 
 def redefined(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa: ANN401 - of each version
-    """Yield a gap for each difference between the two versions' definitions of a finding.
+    """Yield a "not compared" note for each way in which two versions define a finding differently.
 
     A changed remedy counts too, because the conformance suite accepts brokers that have a remedy.
     """

@@ -39,7 +39,7 @@ class Both(NamedTuple):
     step: str
     ends: tuple[End, End]
     numbers: Row
-    """The ids of the pairs of values that the step writes."""
+    """For each part of the state that the step writes, the id of its (old, new) pair of values."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,11 @@ class Product:
         self.values, self.ran, self.answers = values, ran, answers
         self.probes: set[int] = set()
         self.partings: dict[Hashable, Parting] = {}
-        """One divergence for each signature: its kind, rule, executed changed code, and fields."""
+        """One example of each distinct way in which the two versions diverge.
+
+        The key is the divergence's kind, its rule, the changed code that ran, and the fields that
+        differ.
+        """
         self.shared = old.initial.keys() & new.initial.keys()
         self.pairs: list[tuple[Hashable, Hashable]] = []
         self._numbers: dict[tuple[Hashable, Hashable], int] = {}
@@ -140,7 +144,11 @@ class Product:
         return [{name: pair[side] for name, pair in pairs} for side in (0, 1)]
 
     def shortest(self, groups: dict[Hashable, int]) -> Iterator[tuple[int, list[Both], Parting]]:
-        """Search breadth first, and yield the shortest run to a divergence of each group."""
+        """Search breadth first, and yield the shortest run to each group of divergences.
+
+        A divergence is a point where the two versions differ. `groups` maps the key of each one to
+        the number of its group.
+        """
         at = {name: index for index, name in enumerate(self.initial)}
         reads = [[at[name] for name in each.reads] for each in self.joints]
         writes = [[at[name] for name in each.writes] for each in self.joints]
@@ -202,7 +210,10 @@ class Joint:
         return [Outcome(each.ends[1].label, each.numbers) for each in answer[0]] if answer else []
 
     def answer(self, numbers: Row) -> Answer | None:
-        """Run both versions on the given values, with caching. Return None if neither acts."""
+        """Run this step in both versions on the value pairs with these ids, with caching.
+
+        Returns the agreed outcomes and the divergences, or None if there are none.
+        """
         if numbers not in self._answers:
             product, answer = self.product, Answer([], {})
             product.ran.clear()
@@ -229,7 +240,10 @@ def judged(parting: Parting, asks: Sequence[Callable[[], bool]]) -> Iterator[Par
 
 
 class JointLaw(Joint):
-    """Evaluates a state invariant in both versions. Only invariants call some frontend queries."""
+    """Evaluates a state invariant in both versions, to find states where the verdicts differ.
+
+    This also covers the frontend's queries that only invariants call.
+    """
 
     def __init__(self, product: Product, *laws: Law) -> None:
         super().__init__(product)
@@ -270,7 +284,10 @@ class JointStep(Joint):
         return found
 
     def compared(self, states: list[Parts]) -> Iterator[Both | Parting]:
-        """Match the outcomes of the two versions, equal ones first, and yield each result."""
+        """Run the step in both versions, and yield each shared outcome and each divergence.
+
+        Equal outcomes are paired first, then the remaining ones.
+        """
         again = tuple(partial(ends_of, *each) for each in zip(self.steps, states, strict=True))
         old, new = (call() for call in again)
         self.product.probes |= self.product.ran
@@ -321,9 +338,10 @@ class JointStep(Joint):
 
 
 def candidates(old: list[End], new: list[End]) -> Iterator[tuple[tuple[End, End], bool]]:
-    """Yield all pairs of outcomes twice: first to match exactly, then to match loosely.
+    """Yield each pair of an old and a new outcome of a step twice, with a flag for the round.
 
-    In each round, the pairs with equal labels come first.
+    The first round (False) is for pairing equal outcomes, the second (True) for pairing those left
+    over. In each round, the pairs with equal labels come first.
     """
     pairs = [(one, other) for one in old for other in new]
     pairs.sort(key=lambda ends: ends[0].label != ends[1].label)

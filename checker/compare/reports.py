@@ -11,7 +11,7 @@ from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import counted
 
 FEW = 5
-"""The number of entries of a list that are shown without `--verbose`."""
+"""The number of items that each list in the report shows without `--verbose`."""
 FUNCTIONS = 20
 WIDTH = 200
 COMMENT = 65_000

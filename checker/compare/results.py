@@ -5,10 +5,12 @@ from typing import Literal
 
 SIDES = ("old", "new")
 Kind = Literal["replaced", "added", "removed", "raises", "law", "reply", "free"]
-"""The kind of a difference.
+"""The kind of a difference between two versions.
 
-`law`: an invariant judges a run differently. `reply`: a step differs only in its reply. `free`: a
-call behaves differently, and both suites accept both behaviours.
+`replaced`, `added`, `removed`: a step has another outcome, one more, or one fewer. `raises`: a
+version raises an exception. `law`: an invariant judges a run differently. `reply`: a step differs
+only in its reply. `free`: a call behaves differently, and both conformance suites accept both
+behaviours.
 """
 Subject = Literal[
     "scope", "label", "scenario", "finding", "code", "declaration", "law", "clause", "suite"
@@ -49,7 +51,7 @@ class Ending:
     outcome: str | None
     """The label of the last step's outcome; None if this version has no such step."""
     breaks: tuple[str, ...] = ()
-    """The invariants that the run breaks first."""
+    """The invariants that the run breaks, at the earliest step that breaks any."""
     case: str | None = None
     """The run as the text of a case file; None if the format cannot express the run."""
 
@@ -65,10 +67,14 @@ class Difference:
     new: Ending
     values: tuple[Change, ...] = ()
     scopes: tuple[str, ...] = ()
-    """The scopes that show the difference. `run` is from the first, or else from a scenario."""
+    """The scopes that show the difference.
+
+    The example in `run` comes from the first of them, or from a conformance scenario if there is
+    none.
+    """
     scenarios: tuple[str, ...] = ()
     also_breaks: tuple[tuple[str, str], ...] = ()
-    """Pairs of an invariant and another scope in which the new version's run breaks it."""
+    """Further invariants that the new version breaks, each with the scope that shows it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +88,7 @@ class Searched:
 
 @dataclass(frozen=True, slots=True)
 class Verdicts:
-    """A scenario that judges the brokers of the two versions differently."""
+    """A conformance scenario in which the old and the new version get different verdicts."""
 
     name: str
     suite: str
@@ -114,7 +120,10 @@ class Result:
     functions: list[str] = field(default_factory=list)
     """The edited functions that ran, and that no difference is attributed to."""
     probes: list[int] = field(default_factory=list)
-    """The numbers of the probes in changed code that ran while its effect was compared."""
+    """The ids of the pieces of changed code that ran while the versions were compared.
+
+    Each piece is marked by a probe, an inserted call that reports when it runs.
+    """
     stopped: list[str] = field(default_factory=list)
     """The names of the scopes, findings and scenarios that a limit or an interrupt stopped."""
 
@@ -139,13 +148,20 @@ class Result:
         return "undetermined" if self.gaps else "same"
 
     def failing(self, broker: str) -> list[Verdicts]:
-        """Return the scenarios of the other version's suite that one version's broker fails."""
+        """Return the conformance scenarios of the other version that one version's broker fails.
+
+        `broker` is `old` or `new`.
+        """
         others = (each for each in self.verdicts if each.suite != broker)
         return [each for each in others if getattr(each, broker) != "pass"]
 
     @property
     def direction(self) -> Literal["stricter", "looser", "neither"] | None:
-        """Whether the new version only forbids runs, only allows new ones, or both; else None."""
+        """How the new version's allowed runs compare with the old one's.
+
+        It is `stricter` if it only forbids runs, `looser` if it only allows new ones, `neither` if
+        it does both, and None if it does neither.
+        """
         kinds = {each.kind for each in self.differences}
         forbids = bool(kinds & {"replaced", "reply", "removed", "raises"} or self.failing("old"))
         allows = bool(kinds & {"replaced", "reply", "added", "raises"} or self.failing("new"))

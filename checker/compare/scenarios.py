@@ -1,8 +1,7 @@
-"""Plays the conformance suites of both versions against the brokers of both.
+"""Runs the conformance suite of each version against the reference brokers of both.
 
-Each suite first plays a scenario against its own broker. If both conversations are the same,
-message by message, each broker passes the other suite too. Otherwise both brokers are played in
-each suite.
+Each suite first runs a scenario against its own broker. If both exchange the same messages, each
+broker passes the other suite too. Otherwise each suite runs it against both brokers.
 """
 
 from base64 import b64decode
@@ -30,13 +29,16 @@ from malachi_model.checker.conform.outcomes import brief
 from malachi_model.checker.wording import in_brief
 
 WALKS = 3
-"""The number of random walks for each profile, the same as `conform run` plays."""
+"""The number of random scenarios for each conformance profile, the same as in `conform run`."""
 Steps = tuple[Any, ...]
 Message = dict[str, Any]
 
 
 def broker_of(version: Version) -> Callable[[], Any] | None:
-    """Return a factory for a version's broker; None if no broker has its defect or remedy."""
+    """Return a factory for the broker that represents a version in conformance tests.
+
+    Returns None if the version's defect or remedy cannot be put into a broker.
+    """
     reference: Callable[..., Any] = version["reference_adapter"]
     if version.defect is not None:
         faulty = version["faulty_broker_named"](version.defect.name)
@@ -51,7 +53,7 @@ def broker_of(version: Version) -> Callable[[], Any] | None:
 
 
 class Suite:
-    """The scenarios of one version, with its judge and its broker."""
+    """The conformance scenarios of one version, with the means to run them and its own broker."""
 
     def __init__(self, version: Version, broker: Callable[[], Any], only: Sequence[str]) -> None:
         self.version, self.broker = version, broker
@@ -96,9 +98,9 @@ class Played:
 
 
 def parting(old: Played, new: Played) -> tuple[int, Message, Message] | None:
-    """Return the index and both messages where two conversations first differ, or None.
+    """Return the index and both messages at which two scenario runs first differ, or None.
 
-    A conversation that has already ended gives an empty message.
+    A run that has no more messages gives an empty one.
     """
     pairs = enumerate(zip_longest(old.messages, new.messages, fillvalue=Message()))
     return next(((at, one, other) for at, (one, other) in pairs if one != other), None)
@@ -119,14 +121,14 @@ class Watched:
 
 
 class Suites:
-    """The suites of both versions."""
+    """The conformance suites of the old and the new version."""
 
     def __init__(self, pair: Pair, suites: Sequence[Suite]) -> None:
         self.pair, self.suites = pair, suites
         self.names = sorted({name for each in suites for name in each.names})
 
     def compare(self, name: str) -> Result:
-        """Play one scenario in each version that has it."""
+        """Run one conformance scenario in each version that has it, and return the differences."""
         result, suites = Result(), self.suites
         scenarios: dict[int, Any] = {}
         own: dict[int, Played] = {}
@@ -157,7 +159,10 @@ class Suites:
         return result
 
     def _cross(self, name: str, scenarios: dict[int, Any], result: Result) -> None:
-        """Play both brokers in each suite. A defect or a remedy has no suite of its own."""
+        """Run a scenario of each version's suite against both brokers, and record differences.
+
+        A version that is only a defect or a remedy has no suite of its own.
+        """
         sides = [at for at in scenarios if self.suites[at].version.overlay is None] or [*scenarios]
         found = []
         for side in sides:
@@ -176,7 +181,11 @@ class Suites:
         return [self.suites[side].play(scenario, steps, each.broker()) for each in self.suites]
 
     def _around(self, name: str, scenarios: dict[int, Any], own: dict[int, Played]) -> Result:
-        """Explain a difference where the brokers agree: the scenario or its environment changed."""
+        """Explain why a scenario runs differently in two versions whose brokers behave alike.
+
+        The cause is then a change in the scenario itself, or in the simulated control plane or
+        stores.
+        """
         found = parting(own[0], own[1])
         if found is None or Values().places(scenarios[0].steps, scenarios[1].steps):
             return Result(gaps=[Gap("suite", name, "the versions play or judge it otherwise")])
@@ -223,7 +232,7 @@ class Suites:
 
 
 def calls_before(old: Played, new: Played) -> list[Message]:
-    """Return the call messages of two conversations, up to the one in which they diverge."""
+    """Return the call messages of two runs of a scenario, up to the call in which they differ."""
     found = parting(old, new)
     assert found is not None, "they differ"
     shared = new.messages[: found[0] + 1]
@@ -244,7 +253,7 @@ def narrated(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
 def difference(
     kind: Kind, cause: Cause, name: str, both: tuple[Played, Played], cases: Sequence[str | None]
 ) -> Difference:
-    """Return the `Difference` for the point at which two conversations diverge."""
+    """Return the `Difference` for the first message at which two runs of a scenario differ."""
     found = parting(*both)
     assert found is not None, "they differ"
     *run, last = narrated(both[1].steps, calls_before(*both))
@@ -287,7 +296,10 @@ def changes(old: Message, new: Message) -> Iterator[Change]:
 
 
 def cases_of(pair: Pair, writer: Version, scenario: object, steps: Steps) -> list[str | None]:
-    """Return for each version the text of a case of calls, if the format can express the steps."""
+    """Return, for each version, the text of a case file that repeats a scenario's steps.
+
+    An entry is None if the case format cannot express the steps.
+    """
     try:
         case = writer["case_of"](scenario, steps)
     except writer["UnwritableError"]:

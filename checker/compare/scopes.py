@@ -29,9 +29,9 @@ from malachi_model.checker.search.report import ModelError, Report
 ONE_CORE = Options(workers=1)
 """Search options with one worker, because the other cores are busy with other scopes."""
 BOOKKEEPING = ("Frontend", "History.holes")
-"""State that differs by design between the documented and the repaired protocol.
+"""The parts of the state that are not compared between the documented and repaired protocol.
 
-Only its effects are compared.
+They differ by design, so only their effects on the other parts are compared.
 """
 Moves = Sequence[tuple[str, End]]
 
@@ -84,7 +84,11 @@ def why_stopped(report: Report) -> str:
 
 
 def unshared(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
-    """Yield a gap for each bound, part, invariant or fairness that only one version's scope has."""
+    """Yield a "not compared" note for each way in which a scope's definition changed.
+
+    This covers its size limits, the parts of its state, its invariants, the findings that it
+    tolerates, and its fairness assumptions.
+    """
     if bounds := [key for key, said in new.bounds.items() if old.bounds.get(key) != said]:
         yield Gap("scope", name, f"the versions state other bounds for {', '.join(bounds)}")
     before, after = ({*getattr(each["scope_named"](name), "findings", ())} for each in pair)
@@ -103,7 +107,7 @@ def unshared(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
 
 
 class Scope:
-    """Turns the divergences found in one scope into differences for the report."""
+    """Turns the points where two versions diverge in one scope into differences for the report."""
 
     def __init__(self, pair: Pair, name: str, models: tuple[Model, Model]) -> None:
         self.pair, self.name = pair, name
@@ -114,10 +118,11 @@ class Scope:
         ]
 
     def differences(self, product: Product) -> Iterator[Difference | Gap]:
-        """Yield one difference for each cause and kind of divergence.
+        """Yield one difference for each cause and kind of divergence between the versions.
 
-        A changed label alone counts as a difference only if it comes from a changed result of the
-        reference; otherwise it is a gap.
+        If only the label of an outcome changed, that is a difference only when a function of the
+        reference returned another result. Otherwise it is yielded as a `Gap`, a note of something
+        not compared.
         """
         known: list[tuple[Kind, Cause]] = []
         groups: dict[Hashable, int] = {}
@@ -187,7 +192,10 @@ def shown_along(stage: Stage, moves: Moves) -> list[Parts]:
 
 
 def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iterator[WorldStep]:
-    """Yield a run as the steps of a case. The last step expects each value that differs."""
+    """Yield a run as the steps of a case.
+
+    The last step also expects this version's value at each path where the two versions differ.
+    """
     for at, (step, end) in enumerate(moves, 1):
         before = {key: shown[at - 1].get(key) for key in shown[at]}
         if at == len(moves):
@@ -196,7 +204,10 @@ def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iter
 
 
 def played(version: Version, stage: Stage, case: WorldCase) -> Ending:
-    """Run a case in a version, and return the broken invariants and a file that expects them."""
+    """Run a case in one version, and return the invariants that it breaks.
+
+    The result also holds the text of a case file that expects this violation.
+    """
     try:
         broken = Run(case, stage).result().broken
     except ModelError as error:  # a law may raise on values that the change made possible

@@ -1,8 +1,9 @@
 """Finds the code that differs between two versions, and tracks whether it ran.
 
 Running both versions says nothing about code that never ran. So each changed statement and each
-changed branch of an expression gets a probe, and each changed condition has to come out both true
-and false. Comments, docstrings and annotations do not count as changes.
+changed branch of an expression gets a probe, an inserted call that reports when it runs. Each
+changed condition has to come out both true and false. Comments, docstrings and annotations do not
+count as changes.
 """
 
 import ast
@@ -22,7 +23,7 @@ from malachi_model.checker.exits import CommandError
 
 PACKAGE = "malachi_model"
 PROBE = "__probe__"
-"""The name of the function that a probe calls with its number."""
+"""The name of the function that is called, with an id, wherever changed code is about to run."""
 SHORT_NAME = re.compile(r'(\bfrom |\bfiles\(")(?=(?:spec|reference|checker)(?:\.\w|"| import ))')
 """Matches the imports of the first release, which lack the package's name."""
 
@@ -36,15 +37,18 @@ ROLES: tuple[tuple[str, Subject | None], ...] = (
     ("checker/system/* checker/world/clients/*", "code"),
     ("checker/world/* checker/invariants/*", "law"),
 )
-"""The role of each source file, given by the first pattern that matches its path.
+"""Path patterns that classify each source file, such as code, invariant or conformance suite.
 
-Only `code` can be compared by running it: an invariant or a suite that accepts more than before
-still accepts every run of the reference.
+The first matching pattern counts. Only `code` can be compared by running it: an invariant or a
+suite that accepts more than before still accepts every run of the reference.
 """
 
 
 def role_of(path: str) -> Subject | None:
-    """Return a file's role from `ROLES`, or None if it does not affect the specification."""
+    """Return what a source file holds, such as `code` or `law` (invariants), from `ROLES`.
+
+    Returns None if the file does not affect the specification.
+    """
     fitting = (role for some, role in ROLES for each in some.split() if fnmatchcase(path, each))
     return next(fitting, None)
 
@@ -143,13 +147,14 @@ CONDITIONAL: Mapping[type, tuple[str, ...]] = {
     ast.comprehension: ("ifs",),
     **dict.fromkeys((ast.GeneratorExp, ast.ListComp, ast.SetComp), ("elt",)),
 }
-"""The parts of expressions that may not run when the expression does."""
+"""For each type of expression node, the fields that may be skipped when it is evaluated."""
 
 
 def branches(node: ast.AST, context: str = "") -> Iterator[tuple[str, Branch]]:
-    """Yield each statement or conditional subexpression under a node, with a comparison key.
+    """Yield each statement or conditionally evaluated subexpression under a node, with a key.
 
-    The key consists of its code and the conditions above it.
+    The key consists of its code and the conditions that enclose it. Code with the same key in both
+    versions counts as unchanged.
     """
     tests = (getattr(node, name, None) for name in ("test", "iter", "pattern", "guard", "type"))
     context += "".join(ast.dump(each) for each in tests if each is not None)
@@ -187,13 +192,17 @@ Event = Literal["ran", "was false", "was true"]
 
 
 class Probing(ast.NodeTransformer):
-    """Puts probes in front of some statements and expressions, and around some conditions."""
+    """Rewrites a syntax tree so that changed code reports when it runs.
+
+    It inserts a call (a probe) before the given statements and expressions, and around the given
+    conditions.
+    """
 
     def __init__(self, numbers: Mapping[tuple[Position, Event], int]) -> None:
         self._numbers = numbers
 
     def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
-        """Return the node with its probes inserted."""
+        """Return the syntax node with the calls inserted that report when it runs."""
         self.generic_visit(node)
         if not isinstance(node, Branch):
             return node
@@ -211,7 +220,7 @@ class Probing(ast.NodeTransformer):
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """A probe on a piece of code that only one version has."""
+    """A piece of code that only one version has, watched to see whether it runs."""
 
     side: int
     path: str
@@ -230,7 +239,7 @@ class Sources:
         """The files that differ."""
         self.probes: list[Probe] = []
         self.ran: set[int] = set()
-        """The probes that ran since this set was last cleared."""
+        """The ids of the pieces of changed code that ran since this set was last cleared."""
         self.laws: set[str] = set()
         """The names of the definitions in `spec/laws` that changed."""
         self.declarations: list[Gap] = []
@@ -285,12 +294,19 @@ class Sources:
                     self.probes += probe("was false"), probe("was true")
 
     def note(self, number: int, value: object = None) -> object:
-        """Record that a probe ran, and return `value`. A true value counts as `number + 1`."""
+        """Record that the changed code with the id `number` ran, and return `value`.
+
+        A condition has two ids: `number` is recorded if `value` is false, and `number + 1` if it is
+        true.
+        """
         self.ran.add(number + bool(value))
         return value
 
     def probed(self, side: int, path: str, source: str) -> ast.Module | str:
-        """Return a module's syntax tree with probes inserted, or its source if it has none."""
+        """Return a module's syntax tree, rewritten so that its changed code reports when it runs.
+
+        If the module has no such code, return its source unchanged.
+        """
         numbers = {
             (each.position, each.event): number
             for number, each in enumerate(self.probes)
@@ -303,7 +319,7 @@ class Sources:
         return ast.fix_missing_locations(tree)
 
     def gaps(self, ran: Collection[int], is_imported: Callable[[str], bool]) -> Iterator[Gap]:
-        """Yield a gap for each change in the source that the executed code did not cover."""
+        """Yield a "not compared" note for each change in the source that was never executed."""
         missed: dict[tuple[str, str], dict[int, Probe]] = {}
         for number, each in enumerate(self.probes):
             if number not in ran:
@@ -328,7 +344,10 @@ class Sources:
 def redeclared(
     path: str, name: str, old: Definition | None, new: Definition | None
 ) -> Iterator[Gap]:
-    """Yield a gap for a changed signature, constant or default, which no probe can cover."""
+    """Yield a "not compared" note for a changed signature, constant or default value.
+
+    Running the code cannot show that such a change was exercised.
+    """
     is_public = not path.startswith("checker/") and not re.search(r"\b_[^_]", name)
     if old is not None and new is not None:
         is_passed = isinstance(new.node, ast.FunctionDef) and not re.search("[=@]", old.declared)

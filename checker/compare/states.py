@@ -1,7 +1,8 @@
-"""Explains a change in a scope's recorded size by its first new and its first lost state.
+"""Explains why a scope's number of states differs from the recorded one.
 
-The record has only numbers. The old states come from the rules that the record was made with, which
-are searched for in the checkout's git history.
+It shows the first state that is new and the first that is no longer reached. Only numbers are
+recorded, so the old states are computed again from the commit with the recorded size, which is
+searched for in the checkout's git history.
 """
 
 from collections.abc import Iterator
@@ -29,7 +30,10 @@ from malachi_model.checker.wording import counted
 from malachi_model.checker.world.kinds import Scope, Size
 
 MOST_STATES = 200_000
-"""The limit on a scope's states: both versions are searched in plain Python, in seconds."""
+"""The most states that a scope may have for its new and lost states to be shown.
+
+Both versions are searched in plain Python, which has to finish in seconds.
+"""
 RECORD = ("checker/world/scopes.toml", "checker/world/layers.txt")
 
 
@@ -54,7 +58,10 @@ class Reachable:
         return len(own), trace_by(self.model, way, LawReport("", "", "", "holds"))
 
     def lines(self, word: str, count: int, trace: Trace) -> Iterator[str]:
-        """Yield the report on new or lost states: their number, and the run to the first."""
+        """Yield report lines on the states that a scope gained or lost.
+
+        They give the number of such states, and the run to the first one.
+        """
         if not count:
             yield f"No state is {word}."
             return
@@ -80,7 +87,11 @@ def _compared(old: Reachable, new: Reachable) -> Iterator[str]:
 
 
 def first_states(scope: Scope, report: Report) -> tuple[str, ...]:
-    """Return lines on a scope's first new and first lost state, or on why they are not shown."""
+    """Return report lines that show how a scope's states changed since its size was recorded.
+
+    They show the first new state and the first that is no longer reached, or say why these cannot
+    be shown.
+    """
     assert scope.size is not None, f"{scope.name} has a record"
     unshown = "New and lost states are not shown"
     if max(scope.size.states, report.states) > MOST_STATES:

@@ -35,10 +35,11 @@ def field_names(places: Iterable[Difference]) -> tuple[str, ...]:
 
 
 class Values:
-    """Compares values on the fields that both versions have, and notes the other fields as gaps.
+    """Compares values of two versions on the fields that both have.
 
-    A field that one version lacks is still part of the other's state. If it has an effect, that
-    shows later in the shared fields. The same holds for functions, which cannot be compared.
+    A field that only one version has is noted as not compared. It is still part of that version's
+    state, so any effect of it shows later in the shared fields. The same holds for functions, which
+    cannot be compared.
     """
 
     def __init__(

@@ -31,7 +31,10 @@ from malachi_model.checker.search import model as contract
 from malachi_model.checker.search.model import Model, Parts, Step
 
 PACKAGES = ("malachi_older", "malachi_newer")
-"""The package names of the two versions. They are as long as the real name, so columns match."""
+"""The package names under which the old and the new version are imported.
+
+They are as long as `malachi_model`, so that rewriting imports does not shift source columns.
+"""
 NUMBERED = re.compile(r"[DF][0-9]{1,3}[a-z]?", re.IGNORECASE)
 MODULES = {
     "SCOPES scope_named repaired_scope is_scripted": "world.scopes",
@@ -53,22 +56,29 @@ MODULES = {
     "begun": "cases.calls",
     "written": "cases.files cases.writing",
 }
-"""Each name that is looked up in a version, with the `checker` modules that have defined it.
+"""For each name that is looked up in a version, the `checker` modules that may define it.
 
-These cover all releases. When you move one of these names, add its new module here.
+Names have moved between releases, so each lists all its locations. When you move one of these
+names, add its new module here.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """One side of a comparison. Its values have its own classes, so they are typed `Any` here."""
+    """One of the two versions of the specification in a comparison.
+
+    It is imported as a separate package with its own classes, so its values are typed `Any` here.
+    """
 
     name: str
     root: Path
     package: str
     defect: Any = None
     finding: Any = None
-    """When a remedy is compared: the finding whose models replace those of the scopes."""
+    """The finding whose remedy is being compared, or None.
+
+    If it is set, each scope's model is built by this finding, with or without the remedy.
+    """
     is_remedied: bool = False
     repairs: tuple[str, ...] = ()
 
@@ -84,7 +94,7 @@ class Version:
         raise CommandError(f"{said}: this program is too old or too new to compare it")
 
     def forget_steps(self) -> None:
-        """Clear the cache of script steps, so that their rules run again."""
+        """Clear this version's cache of client script steps, so that their rules run again."""
         if (self.root / "checker" / "system").is_dir():
             self["forget_steps"]()
         else:
@@ -144,7 +154,10 @@ class Version:
         return built
 
     def answers(self) -> Callable[[Step, Parts, Parts], Parts]:
-        """Return a function that gives a script step's answers to clients, by kind and number."""
+        """Return a function that extracts the answers that clients got in one step of a script.
+
+        Its result is keyed by the kind of answer and a running number within that kind.
+        """
         owner_of = self["owner_of"]
 
         def answered(step: Step, before: Parts, after: Parts) -> Parts:
@@ -158,7 +171,7 @@ class Version:
         return answered
 
     def world(self, scope: str) -> World | None:
-        """Return the `World` by which a case names this version's model of a scope.
+        """Return the `[world]` table by which a case selects this version's model of a scope.
 
         Returns None for a defect or a remedy outside its own scope, which no case can name.
         """
@@ -205,14 +218,17 @@ class Importer:
 
 
 class Loader(SourceFileLoader):
-    """Runs a module with its probes, and neither reads nor writes byte code."""
+    """Loads a module of one version so that its changed code reports when it runs.
+
+    It neither reads nor writes byte code.
+    """
 
     def __init__(self, name: str, file: Path, importer: Importer) -> None:
         super().__init__(name, str(file))
         self._file, self._importer = file, importer
 
     def exec_module(self, module: ModuleType) -> None:
-        """Execute the module's source with its probes inserted."""
+        """Execute the module's source, rewritten so that its changed code reports when it runs."""
         importer, sources = self._importer, self._importer.sources
         path = self._file.relative_to(importer.root).as_posix()
         code = sources.probed(importer.side, path, source_of(self._file, importer.package))
@@ -270,9 +286,10 @@ def overlaid(version: Version, name: str) -> Version:
 
 
 def facing(version: Version, other: Version) -> Version:
-    """Return `version` set to use the models of the finding whose remedy `other` has, if any.
+    """Return `version`, set up as the baseline for `other` if that has a remedy applied.
 
-    Those models may have their own mode.
+    Both then build their models from the remedy's finding, which may use its own mode of the
+    control plane. Otherwise `version` is returned unchanged.
     """
     if not other.is_remedied or version.overlay is not None:
         return version
@@ -297,7 +314,7 @@ class Pair:
 
     @property
     def is_identical(self) -> bool:
-        """Whether both are the same to the byte."""
+        """Whether both versions have identical files, and no defect, remedy or repair differs."""
         return not (self.sources.paths or self.overlays or self.is_repair)
 
     @property
@@ -312,8 +329,8 @@ def opened(
 ) -> Iterator[Pair]:
     """Load the two named versions, and yield them as a `Pair`.
 
-    A defect or remedy that is given alone becomes the new version. Both versions get the repairs;
-    if no name is given, only the new one does.
+    If the only name given is a defect or a remedy, it becomes the new version. `repairs` are
+    applied to both versions, or only to the new one if no version is named.
     """
     with ExitStack() as stack:
         given = [(name, root_of(name, stack)) for name in (old, new)]

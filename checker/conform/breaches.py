@@ -1,7 +1,7 @@
-"""Which clause a failed call breaks, by its circumstances.
+"""Chooses the clause that a failed call breaks, using the state before the call.
 
-The place that differs suggests a clause (`outcomes.py`). Most calls have a clause for each of
-several cases, though, and the state before the call says which case this is.
+`outcomes.py` suggests a clause from the field that differs. Most calls have a clause for each of
+several cases, though, and the state before the call says which case applies.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -22,37 +22,40 @@ from malachi_model.spec.vocabulary import DONE, Cursor, Head, RangeId, Record, S
 
 
 class Breach(NamedTuple):
-    """A failed call with its circumstances."""
+    """A mismatch, with the arguments of its call and the frontend's state before the call."""
 
     finding: Finding
     before: Frontend
     args: Arguments
     reply: object
-    """The reply that came, if only the state is wrong."""
+    """The broker's reply, if the reply was right and only the state is wrong."""
     place: str
-    """The first place that differs, as `state.heads`."""
+    """The path of the first field that differs, such as `state.heads`."""
     due: Any
-    """What is allowed there."""
+    """The value that the specification allows in the first field that differs."""
     came: Any
 
     @property
     def listed(self) -> Metadata:
-        """What the frontend's view listed before the call."""
+        """The metadata in the frontend's view before the call, with all vnodes merged."""
         return vnodes.merged(self.before.view)
 
     def differs_in(self, place: str) -> bool:
-        """Return whether some place that differs begins with this."""
+        """Return whether the path of some differing field begins with `place`."""
         return any(each.path.startswith(place) for each in self.finding.places)
 
 
 Clauses = Iterator[str]
-"""The clauses that fit, the closest first."""
+"""The ids of the clauses that a mismatch may break, the most specific first."""
 
 
 def with_clause(
     finding: Finding, before: Frontend, args: Arguments, reply: object = None
 ) -> Finding:
-    """Return a finding with the clause that its circumstances name."""
+    """Return the mismatch with a more specific clause, if the state before the call gives one.
+
+    `args` and `reply` are also taken into account.
+    """
     if finding.outcome not in {"fail/reply", "fail/effect", "fail/state"}:
         return finding
     whole = next(iter(finding.allowed), ABSENT), finding.observed
@@ -141,7 +144,10 @@ def _of_stale_heads(it: Breach) -> Clauses:
 
 
 def _of_a_replay(it: Breach) -> Clauses:
-    """A replay that shows the view at its first refusal has stopped there."""
+    """Yield RFR-9 if the broker stopped replaying its journal at the first refused command.
+
+    That is assumed if its view has exactly the segments that it had before that command.
+    """
     view = it.before.view
     for command in it.args["commands"] if it.place.startswith("state.view") else ():
         after, reply = vnodes.command(view, command)
@@ -188,7 +194,7 @@ def _segments(it: Breach, sources: tuple[RangeId, ...]) -> list[Segment]:
 
 
 def _past_an_edge(it: Breach, sources: tuple[RangeId, ...], offset: int) -> Clauses:
-    """A record that is not due lies past an edge if a sealed segment ends at its offset."""
+    """Yield RDG-6 if an unexpected record is at the offset where a sealed segment ends."""
     if any(edge_of(each) == offset for each in _segments(it, sources)):
         yield "RDG-6"
 
@@ -196,7 +202,11 @@ def _past_an_edge(it: Breach, sources: tuple[RangeId, ...], offset: int) -> Clau
 def _before_a_record(
     it: Breach, sources: tuple[RangeId, ...], got: tuple[Record, ...], missed: int
 ) -> Clauses:
-    """A reader that misses a record has stopped at an empty segment, or in a hole."""
+    """Yield the clauses that explain why a read missed the record at the offset `missed`.
+
+    That is RDG-5 if it stopped at an empty segment, and RDG-4 if it stopped in a gap between
+    segments.
+    """
     start = it.args.get("offset", _place(it.args.get("cursor")).offset)
     stands = max([start, *((each.offset or 0) + 1 for each in got if (each.offset or 0) < missed)])
     if any(e.length == 0 and stands <= e.start_offset <= missed for e in _segments(it, sources)):

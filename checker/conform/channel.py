@@ -9,7 +9,10 @@ from malachi_model.checker.conform.messages import Message
 from malachi_model.checker.protocol.terms import write_line
 
 AnswerFun = Callable[[Message], Message]
-"""A function that returns the harness's answer to an effect that the adapter requests."""
+"""A function that returns the harness's answer when the adapter requests an effect.
+
+An effect is a command, an append, a read or a policy lookup.
+"""
 
 
 class Due:
@@ -116,7 +119,7 @@ def recognised(message: Message, due: DueFun | None) -> Message:
 
 
 def too_many(asked: int, is_call: bool) -> str:
-    """Return the error text for an effect that exceeds the limit or is outside a call."""
+    """Return the error text for an adapter that requests too many effects, or one between calls."""
     if is_call:
         return f"asked for {asked:,} effects in one call"
     return "asked for an effect outside a call"

@@ -53,7 +53,10 @@ class StateComparison:
     def due(
         self, before: Message, name: str, front: Frontend, look_ahead: Callable[[], object]
     ) -> Shown | None:
-        """Return the expected message with a frontend's state; None if any part is opaque."""
+        """Return the message `before` with a frontend's expected state added as field `name`.
+
+        Return None if the adapter cannot report some part of its state.
+        """
         return None if self._opaque else Shown(before, name, front, look_ahead)
 
     def fitting(self, fronts: Sequence[Frontend], term: Term) -> tuple[tuple[Frontend, ...], State]:
@@ -67,7 +70,10 @@ class StateComparison:
         return self._masked(state_of(front))
 
     def settled(self, operation: Operation) -> Operation:
-        """Return the operation with the opaque fields masked out of a view in its reply."""
+        """Return the operation, changed to ignore view fields that the adapter cannot report.
+
+        This affects only the reply of the call `metadata`.
+        """
         if operation.name != "metadata" or not self._opaque:
             return operation
         return self._settled(operation)

@@ -35,7 +35,7 @@ class Adapter:
     folder: Path | None = None
     """The working directory of the program; None for the current directory."""
     repairs: tuple[str, ...] = ()
-    """The repairs of the reference, where that is the adapter."""
+    """The repairs that the reference runs with, if the reference itself is being tested."""
 
     def connect(self, limits: Limits) -> Connect:
         """Return a function that starts the adapter or connects to it.
@@ -54,7 +54,10 @@ class Adapter:
         return partial(listen if self.tcp else start, self.argv, limits, self.folder)
 
     def bench(self, limits: Limits, *, keep_lines: bool = False) -> Bench:
-        """Return a `Bench` that starts the adapter on first use."""
+        """Return a `Bench`, which plays scenarios against this adapter.
+
+        It starts the adapter on first use.
+        """
         return Bench(self.connect(limits), limits, keep_lines=keep_lines)
 
     @property
@@ -187,7 +190,10 @@ def read(path: Path) -> dict[str, Any]:
 
 
 def is_one_item(option: str, value: object) -> bool:
-    """Return whether a value means a list of one. A command with a space may mean several."""
+    """Return whether a string was given where a list with that one string is meant.
+
+    False for a command with a space in it, which may be meant as several arguments.
+    """
     return isinstance(value, str) and not (option == "argv" and " " in value)
 
 

@@ -1,6 +1,7 @@
-"""Inputs that no caller and no control plane produce: the profile `defensive`.
+"""Removes from scenarios the inputs that no real caller or control plane produces.
 
-A careful broker refuses them. One that does not harms no client, so an adapter may opt out.
+The tests with such inputs form the profile `defensive`. A careful broker refuses these inputs. A
+broker that accepts them harms no client, so an adapter may opt out.
 """
 
 from dataclasses import replace
@@ -15,11 +16,14 @@ from malachi_model.spec.replies import Created, Ok, Unexpected
 
 DEFENSIVE = "defensive"
 CREATING = frozenset({"create_topic", "split_range", "merge_ranges"})
-"""The calls whose command is answered with range ids where it succeeds."""
+"""The calls whose command, if it succeeds, is answered with the ids of new ranges."""
 
 
 def tamed(scenario: Scenario) -> Scenario:
-    """Return a scenario without its impossible inputs; the same object if it has none."""
+    """Return a scenario without the inputs that no real caller or control plane produces.
+
+    Return the same object if it has no such inputs.
+    """
     steps = tuple(each for each in map(_tamed, scenario.steps) if each is not None)
     return scenario if steps == scenario.steps else replace(scenario, steps=steps, is_tamed=True)
 
@@ -44,12 +48,15 @@ def _lacks_replicas(value: Any) -> bool:  # noqa: ANN401 # a command or a segmen
 
 
 def _is_sent(op: str, command: object) -> bool:
-    """Return whether a caller may hand this command to a call. No frontend journals a migration."""
+    """Return whether a real caller could pass this command to the call `op`.
+
+    No caller passes an empty replica set, and no frontend has a migration in its journal.
+    """
     is_migration = op == "replay_journal" and isinstance(command, BeginMigration | EndMigration)
     return not is_migration and not _lacks_replicas(command)
 
 
 def _is_answered(op: str, fault: Fault) -> bool:
-    """Return whether a control plane may give this answer to the command of a call."""
+    """Return whether a real control plane could give this injected answer to the call `op`."""
     wrong_success = Ok if op in CREATING else Created
     return fault.kind != "command" or not isinstance(fault.answer, Unexpected | wrong_success)

@@ -1,7 +1,9 @@
-"""Finds where each faulty broker is caught, and which one explains several failures at once.
+"""Uses the shipped faulty brokers to find one defect that explains several failures.
 
-One defect shows in many calls and breaks many clauses. Each failing run is replayed against the
-shipped faulty brokers; one that sends the same wrong message there has the same defect.
+A faulty broker is the reference with one seeded defect. One defect shows in many calls and breaks
+many clauses. So each failing run is replayed against the faulty brokers: if one sends the same
+wrong message there, it has the same defect. The module also finds the scenario that catches each
+faulty broker.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -69,7 +71,7 @@ def shared(broker: FaultyBroker, runs: Runs, level: Level) -> set[CauseKey]:
 
 @dataclass(frozen=True, slots=True)
 class Caught:
-    """The level and the scenario at which a faulty broker is caught."""
+    """The scenario that detects a broker's seeded defect, and the conformance level it needs."""
 
     level: Level
     scenario: str
@@ -80,7 +82,7 @@ class Caught:
 
 
 def caught(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Caught | None:
-    """Return where the scenarios catch a faulty broker, or None if it passes them all."""
+    """Return the scenario and level that detect a faulty broker, or None if it passes them all."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     telling = [each for each in scenarios if each.ops & broker.calls.keys()]
@@ -94,7 +96,11 @@ def caught(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Caught | None
 
 
 def is_caught(broker: FaultyBroker, played: Played) -> bool:
-    """Return whether a run detects a faulty broker: it fails, or reports the hole as open."""
+    """Return whether a run detects a faulty broker's defect.
+
+    Usually that means that the run fails. If the broker only leaves a hole of the protocol open,
+    the run must report that hole as open.
+    """
     if broker.hole:
         return played.holes.get(broker.hole) is False
     return played.finding is not None

@@ -1,13 +1,14 @@
-"""Turns every local transition of a frontend in a scope into a test case for an adapter.
+"""Turns every call that a frontend can make in a scope into a test case for an adapter.
 
-A model runs the reference's functions through its rules. Here each rule also records its arguments
-and the reply to each command: one function of one frontend, in one state, with one set of answers.
-The search calls a rule once for each combination of values that it reads, so the record covers
-everything that a frontend of the scope can do.
+The scope is searched, and each call of the reference is recorded as a transition: one function of
+one frontend, in one state, with its arguments and the answers that it got. The search calls a rule
+once for each combination of values that it reads, so the record covers everything that a frontend
+of the scope can do.
 
-An adapter that can load states is put into each state; if it can fork, only once per state. Any
-other adapter is driven there from `open` by the shortest sequence of transitions, each answered as
-in the scope. Transitions that cannot be played are counted by reason, and never skipped silently.
+An adapter that can load states is put into each start state; if it can fork (copy a broker), only
+once per state. Any other adapter is driven there from `open` by the shortest sequence of
+transitions, each answered as in the scope. Transitions that cannot be played are counted by reason,
+and never skipped silently.
 """
 
 import hashlib
@@ -104,7 +105,7 @@ UNLEARNT = frozenset({"open", "journal"})
 
 
 def transition_of(event: Event) -> Transition:
-    """Return the transition that a call made."""
+    """Convert the event of a call to a `Transition`: its states, arguments and answers."""
     heard = tuple(
         Heard(answer[1], coming(asked[0], asked[1], answer[0]))
         for kind, asked, answer in event.effects
@@ -125,7 +126,7 @@ LEARNT = (
 
 @dataclass(frozen=True, slots=True)
 class Learnt:
-    """All local transitions of a scope."""
+    """All distinct calls, with their states and answers, that the frontends of a scope make."""
 
     scope: str
     transitions: tuple[Transition, ...]
@@ -245,7 +246,10 @@ class Exhaustive:
 
 
 def exhaustive(scope: str, welcome: Welcome, profiles: Iterable[Profile]) -> Exhaustive:
-    """Build the scenarios that test a scope's transitions in these profiles on an adapter."""
+    """Build the scenarios that test an adapter on every call that a scope's frontends make.
+
+    Only calls in the given profiles (groups of calls) are tested.
+    """
     found = learnt_edges() if scope == EDGES else learnt(scope)
     wanted = frozenset(profiles)
     left_out: list[LeftOut] = []

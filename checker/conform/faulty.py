@@ -1,8 +1,8 @@
 """Faulty brokers: the reference with one seeded defect, or with a bug seen in production.
 
-The defects are those seeded in the model. A defect in a function that is a call of the protocol is
-played in that call. A defect of the control plane, a store or a caller is played in how the broker
-handles their answers.
+The defects are those seeded in the model. A defect in a function that the harness calls replaces
+that function. A defect of the control plane, a store or a caller is imitated by changing how the
+broker handles their answers.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -42,7 +42,7 @@ from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import Count, Dispatch, Offset, Page, RangeId
 
 Taking = Callable[[Function, Effects], Effects]
-"""A function that takes a defect and a call's effects, and returns the effects as altered by it."""
+"""A function that wraps a call's effects (commands, appends, reads) so that a defect applies."""
 BOTH = ("record_fence", "record_seal")
 PRODUCES = ("produce", "produce_plan")
 HEALS = ("apply_heal", "apply_heal_reply")
@@ -60,7 +60,7 @@ By default a defect is in the call that has the function's name.
 """
 
 OF_CALLERS = frozenset({"is_due"})
-"""Rules of callers that a defect may also replace. No call of the protocol runs them."""
+"""Functions of a frontend's callers that a defect may replace, but that no tested call runs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ class FaultyBroker:
     calls: Mapping[str, Run]
     """The defective implementations, by the name of the call that each replaces."""
     hole: str = ""
-    """The finding whose hole this broker leaves open, if that is its only defect.
+    """The name of a finding, if this broker's only defect is that it leaves its hole open.
 
     Such a broker does not fail a run.
     """
@@ -82,7 +82,7 @@ class FaultyBroker:
 
     @property
     def profile(self) -> Profile:
-        """The profile in which the defect shows."""
+        """The profile (group of calls) to which the first defective call belongs."""
         return OPERATIONS[next(iter(self.calls))].profile
 
     def operations(self) -> Mapping[str, Operation]:
@@ -104,12 +104,12 @@ class FaultyBroker:
 
 
 def believing(fault: Function, effects: Effects) -> Effects:
-    """Return effects in which the defect alters the control plane's replies."""
+    """Wrap a call's effects so that a defect alters the control plane's replies to commands."""
     return Passing(effects, command=partial(fault, effects.command))
 
 
 def keeping(fault: Function, effects: Effects) -> Effects:
-    """Return effects in which the defect chooses the view that is kept after a command."""
+    """Wrap a call's effects so that a defect chooses the view that is kept after a command."""
 
     def command(view: View, request: Command) -> tuple[View, CommandReply]:
         newest, reply = effects.command(view, request)
@@ -119,7 +119,7 @@ def keeping(fault: Function, effects: Effects) -> Effects:
 
 
 def hearing(fault: Function, effects: Effects) -> Effects:
-    """Return effects in which the defect alters how the reply to a batch is interpreted."""
+    """Wrap a call's effects so that a defect alters how a store's reply to a batch is read."""
 
     def replicate(dispatch: Dispatch) -> ReplicateReply:
         reply = effects.replicate(dispatch)
@@ -136,7 +136,10 @@ TAKEN: Mapping[str, Taking] = {
     "bring": keeping,
     "adopt_answer": hearing,
 }
-"""For each rule that handles the answers to effects, the function that plays a defect in it."""
+"""For each rule that handles an answer from outside, the wrapper that applies a defect in it.
+
+The answers are those of the control plane and the stores.
+"""
 
 
 def giving_up(fault: Function, front: Frontend, args: Arguments, effects: Effects) -> Answered:
@@ -158,7 +161,10 @@ def ending(fault: Function, front: Frontend, args: Arguments, effects: Effects) 
 
 
 def replaying(fault: Function, front: Frontend, args: Arguments, effects: Effects) -> Answered:
-    """Replay a journal with the defect, which may send commands if it takes `tell`."""
+    """Replay a journal with the defective function `fault`.
+
+    If that function has a parameter `tell`, it gets a function that sends commands.
+    """
     tell = [effects.command] if "tell" in signature(fault).parameters else []
 
     def replay(original: Function, seen: Frontend, commands: object) -> object:
@@ -172,7 +178,10 @@ PLAYED: Mapping[str, tuple[str, Callable[..., Answered]]] = {
     "end_without_fence": ("fences_to_send", ending),
     "replay_journal": ("replay_journal", replaying),
 }
-"""Defects that need special code: they show in a differently named call, or need more arguments."""
+"""The defects that need their own wrapper, each with the call in which it runs.
+
+They are in a function that is not named like that call, or that needs more arguments.
+"""
 
 
 def runs_of(name: str) -> Iterator[tuple[str, Run]]:
@@ -197,7 +206,7 @@ def runs_of(name: str) -> Iterator[tuple[str, Run]]:
 def taking(
     take: Taking, fault: Function, run: Run, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Run a call with its effects altered by a defect."""
+    """Run a call with a defect applied to its commands, appends or reads by the wrapper `take`."""
     return run(front, args, take(fault, effects))
 
 
@@ -239,7 +248,10 @@ def is_before_empty(front: Frontend, source: RangeId, offset: Offset) -> bool:
 
 
 def unknown_loss_unsaid(call: Run) -> Run:
-    """[RDG-23] Make a read leave an ancestor whose end is unknown without reporting a skip."""
+    """[RDG-23] Make a read hide that it skipped an unknown number of records.
+
+    That happens when the read moves past an ancestor range whose end is unknown.
+    """
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         front, page = call(front, args, effects)
@@ -307,7 +319,10 @@ def seeded(name: str) -> FaultyBroker:
 
 
 def page_over_budget(call: Run) -> Run:
-    """[RDG-9] Make a read ask each store for a full page and keep it all, exceeding the budget."""
+    """[RDG-9] Make a read return more records than were asked for.
+
+    It asks each store for a full page and keeps all of it.
+    """
     del call
     return operation_with("read_consume", reading.no_clamp).run
 
@@ -347,7 +362,7 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
     seen("P7", "REFUSED-MOVE-FOLLOWED", HEALS, as_documented, hole="F23"),
 )
 ACCEPTED = (seeded("D37"),)
-"""Defects that the source document permits in a broker (F53): they can be played, and pass."""
+"""Faulty brokers that pass the tests, because Malachi's document permits their defect (F53)."""
 
 
 def faulty_broker_named(name: str) -> FaultyBroker | None:

@@ -1,7 +1,7 @@
-"""Other forms in which a broker may implement a repair, beside that of `reference/repairs.py`.
+"""Alternative implementations of the repairs, which the conformance tests also accept.
 
-Each follows the repair's clause, and differs in the state that it leaves. Like a repair, each takes
-the function that it amends first.
+Each obeys the repair's clause, but leaves a different state than `reference/repairs.py` does. Like
+a repair, each takes the function that it wraps as its first argument.
 """
 
 from collections.abc import Collection, Iterable
@@ -48,12 +48,15 @@ from malachi_model.spec.vocabulary import (
 
 
 def fetch_topic(_: object, newest: View, held: View, request: Command, reply: CommandReply) -> View:
-    """[REP-1] Return the view with the log's copy of the command's topic."""
+    """[REP-1] Return the view `held` with the command's topic fetched from the control plane."""
     return repairs.fetch_topic(newest, held, request, reply)
 
 
 def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: object) -> View:
-    """[REP-1] Return the view with all that the log of the command's vnode lists."""
+    """[REP-1] Return the view `held` with a whole vnode fetched from the control plane.
+
+    It is the vnode that holds the command's topic.
+    """
     topic = vnodes.topic_of(request)
     vnode = None if topic is None else vnodes.route(held, topic)
     if topic is None or vnode is None:
@@ -62,7 +65,10 @@ def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: o
 
 
 def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401
-    """[REP-1] Make a call, and keep the view of each reply, whatever the call answers."""
+    """[REP-1] Make a call, and keep the view that each of its commands brought back.
+
+    The views are kept even if the call fails.
+    """
     call, came = CALLS[op], list[tuple[View, Command]]()
     at = len(call.arguments) + [kind for _, kind in call.reached].index("command")
 
@@ -79,7 +85,10 @@ def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> o
 
 
 def maybe_older(held: View, read: View, world: World) -> list[TopicName]:
-    """Return the topics of which a view may have a newer copy than a read of the control plane."""
+    """Return the topics for which the view `held` may be newer than the view `read`.
+
+    `held` is the frontend's own view, and `read` was read from the control plane.
+    """
     topics = sorted({*vnodes.merged(held).topics, *vnodes.merged(read).topics})
     return [
         each
@@ -92,7 +101,10 @@ def maybe_older(held: View, read: View, world: World) -> list[TopicName]:
 def put_cache_keeping(
     topics: Iterable[TopicName], put_cache: Function, front: Frontend, view: View, unread: object
 ) -> object:
-    """[REP-2] Install a read, but keep the topics whose copies have a higher index."""
+    """[REP-2] Install a view read from the control plane, except for the given topics.
+
+    For these the frontend keeps its own copies, which have a higher log index.
+    """
     for topic in topics:
         view = repairs.with_topic(view, front.view, topic)
     return put_cache(front, view, unread)
@@ -101,7 +113,7 @@ def put_cache_keeping(
 def replay_with(
     names: Collection[str], _replay: object, front: Frontend, commands: Iterable[Command]
 ) -> Frontend:
-    """[RFR-8] Replay commands with these repairs of the control plane."""
+    """[RFR-8] Replay commands on a frontend's view, with the named control-plane repairs."""
     view = front.view
     for command in commands:
         raised = never_back(view, command) if isinstance(command, CommitOffset) else command
@@ -115,7 +127,7 @@ def replay_with(
 def plan_by_range(
     plan: Function, front: Frontend, topic: TopicName, records: tuple[Record, ...], *funs: Function
 ) -> tuple[Frontend, Planned | Refusal]:
-    """[REP-4, REP-5] Plan one range after the other, all or none."""
+    """[REP-4, REP-5] Run `produce_plan` range by range; if one is refused, keep no change."""
     groups = producing.route(front, topic, records)
     if isinstance(groups, Refusal):
         return front, groups
@@ -163,7 +175,11 @@ def sending_the_true_view(
     front: Frontend,
     *given: Any,  # noqa: ANN401 # of either produce
 ) -> object:
-    """[REP-5] Produce, and let no command be applied to a view with a closed segment sealed."""
+    """[REP-5] Produce, but apply each command to the frontend's real view.
+
+    The repair works on a temporary view, in which a segment that refused a batch is marked as
+    sealed. No command may be applied to that view.
+    """
     *before, command_fun, policy_fun = given
     true = front.view
 
@@ -178,7 +194,7 @@ def sending_the_true_view(
 
 
 def passing_nothing(inner: Function, front: Frontend, *given: object) -> object:
-    """[REP-4] Produce without REP-5: remember no refusal."""
+    """[REP-4] Produce as a broker without REP-5, which forgets that a segment refused a batch."""
     after, reply = inner(replace(front, closed=Map()), *given)
     return replace(after, closed=front.closed), reply
 
@@ -186,7 +202,10 @@ def passing_nothing(inner: Function, front: Frontend, *given: object) -> object:
 def _in_range(
     produce: Function, front: Frontend, range_id: RangeId, given: tuple[Any, ...], *funs: Function
 ) -> tuple[Frontend, Any]:
-    """Produce one group. Commands are sent with the true view, though the call sees another."""
+    """Produce the records of one range, from the state that `_before_opening` prepares.
+
+    The call may see an altered view, but its commands are sent with the frontend's real view.
+    """
     command_fun, policy_fun = funs
     kept = front
 
@@ -203,7 +222,11 @@ def _in_range(
 
 
 def _before_opening(front: Frontend, range_id: RangeId) -> Frontend:
-    """Return a frontend that opens a range's next segment after the last sealed or closed one."""
+    """Return the frontend, prepared to open a range's next segment where the last one ends.
+
+    The last segment is one that is sealed or that refused a batch. A frontend that can still append
+    to a segment keeps its next offset.
+    """
     head, closed = front.heads.get(range_id), front.closed.get(range_id)
     if head is not None and not rolling.is_sealed(front, head.id):
         return front
@@ -229,7 +252,7 @@ def _before_opening(front: Frontend, range_id: RangeId) -> Frontend:
 
 
 def marks_follow_counters(op: str, inner: Function, front: Frontend, *given: object) -> object:
-    """Make a call, and lower each durable mark that is then above its counter."""
+    """Make a call, then cap each range's acknowledged end (`durable`) at its next offset."""
     after, reply = CALLS[op].sort(front, inner(front, *given))
     if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
         marks = {e: min(mark, after.offsets.get(e, Offset(0))) for e, mark in after.durable.items()}
@@ -238,7 +261,10 @@ def marks_follow_counters(op: str, inner: Function, front: Frontend, *given: obj
 
 
 def lowest_horizon(front: Frontend, range_id: RangeId) -> int:
-    """Return the end of all that is sealed or was acknowledged through this frontend."""
+    """Return the offset up to which a frontend must at least serve reads of a range.
+
+    It is the end of all records that are sealed or were acknowledged through this frontend.
+    """
     listed = segments_of(metadata_of(front.view, range_id.topic), range_id)
     mark = min(front.durable.get(range_id, 0), front.offsets.get(range_id, 0))
     return max([mark, *(edge_of(each) or 0 for _, each in listed)])
@@ -251,7 +277,11 @@ def read_to_own_horizon(
     range_id: RangeId,
     *given: Any,  # noqa: ANN401
 ) -> object:
-    """[REP-6] Read a range up to so many offsets above its lowest horizon."""
+    """[REP-6] Read a range, stopping `above` offsets after the end of what is known to be safe.
+
+    That end is `lowest_horizon`: it covers the records that are sealed or were acknowledged through
+    this frontend.
+    """
     end = Offset(lowest_horizon(front, range_id) + above)
 
     def below(broker: Broker, segment_id: SegmentId, offset: Offset, most: Count) -> ReadReply:

@@ -1,6 +1,6 @@
-"""Finds out whether a broker that claims Erlang's `phash2` has another hash.
+"""Detects a broker that declares Erlang's `phash2` as its hash, but uses another.
 
-Such a broker fails most scenarios, in many calls. That is one mistake, with one cure.
+Such a broker fails most scenarios, in many calls. The report shows that as one defect with one fix.
 """
 
 import re
@@ -38,17 +38,21 @@ PLACES = {
     PLACEMENT: re.compile(r"\b(primary|replica_set)\b"),
     POSITION: re.compile(r"\b(range_id|placements|records)\b|^effect$"),
 }
-"""The places in which each hash shows."""
+"""For each use of the hash (placement, key position), a pattern for the fields it decides."""
 
 
 def explains(mistake: Mistake, finding: Finding) -> bool:
-    """Return whether a finding differs in a place that a hash decides."""
+    """Return whether a mismatch is in a field that this wrong hash would affect."""
     is_produced = mistake is PLACEMENT or finding.op.startswith("produce")
     return is_produced and any(PLACES[mistake].search(each.path) for each in finding.places)
 
 
 def foreign_hashes(bench: Bench, results: Sequence[Result], level: Level) -> Iterator[Mistake]:
-    """Yield each hash that explains a failure, and that the broker also fails with alone."""
+    """Yield a defect for each use of the hash in which the broker differs from `phash2`.
+
+    The uses are placement and key position. One is reported only if it explains a failure in
+    `results`, and the broker also fails a short run that tests nothing else.
+    """
     findings = [failure.finding for each in results for failure in each.failures]
     for mistake, steps in ((PLACEMENT, _placing()), (POSITION, _hashing())):
         if not any(explains(mistake, each) for each in findings):
@@ -62,7 +66,10 @@ def foreign_hashes(bench: Bench, results: Sequence[Result], level: Level) -> Ite
 
 
 def _placing() -> tuple[Step, ...]:
-    """Return steps that put the first segments of some topics on all of three brokers."""
+    """Return steps that test how a broker ranks replicas.
+
+    They open a segment in each of six topics, with three replicas on three brokers.
+    """
     topics = [TopicName(f"t{number}") for number in range(6)]
     options = {"brokers": (probes.B1, probes.B2, probes.B3), "replication_factor": 3}
     return (
@@ -74,7 +81,10 @@ def _placing() -> tuple[Step, ...]:
 
 
 def _hashing() -> tuple[Step, ...]:
-    """Return steps that produce one key to each of some topics of two ranges, on one broker."""
+    """Return steps that test how a broker hashes keys.
+
+    They produce one key to each of twelve topics that have two ranges.
+    """
     keys = {TopicName(key): (Record(key.encode(), b"v"),) for key in "abcdefghijkl"}
     made = (e for t in keys for e in (CreateTopic(t, 2), SplitRange(RangeId(t, probes.ROOT.seq))))
     return (

@@ -1,7 +1,8 @@
-"""Failures that are known: each with its reason and the day until which it may stay.
+"""The list of known failures, each with its reason and the last day on which it is tolerated.
 
-An entry covers a cause in the fixed scenarios that it lists, and in every random run. The list is
-strict both ways: a known failure that does not show is as wrong as an unknown one.
+An entry covers one failure cause in the non-random scenarios that it lists, and in every random
+run. The list is strict both ways: a known failure that does not occur fails the run, as an unknown
+one does.
 """
 
 from collections import Counter
@@ -21,11 +22,11 @@ from malachi_model.checker.wording import counted
 
 FIELDS = ("id", "signature", "reason", "issue", "until")
 OF_CAUSE = ("clause", "rule")
-"""The extra fields of an entry that covers a cause in every scenario."""
+"""The extra fields with which a known failure names a cause, not just one scenario."""
 ALSO = "also"
-"""The key that lists other causes of the same defect, each with its scenario.
+"""The key in a known failure that lists other failure causes of the same defect.
 
-They share the entry's reason, issue and expiry date.
+Each has its own scenario, and shares the entry's reason, issue and expiry date.
 """
 OF_ALSO = (*FIELDS[:2], *OF_CAUSE)
 SCENARIOS = "scenarios"
@@ -48,23 +49,26 @@ class Known:
     """The last day on which the failure is tolerated."""
     clause: str = ""
     rule: str = ""
-    """How the field differs. If empty, the entry covers only its own scenario."""
+    """How the wrong value differs, such as `expected a lower number, got a higher number`.
+
+    If empty, this known failure covers only its own scenario.
+    """
     scenarios: frozenset[str] | None = None
-    """The fixed scenarios that fail with its cause. None covers the cause in all of them."""
+    """The non-random scenarios in which this failure is expected; None tolerates it in all."""
 
     def covers(self, scenario: str) -> bool:
-        """Return whether its cause is expected, or put up with, in a scenario."""
+        """Return whether this known failure is tolerated in the scenario with the given id."""
         return self.scenarios is None or scenario in self.scenarios or scenario.startswith(WALK)
 
     def expects(self, scenario: Scenario) -> bool:
-        """Return whether its cause has to show in a scenario."""
+        """Return whether this known failure must occur in a scenario."""
         if self.scenarios is None:
             return bool(self.rule) and self.id == scenario.id and not scenario.is_tamed
         return scenario.id in {self.id, *self.scenarios}
 
     @property
     def key(self) -> str | CauseKey:
-        """The cause or the scenario id that the entry covers."""
+        """The failure cause that this known failure covers, or else its scenario's id."""
         return CauseKey(self.clause, self.signature, self.rule) if self.rule else self.id
 
 
@@ -115,7 +119,7 @@ def read_known(path: Path) -> tuple[Known, ...]:
 
 
 def entries(where: str, found: object) -> Iterator[Known]:
-    """Parse an entry, and yield it and one more for each further cause that it lists."""
+    """Parse one `[[known]]` table, and yield a known failure for each cause that it lists."""
     if not isinstance(found, dict) or ALSO not in found:
         yield entry(where, found)
         return
@@ -130,7 +134,7 @@ def entries(where: str, found: object) -> Iterator[Known]:
 
 
 def entry(where: str, found: object) -> Known:
-    """Validate the fields of one entry and return it. Raises KnownError."""
+    """Validate the fields of one known failure and return it. Raises KnownError."""
     if not isinstance(found, dict) or found.keys() - {*OF_CAUSE, SCENARIOS} != set(FIELDS):
         raise KnownError(f"{where} needs exactly {', '.join(FIELDS)}")
     if 0 < len(found.keys() & set(OF_CAUSE)) < len(OF_CAUSE):
@@ -153,7 +157,10 @@ def entry(where: str, found: object) -> Known:
 
 
 def loose_lines(entries: Iterable[Known]) -> Iterator[str]:
-    """Yield how to tighten a list whose entries cover their causes in every scenario."""
+    """Yield a warning if some known failures list no scenarios, and so apply to all of them.
+
+    The warning says how to add the scenarios.
+    """
     if loose := sum(bool(each.rule) and each.scenarios is None for each in entries):
         yield (
             f"known failures without `scenarios`, which may hide a new failure: {loose:,}"
@@ -162,7 +169,11 @@ def loose_lines(entries: Iterable[Known]) -> Iterator[str]:
 
 
 def entry_for(finding: Finding, known: KnownFailures) -> Known | None:
-    """Return the entry with a finding's cause. One without `scenarios` may name it by its place."""
+    """Return the known failure that has the same cause as a mismatch, or None.
+
+    An entry without `scenarios` also matches by the more general clause that the differing field
+    suggests.
+    """
     if finding.key in known:
         return known[finding.key]
     older = (known.get(each) for each in (finding.key_by_place, *sorted(finding.near)))
@@ -170,7 +181,7 @@ def entry_for(finding: Finding, known: KnownFailures) -> Known | None:
 
 
 def listed(entries: Iterable[Known]) -> KnownFailures:
-    """Index entries by the cause or the scenario id that each covers."""
+    """Index known failures by the failure cause or the scenario id that each covers."""
     return {each.key: each for each in entries}
 
 
@@ -195,7 +206,7 @@ ELSEWHERE = "known only in other scenarios"
 
 
 def expired(entry: Known) -> str:
-    """Return the complaint about an entry that has expired."""
+    """Return the message for a known failure whose last tolerated day has passed."""
     return f"was to be put up with until {entry.until} only"
 
 
@@ -232,7 +243,7 @@ class Mistake:
     text: str
     """A one-sentence description of the defect."""
     clause: str = ""
-    """The clause that it breaks, where that is not the one that its failures name."""
+    """The clause that the defect breaks, if that differs from the one that its failures name."""
     cure: str = ""
 
 
@@ -241,9 +252,9 @@ Mistakes = Mapping[CauseKey, Mistake]
 
 
 DAYS = 90
-"""The number of days until a new entry expires."""
+"""The number of days for which a newly written known failure is tolerated."""
 UNSAID = "to be explained"
-"""The placeholder for the reason and the issue of a new entry."""
+"""The placeholder for the reason and the issue of a newly written known failure."""
 
 
 def known_failures_of(
@@ -277,7 +288,11 @@ def known_failures_of(
 def entry_of(
     found: "Found", old: Known | None, shared: Known | None, played: AbstractSet[str], today: date
 ) -> Known:
-    """Return the entry for a cause, with what `old` says of scenarios that were not played."""
+    """Build the known-failure entry for a failure cause that this run found.
+
+    It keeps the scenarios of the earlier entry `old` that were not played, and takes its reason,
+    issue and expiry date from `shared`, if given.
+    """
     reason, issue = (UNSAID, UNSAID) if shared is None else (shared.reason, shared.issue)
     until = today + timedelta(DAYS) if shared is None else shared.until
     kept = old and unplayed(old, played)
@@ -288,7 +303,7 @@ def entry_of(
 
 
 def unplayed(entry: Known, played: AbstractSet[str]) -> Known | None:
-    """Return what an entry says of the scenarios that were not played, or None."""
+    """Return a known failure reduced to its scenarios that were not played; None if all were."""
     if entry.scenarios is None:
         return None if entry.id in played else entry
     names = entry.scenarios - played
@@ -299,18 +314,24 @@ def unplayed(entry: Known, played: AbstractSet[str]) -> Known | None:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A failure cause, with the scenario that shows it best."""
+    """A failure cause, with the scenario that shows it in the fewest steps.
+
+    A non-random scenario is preferred.
+    """
 
     key: CauseKey
     name: str
-    """The id of that scenario."""
+    """The id of the scenario that is chosen to show this failure cause."""
     failure: Failure
     shown_by: frozenset[str]
     """The ids of all scenarios that show the cause."""
 
 
 def together(results: Iterable[Weighed], mistakes: Mistakes) -> Iterable[Sequence[Found]]:
-    """The causes, those of one mistake together and the shortest run first."""
+    """Group the failure causes of a run by the defect that explains them.
+
+    In each group, non-random scenarios come first, and shorter runs before longer ones.
+    """
     by_mistake: dict[object, list[Found]] = {}
     for each in causes(results):
         by_mistake.setdefault(mistakes.get(each.key, each.key), []).append(each)
@@ -320,7 +341,7 @@ def together(results: Iterable[Weighed], mistakes: Mistakes) -> Iterable[Sequenc
 
 
 def causes(results: Iterable[Weighed]) -> Iterator[Found]:
-    """Yield each failure cause with its best scenario, preferring shipped to random ones."""
+    """Yield each failure cause with its shortest failing run, preferring non-random scenarios."""
     shown: dict[CauseKey, list[tuple[str, Failure]]] = {}
     for each in results:
         for failure in each.result.failures:
@@ -331,7 +352,10 @@ def causes(results: Iterable[Weighed]) -> Iterator[Found]:
 
 
 def earlier(found: Found, lists: KnownFailures) -> Known | None:
-    """Return an earlier list's entry for this cause, or for this failure of the scenario."""
+    """Return the entry for this failure in an earlier list of known failures, or None.
+
+    An entry matches by its cause, or else by its scenario and its signature.
+    """
     alone = lists.get(found.name)
     is_this = alone is not None and alone.signature == found.key.signature
     return entry_for(found.failure.finding, lists) or (alone if is_this else None)

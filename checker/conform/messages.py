@@ -1,4 +1,4 @@
-"""The messages of protocol 1: their constructors, their parsers and their JSON Schema."""
+"""The messages between harness and adapter: their constructors, parsers and JSON Schema."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -56,7 +56,7 @@ class Limits:
     line_bytes: int = 16 * 2**20
     nesting: int = 64
     effects: int = 10_000
-    """The maximum number of effects in one call."""
+    """The most effects (commands, appends, reads) that an adapter may request in one call."""
     stderr_bytes: int = 256 * 2**10
     restarts: int = 200
     """The maximum number of times that an adapter is restarted before the run is aborted."""
@@ -78,14 +78,14 @@ class Capabilities:
     brokers: int = 1
     """The maximum number of brokers that can be open at once."""
     defensive: bool = True
-    """Whether it is also given inputs that no caller and no control plane produce."""
+    """Whether the adapter is also tested with inputs that no real caller or control plane sends."""
     unseen: frozenset[str] = frozenset()
-    """The repairs that would lie in code which the adapter imitates."""
+    """The repairs that cannot be observed, as the adapter only imitates the code they change."""
 
 
 @dataclass(frozen=True, slots=True)
 class Welcome:
-    """An adapter's reply to `hello`: its name, its calls, its level and its capabilities."""
+    """An adapter's reply to `hello`: its name, calls, conformance level and capabilities."""
 
     implementation: str
     ops: frozenset[str]
@@ -122,7 +122,7 @@ def call(
 
 
 def effect(number: int, call: Term, kind: Kind, value: Effect) -> Message:
-    """Return the message by which an adapter requests an effect."""
+    """Return the message by which an adapter requests an effect, such as a command or a read."""
     args = EFFECTS[kind].encode(value)
     return {"type": "effect", "id": number, "call": call, "kind": kind, "args": args}
 
@@ -133,7 +133,7 @@ def reply(number: int, value: Term) -> Message:
 
 
 def answer(number: Term, value: Term) -> Message:
-    """Return the message by which the harness answers an effect."""
+    """Return the message by which the harness answers an adapter's request, such as a read."""
     return {"type": "answer", "id": number, "value": value}
 
 
@@ -278,12 +278,18 @@ def read_effect(message: Message) -> tuple[Kind, Effect]:
 
 
 FETCH = "fetch"
-"""The effect that asks what the log lists now (REP-1). It changes nothing."""
+"""The request by which an adapter reads a topic from the control plane's log (REP-1).
+
+It changes nothing.
+"""
 FETCHED = option(view)
 
 
 def is_fetch(message: Message) -> bool:
-    """Return whether a message asks for the log's copy of a topic. Raises MalformedError."""
+    """Return whether a message asks for a topic as the control plane's log has it.
+
+    Raises MalformedError.
+    """
     if message.get("kind") != FETCH or message.get("type") != "effect":
         return False
     exactly(message, "id", "call", "kind", "args")
@@ -292,7 +298,10 @@ def is_fetch(message: Message) -> bool:
 
 
 def fetched(message: Message, world: World, *, is_logged: bool) -> Message:
-    """Answer a fetch with the control plane's view, or with none if there is no shared log."""
+    """Answer an adapter's `fetch` request with the control plane's current view.
+
+    The answer is None in the mode `memory`, which has no shared log.
+    """
     listed = world.logged if is_logged else world.authority
     return answer(message["id"], FETCHED.encode(None if world.mode == "memory" else listed))
 
@@ -373,7 +382,7 @@ def from_harness() -> dict[str, Schema]:
 def from_adapter() -> dict[str, Schema]:
     """Return the schemas of the messages that the adapter sends, by type.
 
-    A reported state may lack the parts that the adapter declares opaque.
+    A reported state may lack the parts that the adapter declares it cannot report.
     """
     number, name, shown = NUMBER.schema, WORD.schema, {"type": "object"}
     besides = {

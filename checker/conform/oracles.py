@@ -18,13 +18,19 @@ from malachi_model.reference.vnodes import single
 from malachi_model.spec.vocabulary import Broker, Position, SegmentId
 
 Question = tuple[bytes | None, int] | SegmentId
-"""A question to an oracle: the position of a key, or the ranking of brokers for a segment."""
+"""A question to the implementation: a key's position, or a segment's ranking of brokers."""
 Ask = Callable[[Question], Any]
-"""A function that asks an implementation, and returns a position or the brokers, best first."""
+"""A function that asks the implementation for a key's position or a ranking of brokers.
+
+A ranking begins with the preferred broker.
+"""
 
 
 class UnaskedError(Exception):
-    """Raised when the reference needs an oracle's answer that was never requested."""
+    """Raised when the reference needs a key position or broker ranking that is not yet known.
+
+    These come from the implementation, which was never asked for this one.
+    """
 
 
 class Oracles:
@@ -40,21 +46,21 @@ class Oracles:
         self.ask: Ask | None = None
         """The function that asks the implementation; None while it is busy with something else."""
         self._known: dict[Question, Any] = {}
-        """The answer to each question: a position, or the rank of each broker."""
+        """The implementation's answers so far: a key's position, or each broker's rank."""
         self._asked: set[Question] = set()
-        """The questions already asked in this run."""
+        """The key positions and broker rankings already requested in this run."""
         self._needed: dict[Question, None] = {}
-        """The questions that the call now being computed depends on, in order."""
+        """The key positions and broker rankings that the current call depends on, in order."""
         self._ways: Memoized[tuple[Way, tuple[Question, ...]]] = Memoized(self._way)
 
     def begin(self) -> None:
-        """Start a new run, in which no question has been asked yet."""
+        """Start a new run, in which each key position and broker ranking is requested anew."""
         self._asked.clear()
 
     def foresee(self, asked: Asked, front: Frontend, world: World) -> Way:
-        """Compute the reference's behaviour for a call, using this run's oracle answers.
+        """Run a call on the reference, with the implementation's key positions and rankings.
 
-        If the implementation cannot be asked now, answers from earlier runs are used. Raises
+        If the implementation cannot be asked now, its answers from earlier runs are used. Raises
         UnaskedError.
         """
         found, needed = self._ways(*asked, front, world)
@@ -85,7 +91,7 @@ class Oracles:
         return self._known[question]
 
     def _is_news(self, question: Question) -> bool:
-        """Ask a question once per run; return whether its answer differs from the cached one."""
+        """Ask the implementation a question once per run; return whether the answer is new."""
         if self.ask is None or question in self._asked:
             return False
         answer = self.ask(question)
@@ -103,7 +109,10 @@ BLANK = state.BLANK
 
 
 def blank_frontend(capabilities: Capabilities, oracles: Oracles) -> Frontend:
-    """Return an unopened frontend that uses the oracles that the adapter declares."""
+    """Return an unopened frontend that asks the implementation for key positions and rankings.
+
+    It asks only for those that the adapter declares as `oracle`.
+    """
     options = Options(())
     if capabilities.position == "oracle":
         options = replace(options, position_fun=oracles.position_of)
@@ -113,7 +122,10 @@ def blank_frontend(capabilities: Capabilities, oracles: Oracles) -> Frontend:
 
 
 class OracleAnswers:
-    """Holds the oracles of one running adapter, and the unopened frontends that use them."""
+    """Caches the key positions and broker rankings that one running adapter has reported.
+
+    It also holds the unopened reference frontends that use them.
+    """
 
     def __init__(self, capabilities: Capabilities) -> None:
         self._capabilities = capabilities
@@ -121,7 +133,11 @@ class OracleAnswers:
         self._known: dict[tuple[Broker, ...], tuple[Oracles, Frontend]] = {}
 
     def of(self, universe: tuple[Broker, ...]) -> tuple[Oracles, Frontend, Foresee]:
-        """Return the oracles, unopened frontend and prediction function for these brokers."""
+        """Return what is needed to run the reference with the adapter's hashing on these brokers.
+
+        That is the cache of the adapter's answers, an unopened frontend that uses it, and the
+        function that predicts a call.
+        """
         if not self._is_asked:
             return Oracles(universe), BLANK, foreseen
         if universe not in self._known:

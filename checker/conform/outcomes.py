@@ -57,7 +57,10 @@ class Cause(NamedTuple):
 
 
 class CauseKey(NamedTuple):
-    """What names a cause in a list. The signature holds the call, and the place that differs."""
+    """Identifies a failure cause in the list of known failures.
+
+    `signature` holds the outcome, the call and the field that differs; `rule` says how it differs.
+    """
 
     clause: str
     signature: str
@@ -83,25 +86,28 @@ class Finding:
     messages: int = 0
     """The number of messages exchanged up to the mismatch."""
     clause_of_place: str = ""
-    """The clause that the call and the place suggest, where the circumstances name another."""
+    """The general clause for this call and field, if `clause` holds a more specific one."""
     replies: Mapping[int, object] = field(default_factory=dict, compare=False)
-    """What the calls before it answered, by the index of their steps."""
+    """The replies of the run's calls up to the mismatch, by the index of their steps."""
     near: frozenset[CauseKey] = field(default=frozenset(), compare=False)
-    """The causes that smaller runs showed at the same place."""
+    """The failure causes seen in the same call and field while the run was being shrunk."""
 
     @property
     def key(self) -> CauseKey:
-        """Its cause, as a list of known failures names it."""
+        """The key under which the list of known failures holds this mismatch's cause."""
         return CauseKey(self.clause, self.signature, self.cause.rule)
 
     @property
     def key_by_place(self) -> CauseKey:
-        """Its cause, as a list without `scenarios` names it."""
+        """The key of this mismatch's cause, using the general clause for its call and field.
+
+        Known failures that list no `scenarios` may use this key.
+        """
         return self.key._replace(clause=self.clause_of_place or self.clause)
 
     @property
     def raised(self) -> str:
-        """The kind of its crash, without the message; empty if it is none."""
+        """The kind of the broker's crash, without its message; empty if it did not crash."""
         return self.text.partition(":")[0] if self.outcome == "fail/crash" else ""
 
     @property
@@ -160,7 +166,7 @@ def kind_of(value: object, other: object) -> str:
 
 
 def difference_in_words(place: Difference) -> str:
-    """Return a place with what is allowed there, and what came."""
+    """Format a difference: the field's path, the allowed value and the observed value."""
     return (
         f"{with_short_ids(place.path)}: {brief(place.before)} is allowed, {brief(place.after)} came"
     )
@@ -211,14 +217,14 @@ def sentence(finding: Finding) -> str:
 
 
 def suffering_of(clause: str) -> str:
-    """Return what a user may suffer from a broker that breaks a clause."""
+    """Return a sentence on the harm that users may see if a broker breaks a clause."""
     found = sufferings()
     return f"A user may see: {found.get(clause) or found[clause.partition('-')[0]]}."
 
 
 @cache
 def sufferings() -> Mapping[str, str]:
-    """Return the harm by the id of a clause, or by the prefix of a chapter."""
+    """Map clause ids and chapter prefixes, such as `ROL`, to the harm that users may see."""
     listed = shipped_toml("malachi_model.checker.conform", "sufferings.toml")
     return {name: text for text, names in listed.items() for name in names.split()}
 
@@ -238,7 +244,7 @@ def clause_of_call(op: str) -> str:
 def clause_of_reply(op: str, path: str) -> str:
     """Return the id of the clause that a wrong field of a reply violates.
 
-    The fields of a page and of a plan have clauses of their own.
+    In the replies of reads and of `produce_plan`, the fields have clauses of their own.
     """
     for part, clause in REPLY_PARTS.get(op, {}).items():
         if path.startswith(f"reply.{part}"):
@@ -248,14 +254,21 @@ def clause_of_reply(op: str, path: str) -> str:
 
 @cache
 def refused_by(op: str, name: str) -> str:
-    """Return the id of the first clause on this error of this call, or an empty string."""
+    """Return the id of the first clause that mentions both this call and this error.
+
+    Return an empty string if there is no such clause.
+    """
     return next(
         (each.id for each in clauses() if op in each.functions and name in each.replies), ""
     )
 
 
 def clause_of_refusal(op: str, replies: Iterable[object]) -> str:
-    """Return the id of the clause about an expected or unexpected error among the replies."""
+    """Return the id of the clause that governs an error among these replies of a call.
+
+    The replies are the expected and the observed ones. Return an empty string if there is no such
+    clause.
+    """
     names = (each.name for each in replies if isinstance(each, Refusal))
     return next((found for name in names if (found := refused_by(op, name))), "")
 

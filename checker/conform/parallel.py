@@ -42,7 +42,10 @@ if TYPE_CHECKING:
     from multiprocessing.context import SpawnProcess
 
 MakeBench = Callable[[], Bench]
-"""Creates the `Bench` of one worker. It is pickled, so it must not be a closure."""
+"""Creates the `Bench` on which one worker plays scenarios against its adapter.
+
+It is pickled, so it must not be a closure.
+"""
 Placed = tuple[int, Result]
 ENDED = "a process that judges ended before it had answered"
 LEAVE_S = 10.0

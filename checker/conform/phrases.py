@@ -1,4 +1,4 @@
-"""Values, calls and steps in a few words, as the reports of `conform run` and `cluster` have them.
+"""Formats values, calls and steps briefly for the reports of `conform run` and `cluster`.
 
 `t.0` is a range, and `t.0.1` one of its segments.
 """
@@ -34,20 +34,20 @@ from malachi_model.spec.vocabulary import (
 )
 
 Naming = Callable[[Iterable[Record]], str]
-"""Returns some records in words."""
+"""A function that formats records for a report."""
 SHORT = 12
-"""A longer key or value is given by its length."""
+"""The longest key or value that is printed, in bytes; of a longer one only the length is."""
 RANGE = re.compile(r"RangeId\(topic=([^,()]*), seq=(\d+)\)")
 SEGMENT = re.compile(r"SegmentId\(range_id=([^,()]*), seq=(\d+)\)")
 
 
 def with_short_ids(text: str) -> str:
-    """Return a text in which each range and each segment is written as `t.0` and `t.0.1`."""
+    """Return the string with range ids shortened to `t.0`, and segment ids to `t.0.1`."""
     return SEGMENT.sub(r"\1.\2", RANGE.sub(r"\1.\2", text))
 
 
 def compact(one: object) -> str | None:
-    """Return an effect, a record, or a reply with records in words; None for any other value."""
+    """Format an effect, a record or a reply that holds records; return None for other values."""
     match one:
         case Record():
             return keyed([one])
@@ -61,7 +61,7 @@ def compact(one: object) -> str | None:
 
 
 def keyed(records: Iterable[Record]) -> str:
-    """Return records as `key=value@offset`, without what they lack."""
+    """Format records as `key=value@offset`, omitting a key or an offset that is None."""
 
     def text(raw: bytes) -> str:
         return repr(raw)[2:-1] or "''" if len(raw) <= SHORT else f"<{len(raw)} bytes>"
@@ -76,7 +76,7 @@ def keyed(records: Iterable[Record]) -> str:
 
 
 def value(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911 # one case for each sort
-    """Return a value in a few words."""
+    """Format a value briefly for a report; `naming` formats any records in it."""
     match one:
         case Head(id=segment) | Roll(segment_id=segment) | Fencing(segment_id=segment):
             return key_text(segment)
@@ -97,7 +97,7 @@ def value(one: Any, naming: Naming) -> str:  # noqa: ANN401, PLR0911 # one case 
 
 
 def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # of any call
-    """Return the reply of a produce, a read or a roll in words, and None for any other."""
+    """Format the reply of a produce, a read or a roll; return None for any other reply."""
     if isinstance(reply, Planned):
         return ", ".join(f"{key_text(one.segment_id)} at {one.first}" for one in reply.dispatches)
     if isinstance(reply, Produced):
@@ -113,7 +113,7 @@ def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # 
 
 
 def act_in_words(one: object) -> str:
-    """Return what a broker does that has this effect, or gives this reply."""
+    """Describe an effect or a reply as an action of the broker, such as `send seal_segment`."""
     match one:
         case CommandEffect(command):
             return f"send {command.tag}"
@@ -160,7 +160,7 @@ def _by_others(call: str, args: Mapping[str, Any]) -> str:
 
 
 def _argument(name: str, one: Any) -> str:  # noqa: ANN401 # of any call
-    """Return an argument in words; nothing for the current view, or for an unset option."""
+    """Format a call's argument; return an empty string for the current view or an unset option."""
     if name == "view":
         is_older = isinstance(one, ViewOf) and one.remembered is not None
         return f"the read {one.remembered}" if is_older else ""

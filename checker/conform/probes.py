@@ -1,4 +1,4 @@
-"""Short scenarios in which a repair and the documented protocol answer differently.
+"""Probes: short scenarios that a broker answers differently with and without a repair.
 
 They show which repairs a broker has. The other scenarios then allow those repairs, and the report
 says which holes they close.
@@ -53,7 +53,7 @@ class Probe:
     repair: str
     scenario: Scenario
     hole: str = ""
-    """The hole that it shows, where a repair has several probes."""
+    """The hole that this probe tests; set only if its repair has several probes."""
 
 
 def _call(op: str, *faults: Fault, **args: object) -> Call:
@@ -96,7 +96,7 @@ RECORD_SEAL = _call(
 
 
 def _with_a_new_vnode() -> Call:
-    """Return a refresh that finds the topic's new vnode on the ring, and cannot read it."""
+    """Return a `put_cache` call in which the topic has moved to a new, unreadable vnode."""
     new = VnodeId("vnode_1")
     view = vnodes.sharded([(vnodes.DEFAULT_VNODE, 0), (new, 2**32 - 1)])
     return _call("put_cache", view=view, unreachable=(new,))
@@ -109,7 +109,10 @@ def _probe(repair: str, *steps: Step, mode: Mode = "raft", hole: str = "") -> Pr
 
 
 def _of_the_plane() -> Iterator[Probe]:
-    """Yield the probes of how commands are applied. In the mode `memory` a broker does that."""
+    """Yield the scenarios that detect repairs of how control-plane commands are applied.
+
+    In the mode `memory` the broker applies commands itself, so these repairs show in it.
+    """
     again = (commands.DeleteTopic(TOPIC), commands.CreateTopic(TOPIC, 2))
     expire = _call("delete_segment", segment=FIRST)
     yield _probe("keep-edge", *SEALED, OPEN, expire, LISTED, mode="memory")
@@ -157,41 +160,51 @@ def _of_calls() -> Iterator[Probe]:
 
 @cache
 def probes() -> tuple[Probe, ...]:
-    """Return all probes, those of the control plane first: the others depend on what they find."""
+    """Return all probes, the scenarios that detect which repairs a broker has.
+
+    Those for the control plane come first, because the others depend on their results.
+    """
     return (*_of_the_plane(), *_of_views(), *_of_calls())
 
 
 Seen = Literal["repaired", "documented", "neither", "unsupported", "unseen"]
-"""What a broker did in a probe. It is `unseen` where the adapter imitates the code in question."""
+"""The result of a probe, a scenario that detects whether a broker has a repair.
+
+It is `unseen` if the adapter only imitates the code that the repair changes.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Probed:
-    """What the probes found."""
+    """The results of the probes, the scenarios that detect which repairs a broker has."""
 
     seen: Mapping[str, Seen]
-    """By the id of a probe. One is missing if the adapter broke down before it."""
+    """The result of each probe by its id; missing if the adapter broke down before that probe."""
 
     @property
     def repairs(self) -> frozenset[str]:
-        """The repairs that some probe has shown."""
+        """The repairs that the broker followed in at least one probe scenario."""
         found = {each.repair for each in probes() if self.of(each) == "repaired"}
         # A broker that replays nothing and fetches nothing just forgets its own commands.
         return frozenset(found if FETCH in found else found - {"no-replay"})
 
     def of(self, probe: Probe) -> Seen | None:
-        """Return what a broker did in a probe."""
+        """Return the result of a probe scenario, or None if it was not played."""
         return self.seen.get(probe.scenario.id)
 
     def has(self, repair: str) -> bool:
-        """Return whether all probes of a repair have shown it."""
+        """Return whether the broker followed a repair in every scenario that probes for it."""
         return all(self.of(each) == "repaired" for each in probes() if each.repair == repair)
 
 
 def probed(
     obstacle: Callable[[Probe], Seen | None], play: Callable[[Scenario, Repairs], Finding | None]
 ) -> Probed:
-    """Play each probe that has no obstacle. `play` returns the finding of a run, or None."""
+    """Play the scenarios that detect a broker's repairs, and return their results.
+
+    `obstacle` returns why a scenario cannot be played, or None. `play` returns the mismatch of a
+    run, or None.
+    """
     seen: dict[str, Seen] = {}
     for probe in probes():
         name, own = probe.scenario.id, probe.scenario.demanded

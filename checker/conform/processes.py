@@ -354,7 +354,7 @@ HOST, PORT, TOKEN = "MALACHI_CONFORM_HOST", "MALACHI_CONFORM_PORT", "MALACHI_CON
 
 
 class Socket(Program):
-    """A channel to an adapter over a socket; the first reply must prove that the peer is one."""
+    """A channel over a socket; the peer's first reply must show that it is an adapter."""
 
     def __init__(
         self,

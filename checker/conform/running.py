@@ -1,4 +1,4 @@
-"""Plays scenarios against an adapter, and finds each one's outcome and highest passing level."""
+"""Plays scenarios against an adapter, and finds each one's outcome and conformance level."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -28,11 +28,11 @@ from malachi_model.reference.vnodes import View
 Connect = Callable[[], Channel]
 """A function that starts an adapter or connects to one."""
 LOWER: dict[Outcome, Level] = {"fail/state": "L2", "fail/effect": "L1", "fail/reply": "L0"}
-"""For each kind of failure, the lower level at which the scenario is tried next."""
+"""For each kind of failure, the lower conformance level at which the scenario is retried."""
 WALK = "walk-"
-"""The prefix of the names of random walks."""
+"""The prefix of the names of random walks, the scenarios that are generated from a seed."""
 BEHIND = 20
-"""The most times that a random walk is continued past a failing step."""
+"""The most times that a random scenario is replayed without a failing step, to find more."""
 REASON_BYTES = 500
 """The longest line of an adapter's standard error that becomes a part of a message."""
 
@@ -58,7 +58,7 @@ class Result:
     steps: tuple[Step, ...] = ()
     """The failing run, after shrinking."""
     lacks: tuple[Profile, ...] = ()
-    """For an unsupported scenario, the profiles of the calls that the adapter lacks."""
+    """For an unsupported scenario, the profiles (groups of calls) that the adapter lacks."""
     missing: tuple[str, ...] = ()
     """The calls that the adapter lacks."""
     note: str = ""
@@ -99,13 +99,16 @@ class Bench:
     keep_lines: bool = False
     restarts: int = 0
     fatal: set[str] = field(default_factory=set)
-    """The signatures of failures that ended the adapter twice in one scenario, so not by chance."""
+    """The failures that stopped the adapter in both runs of a scenario, by their signatures.
+
+    They are reproducible, and need not be confirmed again.
+    """
     found: Probed | None = None
-    """What the probes found, once they were played."""
+    """The results of the scenarios that detect the broker's repairs; None until they are played."""
     _channel: Channel | None = None
     _welcome: Welcome | None = None
     _knowledge: OracleAnswers | None = None
-    """The oracle answers of the adapter that is currently running."""
+    """The key positions and broker rankings that the running adapter has reported."""
     _left_behind: bytes = b""
     """The end of the standard error of the adapter that last exited."""
 
@@ -131,7 +134,7 @@ class Bench:
         return self.found
 
     def repairs(self, demanded: frozenset[str]) -> Repairs:
-        """Return the repairs with which the broker is judged where these are demanded."""
+        """Return the repairs to judge the broker with: the detected and the demanded ones."""
         return repairs_of(self.found.repairs if self.found else frozenset(), demanded)
 
     def play(
@@ -202,11 +205,11 @@ class Bench:
 
 
 repairs_of = cache(Repairs)
-"""Returns the same object for the same repairs, so that earlier ways are known again."""
+"""Builds `Repairs` with caching, so that predictions cached for equal repairs are reused."""
 
 
 def obstacle(welcome: Welcome, probe: Probe) -> Seen | None:
-    """Return why a probe cannot be played on an adapter, or None."""
+    """Return why an adapter cannot play a scenario that detects a repair, or None if it can."""
     if probe.repair in welcome.capabilities.unseen:
         return "unseen"
     is_unfit = lacking(welcome, probe.scenario) or is_out_of_reach(welcome, probe.scenario)
@@ -276,7 +279,11 @@ class Trial:
             return self._ended(first, first.finding, note)
 
     def _first(self) -> Played:
-        """Play the scenario. The first failure of a broker may be a repair, so it is probed."""
+        """Play the scenario, and play it again if its failure may be due to a repair.
+
+        At the broker's first failure, probe scenarios find out which repairs it has. If it has any,
+        the second run allows them.
+        """
         first = self._play(self.scenario.steps)
         is_wrong = first.finding is not None and first.finding.outcome in LOWER
         if is_wrong and self.bench.found is None and self.bench.probe(self.level).repairs:
@@ -284,7 +291,7 @@ class Trial:
         return first
 
     def _blamed(self, finding: Finding, steps: tuple[Step, ...]) -> Finding:
-        """Return a finding with the demanded repair that the call lacks, if that is all."""
+        """Return the mismatch, blamed on a demanded repair if the call only lacks that repair."""
 
         def passes(repairs: Repairs) -> bool:
             until = steps[: finding.step + 1]
@@ -339,7 +346,7 @@ class Trial:
     def _small(
         self, steps: tuple[Step, ...], finding: Finding
     ) -> tuple[tuple[Step, ...], frozenset[CauseKey]]:
-        """Return the smallest run that fails alike, and the causes that were met on the way."""
+        """Shrink a failing run; return it with the failure causes seen while shrinking."""
         if not self.is_shrunk:
             return steps, frozenset()
         near: set[CauseKey] = set()
@@ -416,7 +423,10 @@ def made_small(
     level: Level,
     near: set[CauseKey] | None = None,
 ) -> tuple[Step, ...]:
-    """Return the smallest run with the same failure. Other causes at its place go into `near`."""
+    """Return the smallest run with the same failure.
+
+    The causes of all tried runs that fail in the same call and field are added to `near`.
+    """
 
     def fails(steps: tuple[Step, ...]) -> bool:
         other = bench.play(scenario, steps, level).finding

@@ -1,7 +1,8 @@
 """Converts written scenarios to the steps that are played against a broker, and back.
 
-A scenario is a case of calls (`checker/cases`). The reference plays it first, to resolve the
-arguments that depend on earlier replies. Each call is then made to the broker.
+A scenario is written as a case file that lists calls (`checker/cases`). The reference plays it
+first, to resolve the arguments that depend on earlier replies. Each call is then made to the
+broker.
 """
 
 from collections.abc import Iterable, Iterator
@@ -49,15 +50,18 @@ class Scenario:
     clauses: tuple[str, ...] = ()
     about: str = ""
     profiles: tuple[Profile, ...] = ()
-    """The profiles that the scenario tests; if empty, they are derived from its calls."""
+    """The profiles (groups of calls) that it tests; if empty, they are derived from its calls."""
     path: Path | None = None
     """The user's file from which the scenario was read, if any."""
     demanded: frozenset[str] = frozenset()
-    """The repairs that a broker has to follow in it."""
+    """The repairs that a broker must follow in this scenario."""
     may_be_tamed: bool = False
-    """Whether an adapter that is not defensive plays it without its impossible inputs."""
+    """Whether inputs that no real caller produces are removed for an adapter that opts out.
+
+    An adapter opts out with the capability `defensive`.
+    """
     is_tamed: bool = False
-    """Whether inputs were taken out of it that no caller and no control plane produce."""
+    """Whether inputs that no real caller or control plane produces were removed from it."""
 
     @property
     def ops(self) -> frozenset[str]:
@@ -76,10 +80,10 @@ class Scenario:
 
     @property
     def spoken_for(self) -> tuple[Profile, ...]:
-        """The profiles for which the scenario counts in a conformance claim.
+        """The profiles (groups of calls) towards whose conformance level this scenario counts.
 
-        Core and plan count only if it tests no other profile, because every scenario opens a broker
-        and writes to it.
+        It counts for `core` and `plan` only if it tests no other profile, because every scenario
+        opens a broker and writes to it.
         """
         found = self.called_profiles
         about = found - {"core", "plan"} or found - {"core"} or found
@@ -87,7 +91,7 @@ class Scenario:
 
 
 def scenario_of(name: str, case: CallCase) -> Scenario:
-    """Convert a case of calls to a scenario.
+    """Convert a parsed case file that lists calls to a scenario.
 
     Raises MalformedError for a step that is not a call of the protocol.
     """
@@ -192,9 +196,10 @@ def of_text(name: str, text: str) -> Scenario:
 
 
 def of_paths(paths: Iterable[Path]) -> Iterator[Scenario]:
-    """Scenarios of files and folders: cases of calls, and recordings. Raises MalformedError.
+    """Yield the scenarios in these files and folders. Raises MalformedError.
 
-    In a folder other files are passed over. A run that was saved in several forms is played once.
+    A scenario is a case file that lists calls, or a recording. Other files in a folder are skipped.
+    A run that was saved in several formats is yielded once.
     """
     for path in paths:
         if not path.exists():
@@ -208,7 +213,10 @@ def of_paths(paths: Iterable[Path]) -> Iterator[Scenario]:
 
 
 def as_calls(path: Path, *, is_named: bool) -> Path:
-    """Return the recording that `findings --out` wrote beside a case, or else the file itself."""
+    """Return the file to play for a saved run: the recording beside `path`, or else `path`.
+
+    `findings --out` writes such a recording beside each case file.
+    """
     stem = path.stem if is_named else path.stem.removesuffix(".calls")
     recording = path.with_name(stem + RECORDED)
     if path == recording or not recording.is_file():
@@ -236,7 +244,7 @@ class UnwritableError(Exception):
 
 
 def case_of(scenario: Scenario, steps: tuple[Step, ...], about: str = "") -> CallCase:
-    """Convert the steps of a scenario to a case of calls. Raises UnwritableError."""
+    """Convert the steps of a scenario to the content of a case file. Raises UnwritableError."""
     ring = scenario.world.authority.ring
     vnodes = None if len(ring) == 1 else tuple((vnode, token) for token, vnode in ring)
     plane = Plane(scenario.world.mode, vnodes, dict(scenario.world.policies))
@@ -271,14 +279,17 @@ def called(step: Call) -> CallStep:
 
 
 def installed(view: ViewOf) -> dict[str, Term]:
-    """Return the case arguments of a call that installs a view."""
+    """Return how a case file writes the view that a call installs: by its unreadable vnodes."""
     if view.remembered is not None:
         raise UnwritableError("an older read is installed by refresh alone")
     return {"blank": list(view.blank)} if view.blank else {}
 
 
 def answers(faults: tuple[Fault, ...]) -> dict[str, Term]:
-    """Convert a call's injected faults to a case's answers, by kind of effect."""
+    """Convert a call's injected faults to the answers that a case file lists for that call.
+
+    They are keyed by the kind of effect, such as `command` or `read`.
+    """
     found: dict[str, Term] = {}
     for fault in faults:
         if fault.view != "keep":

@@ -21,7 +21,7 @@ from malachi_model.checker.protocol.terms import MalformedError
 
 WALK = re.compile(r"walk-([a-z]+)-([0-9]{1,9})")
 FOUNDATION: frozenset[Profile] = frozenset({"core", "plan"})
-"""The profiles whose calls every scenario may make."""
+"""The profiles (groups of calls) whose calls every scenario may make."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,11 +52,11 @@ class Settings:
 
     @property
     def demanded(self) -> frozenset[str]:
-        """The repairs that were asked for, and that a frontend shows."""
+        """The repairs that the user required, without those that lie outside a frontend."""
         return OF_FRONTENDS.intersection(self.repairs)
 
     def available(self) -> list[Scenario]:
-        """Return the scenarios to select from: the user's files, or the shipped ones and walks.
+        """Return the scenarios to select from: the user's files, or the shipped and random ones.
 
         Raises CommandError.
         """
@@ -108,7 +108,7 @@ def known_failures(path: Path | None) -> tuple[Known, ...]:
 
 
 def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
-    """The profiles of calls that were asked for; all where none was."""
+    """Return the named profiles (groups of calls), or all profiles if none is named."""
     names = [each for each in names if each != DEFENSIVE]
     for name in names:
         if name not in PROFILES:
@@ -121,7 +121,8 @@ def profiles_named(names: Sequence[str]) -> tuple[Profile, ...]:
 def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> None:
     """Raise CommandError if a known failure names a scenario that does not exist.
 
-    Walks and scenarios made from a scope's transitions are exempt: not every run has all of them.
+    Scenarios that are generated, at random or from a scope's transitions, are exempt: not every run
+    has all of them.
     """
     names = {*(one.id for one in scenarios), *shipped_names(), *(e.scenario.id for e in probes())}
     for one in known:
@@ -131,9 +132,9 @@ def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> N
 
 
 def may_draw(only: Sequence[str]) -> bool:
-    """Return whether the `--only` patterns could match a walk other than by its full name.
+    """Return whether an `--only` pattern could match a random scenario not named in full.
 
-    Generating walks is slow, and there may be many.
+    If not, no random scenarios need to be generated; that is slow, and there may be many.
     """
     return not only or any(
         not WALK.fullmatch(pattern) and may_begin(pattern, "walk-") for pattern in only

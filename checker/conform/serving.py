@@ -1,4 +1,4 @@
-"""Serves the reference as an adapter that speaks protocol 1.
+"""Serves the reference as an adapter, which the conformance tests can call like any broker.
 
 Calls are dispatched through a table, so a faulty broker is this adapter with one entry replaced.
 """
@@ -96,7 +96,11 @@ class Remote(Environment):
         return self._ask(asked | {"args": args})["value"]
 
     def _applied(self, view: View, command: Command) -> View:
-        """Return the view after an answered command: fetched (REP-1), or with it applied."""
+        """Return the view after the control plane has answered a command.
+
+        With the repair REP-1 the command's topic is fetched; otherwise the command is applied to
+        the view.
+        """
         topic = vnodes.topic_of(command)
         if FETCH in self._repairs and topic is not None:
             said = self._asked(messages.FETCH, {"topic": topic})
@@ -209,7 +213,7 @@ def frontend_told(message: Message, hashing: Options) -> Frontend:
 
 
 def showing(front: Frontend, found: State) -> Frontend:
-    """Return a frontend with the options and the ring of another, that shows a state."""
+    """Return a frontend in the state `found`, with the options and the vnode ring of `front`."""
     view = front.view
     owners = {each: owned(found.view, each, view, found.view.migrating) for each in view.vnodes}
     parts = {name: getattr(found, name) for name in PARTS}

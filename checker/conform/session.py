@@ -74,9 +74,9 @@ class Session:
         self._branches: dict[str, tuple[Branch, ...]] = {}
         """The states in which each broker may be."""
         self._planned: dict[str, frozenset[RangeId]] = {}
-        """For each broker, the ranges whose counters were raised only by `produce_plan`."""
+        """For each broker, the ranges whose next offset it knows only from `produce_plan`."""
         self.holes: dict[str, bool] = {}
-        """For each finding observed so far, whether the broker has closed its hole."""
+        """For each finding that the run has touched, whether the broker has closed its hole."""
         self._knowledge = knowledge or OracleAnswers(welcome.capabilities)
         self._oracles, self._blank, self._foresee = self._knowledge.of(())
         self._showing = StateComparison(welcome.capabilities)
@@ -203,9 +203,9 @@ class Session:
         return with_clause(found, branches[0].front, ours, *turn.replies)
 
     def _tell_holes(self, broker: str) -> None:
-        """Record the holes on which all of a broker's possible states agree.
+        """Record each hole that is closed in all of a broker's possible states, or open in all.
 
-        These are then cleared from the individual states.
+        These holes are then cleared from the individual states.
         """
         branches = self._branches.get(broker, ())
         if not any(each.holes for each in branches):
@@ -216,7 +216,11 @@ class Session:
         self._branches[broker] = tuple(Branch(each.front, each.holes - agreed) for each in branches)
 
     def _turn(self, asked: Asked, branches: tuple[Branch, ...], broker: str) -> Turn:
-        """Prepare the `Turn` for a call, asking the oracles for all that the reference needs."""
+        """Prepare the `Turn` that checks one call against its allowed behaviours.
+
+        The adapter is first asked for the key positions and broker rankings that the reference
+        needs.
+        """
         world, repairs = self._outside.world, self._repairs
         self._oracles.ask = self._answer_of_oracle
         try:
@@ -242,7 +246,11 @@ class Session:
         )
 
     def _unlearned(self, asked: Asked, branches: tuple[Branch, ...], broker: str) -> list[Way]:
-        """Return the behaviours in which an unanswered plan leaves the range's end unknown."""
+        """Return the extra behaviours allowed for a call of `seed_unrecovered_range`.
+
+        If the broker knows the range's next offset only from `produce_plan`, and no store has
+        confirmed it, the broker may treat the range's end as unknown.
+        """
         if asked.args["range"] not in self._planned.get(broker, ()):
             return []
         other = asked._replace(operation=UNLEARNED)
@@ -338,7 +346,7 @@ class Session:
         return Finding("fail/state", 0, broker, op, TEXT, clause, observed, allowed, places)
 
     def _keep(self, broker: str, fronts: tuple[Frontend, ...]) -> None:
-        """Discard the branches of a broker whose state is not among `fronts`."""
+        """Narrow the states in which a broker may be to those in `fronts`."""
         branches = self._branches[broker]
         if len(branches) > 1:
             kept = {id(front) for front in fronts}
@@ -347,7 +355,7 @@ class Session:
 
 @Memoized
 def with_plane(begun: World, repairs: Repairs) -> World:
-    """Return a world whose control plane has these repairs."""
+    """Return the simulated environment with these repairs applied to its control plane."""
     return replace(begun, repairs=repairs.of_plane)
 
 

@@ -1,4 +1,4 @@
-"""Shrinks a failing run to the fewest steps and the simplest values with the same signature.
+"""Shrinks a failing run to the fewest steps and the simplest values that fail in the same way.
 
 Every candidate is played against the adapter itself, so the final run is known to fail.
 """

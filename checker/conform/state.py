@@ -36,7 +36,7 @@ class State:
 
 
 merged: Callable[[vnodes.View], Metadata] = once(lambda view: as_listed(vnodes.merged(view)))
-"""All vnodes of a view as one."""
+"""Merges the metadata of all vnodes of a view, with caching."""
 
 
 def state_of(front: Frontend) -> State:
@@ -69,7 +69,7 @@ class StateReader:
         self._last: dict[str, tuple[bytes, object]] = {}
 
     def read(self, term: Term, path: str = "state") -> dict[str, object]:
-        """Decode every part of a reported state, except those that the adapter declares opaque."""
+        """Decode every part of a reported state, except those the adapter says it cannot report."""
         found = fields(term, path)
         missing = [name for name in self.names if name not in found]
         if missing or found.keys() - PARTS.keys():

@@ -39,7 +39,10 @@ class Call:
 
 
 def by_others(call: str, /, **args: object) -> OuterEvent:
-    """Return a step for an outside action, given its name and arguments as in a case."""
+    """Return a step in which another party acts on the control plane or a store.
+
+    The action's name and arguments are those used in case files.
+    """
     return OuterEvent(call, args)
 
 
@@ -70,7 +73,7 @@ Step = Call | OuterEvent | Load | Fork | Look
 
 
 Views = tuple[View, LoggedView]
-"""A control plane as a value, and as the commands that lead to it."""
+"""The control plane's state in two forms: a view, and the log of commands that produces it."""
 
 
 class WorldOfRun:
@@ -104,10 +107,10 @@ class WorldOfRun:
 
 @Memoized
 def played(begun: World, step: Step) -> World:
-    """Return the environment after an outside action, with caching.
+    """Return the environment after another party acts on the control plane or a store.
 
-    Shrinking plays a failing run many times. Runs with a common prefix get identical environment
-    objects, so each run can reuse what an earlier one computed.
+    The result is cached, because shrinking plays a failing run many times. Runs with a common
+    prefix get identical environment objects, so each run can reuse what an earlier one computed.
     """
     match step:
         case OuterEvent("authority_command", args):

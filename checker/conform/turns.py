@@ -61,7 +61,7 @@ from malachi_model.spec.replies import Failed, ReadReply, Refusal
 LastFun = Callable[[Message, Frontend, World], Due | None]
 """Builds the expected last message from a reply and the resulting state; None if unpredictable."""
 OVER = Failed("the run is over")
-"""The answer given to every effect after the first mismatch."""
+"""The error with which every request of the adapter is answered after the first mismatch."""
 
 
 class Ended(NamedTuple):
@@ -104,17 +104,20 @@ class Turn:
         self._due: tuple[Message, object] | None = None
         """The expected message, and the decoded effect or reply that it holds."""
         self._is_loose = False
-        """Whether effects are answered without a check: below L2, or if they are unspecified."""
+        """Whether the adapter's commands, appends and reads are answered without a check.
+
+        That is so below the conformance level L2, or if the specification leaves them open.
+        """
         self._heard: list[Heard] = []
         """The replies that stores gave to this call's reads."""
         self._is_typed = is_documented(asked.operation.name, asked.args)
         """Whether the arguments have their documented types, so that the specification applies."""
         self.finding: Finding | None = None
         self.replies: tuple[object, ...] = ()
-        """The reply that came, unless the call crashed or was refused before it."""
+        """The broker's decoded reply, in a tuple; empty after a crash or an earlier mismatch."""
 
     def due(self) -> Due | None:
-        """Return the message that the first remaining behaviour would send next, or None."""
+        """Return the next message of the first allowed behaviour that still matches, or None."""
         if self.finding is not None:
             return None
         one, at = self._alive[0], len(self._seen)
@@ -174,7 +177,10 @@ class Turn:
         return exchange.answer
 
     def _unfit(self, kind: Kind, effect: Effect) -> Answer:
-        """Answer an effect that no behaviour expects next; record a mismatch unless it is free."""
+        """Answer an effect that no allowed behaviour has next, and record a mismatch.
+
+        No mismatch is recorded below level L2, or if the specification leaves this effect open.
+        """
         if self._level in {"L0", "L1"} or self._is_free(effect):
             self._is_loose = True
             self._seen.append(effect)
@@ -188,7 +194,7 @@ class Turn:
         return self._answer_to(kind, effect)
 
     def _is_free(self, effect: Effect) -> bool:
-        """Return whether an effect is unchecked, so that only the call's result is checked."""
+        """Return whether the specification leaves an effect open, so only the result is checked."""
         if not self._is_typed:
             return True
         op, args = self._asked.operation.name, self._asked.args
@@ -203,7 +209,7 @@ class Turn:
             self._heard.append(Heard(effect, answer, fault is None))
 
     def _fits(self, effect: Effect) -> bool:
-        """Keep only the behaviours that expect this effect next; return whether there are any."""
+        """Keep only the allowed behaviours with this effect next; return whether there are any."""
         at = len(self._seen)
         found = [each for each in self._alive if is_next(each, at, effect)]
         if not found and self._others is not None:
@@ -214,7 +220,10 @@ class Turn:
         return bool(found)
 
     def _open_others(self) -> None:
-        """Add the behaviours that handle ranges in another order and match the effects so far."""
+        """Also allow the behaviours that handle the call's ranges in another order.
+
+        Only those that match the effects observed so far are added.
+        """
         if self._others is None:
             return
         seen = len(self._seen)
@@ -268,7 +277,7 @@ class Turn:
         self._refuse("fail/crash", None, f"crashed ({kind[:60]}): {said[:200]}")
 
     def _replied(self, observed: object) -> None:
-        """Check a reply against the remaining behaviours, and record a mismatch if none fits."""
+        """Record a mismatch unless the reply fits an allowed behaviour that still matches."""
         if self._keep(observed):
             return
         self._open_others()
@@ -280,7 +289,7 @@ class Turn:
             self._refuse("fail/effect", observed, "answers before it asked for what is due")
 
     def _keep(self, observed: object) -> bool:
-        """Keep only the behaviours that end in this reply; return whether there are any."""
+        """Keep only the allowed behaviours with this reply; return whether there are any."""
         is_any = self._are_effects_free()
         found = [
             each
@@ -292,9 +301,9 @@ class Turn:
         return bool(found)
 
     def _keep_informed(self, observed: object) -> bool:
-        """Return whether this reply is right for a reader given the store replies that it got.
+        """Return whether a read's reply is right, given what the stores answered to the broker.
 
-        If so, keep only those behaviours.
+        If so, keep only the allowed behaviours that end in this reply.
         """
         if not self._heard:
             return False
@@ -322,7 +331,7 @@ class Turn:
         return self._is_loose or is_reader or self._level in {"L0", "L1"}
 
     def _is_finished(self) -> bool:
-        """Return whether some remaining behaviour expects no further effect."""
+        """Return whether the call may reply now, without requesting any further effect."""
         return self._are_effects_free() or any(
             len(each.exchanges) == len(self._seen) for each in self._alive
         )
@@ -347,7 +356,7 @@ class Turn:
         )
 
     def _told(self, value: Answer) -> Answer:
-        """Convert an answer for this adapter: a view becomes a command log if it needs one."""
+        """Return an answer with its view replaced by a command log, if this adapter needs that."""
         if not (
             self._is_logged
             and isinstance(value, CommandAnswer)
@@ -362,10 +371,11 @@ class Turn:
 def orders(
     asked: Asked, fronts: tuple[Frontend, ...], ways: list[Way], world: World, repairs: Repairs
 ) -> Iterator[Way] | None:
-    """Return the behaviours that handle the ranges in another order; None if order is moot.
+    """Return the allowed behaviours that handle a call's ranges in another order.
 
-    They are computed lazily if all ranges were handled, because no oracle is needed any more. For a
-    call that ends early, all orders are computed now, before the call is made.
+    Return None for a call in which order plays no role. If the call handled all its ranges, they
+    are computed lazily, because all key positions and broker rankings are known. For a call that
+    ends early they are computed now, while the adapter can still be asked for those.
     """
     if asked.operation.grouped is None:
         return None
@@ -386,7 +396,7 @@ def same_id(message: Message, number: int) -> None:
 
 
 def is_next(one: Way, at: int, effect: Effect) -> bool:
-    """Return whether a behaviour requests this effect at index `at`."""
+    """Return whether the allowed behaviour `one` of a call has this effect at index `at`."""
     if at >= len(one.exchanges):
         return False
     asked = one.exchanges[at].effect
@@ -394,5 +404,5 @@ def is_next(one: Way, at: int, effect: Effect) -> bool:
 
 
 def due(one: Way, at: int) -> object:
-    """Return a behaviour's effect at index `at`, or its reply if no effect is left."""
+    """Return what an allowed behaviour of a call sends at index `at`: an effect, or its reply."""
     return one.exchanges[at].effect if at < len(one.exchanges) else one.reply

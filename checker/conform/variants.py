@@ -1,6 +1,7 @@
-"""The calls of a broker that has repairs, and the variants of a call that it may then make.
+"""Builds the variants of a call: the ways in which a broker with repairs may execute it.
 
-A repair is wrapped around a call, so it combines with a freedom, a remedy or a seeded defect.
+A repair is a wrapper around the call, so it combines with a remedy, a seeded defect, or a choice
+that the specification leaves open.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -34,7 +35,10 @@ AT_EDGE, PAST_CLOSED = "open-at-edge", "pass-closed"
 OF_FRONTENDS = frozenset(name for name, each in REPAIRS.items() if CALLS.keys() & each.changes)
 """The repairs that change a call of a frontend."""
 MOST = 64
-"""The most horizons that are tried for a read, and sets of topics for a refresh."""
+"""The most variants that are tried for one call.
+
+They are the offsets at which a read may stop, or the sets of topics that a refresh may keep.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,31 +46,31 @@ class Repairs:
     """The repairs with which a broker is judged."""
 
     allowed: frozenset[str] = frozenset()
-    """Those that it was seen to have. A call may follow each of them or not."""
+    """The repairs that the broker was seen to have. A call may follow each of them or not."""
     demanded: frozenset[str] = frozenset()
-    """Those that every call has to follow."""
+    """The repairs that every call must follow."""
 
     def __bool__(self) -> bool:
-        """Return whether there is any."""
+        """Return whether any repair is allowed or demanded."""
         return bool(self.allowed or self.demanded)
 
     @property
     def every(self) -> frozenset[str]:
-        """All of them."""
+        """All repairs, both allowed and demanded."""
         return self.allowed | self.demanded
 
     @property
     def optional(self) -> frozenset[str]:
-        """Those that a call may follow or not."""
+        """The repairs that are allowed but not demanded: a call may follow them or not."""
         return self.allowed - self.demanded
 
     @property
     def of_plane(self) -> frozenset[str]:
-        """Those with which commands are applied."""
+        """The repairs that change how the control plane applies commands."""
         return self.every & OF_PLANE
 
     def waiving(self, names: Collection[str]) -> "Repairs":
-        """Return the same repairs, of which some are no longer demanded."""
+        """Return these repairs with the named ones only allowed, no longer demanded."""
         return Repairs(self.every, self.demanded.difference(names))
 
 
@@ -74,7 +78,11 @@ NONE = Repairs()
 
 
 def blamed(repairs: Repairs, op: str, passes: Callable[[Repairs], bool]) -> Repair | None:
-    """Return the demanded repair that a failed call lacks, if it passes without that demand."""
+    """Return the demanded repair whose absence makes a call fail, or None.
+
+    `passes` replays the call with other repairs demanded. If the call also fails without any
+    demand, no repair is to blame.
+    """
     names = [each for each in REPAIRS if each in repairs.demanded and _changes(each, op)]
     if not names or not passes(repairs.waiving(names)):
         return None
@@ -89,12 +97,12 @@ def _changes(name: str, op: str) -> bool:
 
 
 class Variant(NamedTuple):
-    """One way in which a broker with repairs makes a call."""
+    """One way in which a broker with repairs may execute a call: the wrappers around that call."""
 
     changes: tuple[Function, ...] = ()
-    """What is wrapped around the call, innermost first."""
+    """The functions that are wrapped around the call, innermost first."""
     bring: Function | None = None
-    """What the view becomes after a command, where the broker fetches it."""
+    """The function that computes the view after a command, if the broker fetches that view."""
 
 
 def variants(
@@ -105,7 +113,11 @@ def variants(
     world: World,
     reads: Iterable[ReadEffect] = (),
 ) -> Iterator[Variant]:
-    """Yield the variants of a call, that with all repairs first. `reads` are those that it made."""
+    """Yield each way in which a broker with these repairs may execute a call.
+
+    The way that follows all repairs comes first. `reads` are the store reads that the broker made
+    in this call.
+    """
     has_topics = (
         len({*vnodes.merged(front.view).topics, *vnodes.merged(world.authority).topics}) > 1
     )
@@ -126,7 +138,7 @@ def variants(
 
 @cache
 def _variants(op: str, repairs: Repairs) -> tuple[Variant, ...]:
-    """Return the variants with all repairs, with all but one, and with only the demanded ones."""
+    """Return the ways to execute a call with all repairs, all but one, or only those demanded."""
     optional = [each for each in REPAIRS if each in repairs.optional and _changes(each, op)]
     if op not in {*READS, "seed_unrecovered_range"} and HORIZON in optional:
         optional.remove(HORIZON)  # there it only keeps its marks
@@ -142,7 +154,10 @@ def _variants(op: str, repairs: Repairs) -> tuple[Variant, ...]:
 
 
 def _forms(op: str, repairs: Repairs, left_out: Collection[str]) -> Iterator[Variant]:
-    """Yield a call with some repairs as the reference has them, and then in their other forms."""
+    """Yield the implementations of a call that has all repairs except those in `left_out`.
+
+    The reference's own comes first, then the alternatives from `forms_of_repairs.py`.
+    """
     names = repairs.every.difference(left_out)
     is_fetched = FETCH in names and _changes(FETCH, op)
     bring = forms.fetch_topic if is_fetched else None
@@ -177,7 +192,7 @@ def _keeping(repairs: Repairs, topics: tuple[TopicName, ...]) -> Variant:
 
 
 def changes_of(op: str, names: Collection[str]) -> tuple[Function, ...]:
-    """Return what some repairs wrap around a call, innermost first."""
+    """Return the wrappers that the named repairs put around the call `op`, innermost first."""
     found = (each.changes.get(ALIKE.get(op, op)) for each in REPAIRS.values() if each.name in names)
     changes = tuple(cast("Function", each) for each in found if each is not None)
     if op == "replay_journal" and (of_plane := OF_PLANE.intersection(names)):
@@ -188,7 +203,10 @@ def changes_of(op: str, names: Collection[str]) -> tuple[Function, ...]:
 
 
 def wrapped(operation: Operation, changes: tuple[Function, ...]) -> Operation:
-    """Return a call with changes wrapped around it. Each takes the inner function first."""
+    """Return the operation wrapped in the functions `changes`, innermost first.
+
+    Each wrapper takes the function that it wraps as its first argument.
+    """
     if not changes:
         return operation
     call = CALLS[ALIKE.get(operation.name, operation.name)]
@@ -213,5 +231,5 @@ def wrapped(operation: Operation, changes: tuple[Function, ...]) -> Operation:
 def with_repairs(
     operations: Mapping[str, Operation], names: Collection[str]
 ) -> Mapping[str, Operation]:
-    """Return the calls of a broker that has these repairs."""
+    """Return the table of operations with the named repairs applied to each."""
     return {op: wrapped(each, changes_of(op, names)) for op, each in operations.items()}

@@ -1,7 +1,8 @@
-"""Generates random walks: calls drawn from the state of the reference, determined by a seed.
+"""Generates random walks: scenarios whose calls are drawn at random from a seed.
 
-Only the reference decides the next step, never the broker under test. So a seed gives the same
-steps for every broker, and a walk that is played twice is identical byte for byte.
+Each call is chosen from the state of the reference, never from that of the broker under test. So a
+seed gives the same steps for every broker, and a walk that is played twice is identical byte for
+byte.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -74,9 +75,9 @@ class Walker:
         self._outside = WorldOfRun(begun)
         self._fronts: dict[str, Frontend] = {}
         self.taken: tuple[Command, ...] = ()
-        """The journal that was taken last, not yet replayed."""
+        """The commands that the last `take_journal` returned, until they are replayed."""
         self.cursors: dict[RangeId, Any] = {}
-        """Where the last page of each range ended."""
+        """For each range, the cursor that its last read returned."""
 
     @property
     def now(self) -> Millis:
@@ -166,7 +167,7 @@ class Walker:
         return self.one(known, SegmentId(RangeId(TOPICS[0], Sequence(0)), Sequence(0)))
 
     def head_id(self, broker: str) -> SegmentId:
-        """Draw a segment id, usually of a broker's cached head or of a fence that it awaits."""
+        """Draw a segment id, usually of one that the broker appends to or awaits a fence for."""
         front = self._fronts[broker]
         known = {head.id for head in front.heads.values()}
         known |= {fencing.segment_id for fencing in front.fencing.values()}
@@ -222,7 +223,10 @@ class Walker:
         }
 
     def roll(self, broker: str) -> Roll:
-        """Draw a roll: one that is owed, one for a head, or one for any other segment."""
+        """Draw a roll (a request to fence a segment), usually one that the broker owes.
+
+        Otherwise it is for the segment that the broker appends to, or for any other.
+        """
         front = self._fronts[broker]
         owed = rolling.due_rolls(front)
         if owed and self.mostly():
@@ -259,7 +263,7 @@ class Walker:
         )
 
     def heal_command(self) -> Command:
-        """Draw a command that a heal coordinator sends."""
+        """Draw a command of the heal coordinator, which moves replicas and seals segments."""
         segment_id = self.segment_id()
         length = Count(self.chance.randrange(4))
         if self.evenly():
@@ -305,7 +309,7 @@ def some_time(walker: Walker, _broker: str = "") -> Millis:
 
 
 def some_plan(walker: Walker, _broker: str) -> tuple[Command, ...]:
-    """Draw one or two commands of a heal coordinator."""
+    """Draw one or two commands of the heal coordinator, which moves replicas and seals segments."""
     return tuple(walker.heal_command() for _ in range(walker.chance.choice((1, 1, 2))))
 
 
@@ -349,7 +353,7 @@ def a_batch(walker: Walker, _broker: str) -> Drawn:
 
 
 def an_answer(walker: Walker, broker: str) -> Drawn:
-    """Draw a segment, usually the head, and the last offset of a batch in it."""
+    """Draw the arguments of `adopt_offsets`: a segment, and the last offset of a batch in it."""
     segment_id = walker.head_id(broker)
     return {"range": segment_id.range_id, "segment": segment_id, "last": walker.offset()}
 
@@ -469,29 +473,35 @@ OFTEN_MADE: Mapping[int, str] = {
         "forget_fence journal unrecovered read_history"
     ),
 }
-"""Calls with a special weight, keyed by weight; all others are twice as frequent as the rarest."""
+"""The calls that are drawn more or less often than usual, keyed by their weight.
+
+Every other call is drawn twice as often as the rarest.
+"""
 WEIGHTS: Mapping[str, int] = dict.fromkeys((op for op in OPERATIONS if op != "open"), 2) | {
     op: weight for weight, ops in OFTEN_MADE.items() for op in ops.split()
 }
-"""The weight of each call in a walk. `open` has none, because it begins every walk."""
+"""The weight with which each call is drawn at random.
+
+`open` has none, because it begins every random scenario.
+"""
 
 
 WalkKind = Profile | Literal["mixed"]
-"""Which calls a walk makes: those of a profile, or all."""
+"""Which calls a random scenario makes: those of one profile (group of calls), or all."""
 LENGTH = 60
 FAULTY = 0.15
-"""The share of calls with effects that get an injected fault."""
+"""The probability of an injected fault in a call that may send a command, append or read."""
 AROUND = 0.15
-"""The share of steps that are outside actions rather than calls."""
+"""The share of random steps in which another party acts on the control plane or a store."""
 POLICIES = Map({PolicyName("racks"): TopicPolicy("rack"), PolicyName("plain"): TopicPolicy(None)})
 VNODES = ((VnodeId("vnode_0"), 0), (VnodeId("vnode_1"), 2**31))
 
 
 @lru_cache(64)
 def walk(kind: WalkKind, seed: int, length: int = LENGTH) -> Scenario:
-    """Generate the walk for a seed.
+    """Generate the random scenario for a seed.
 
-    It mixes the calls of one profile with the core calls, or uses all calls.
+    It mixes the calls of one profile (group of calls) with the core calls, or uses all calls.
     """
     chance = Random(f"{kind} {seed}")  # noqa: S311 # the same for the same seed
     mode = chance.choice(MODES)
@@ -504,9 +514,10 @@ def walk(kind: WalkKind, seed: int, length: int = LENGTH) -> Scenario:
 def walks(
     profiles: Collection[Profile], count: int, seed: int, length: int = LENGTH
 ) -> Iterator[Scenario]:
-    """Yield `count` walks per profile, with consecutive seeds starting at `seed`.
+    """Yield `count` random scenarios per profile, with consecutive seeds starting at `seed`.
 
-    If all profiles are selected, also yield walks that mix all calls.
+    A profile is a group of calls. If all profiles are selected, also yield scenarios that mix all
+    calls.
     """
     kinds: list[WalkKind] = [one for one in PROFILES if one in profiles]
     if len(kinds) == len(PROFILES):
@@ -539,7 +550,7 @@ def walked(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...]:
 
 
 def profiles_of(kind: WalkKind) -> frozenset[Profile]:
-    """Return the profiles whose calls a walk of this kind makes."""
+    """Return the profiles (groups of calls) that a random scenario of this kind draws from."""
     if kind == "mixed":
         return frozenset(PROFILES)
     return frozenset({"core"} if kind == "core" else {"core", "plan", kind})
@@ -612,7 +623,7 @@ def called(walker: Walker, op: str) -> None:
 
 
 def drawn_faults(walker: Walker, op: str) -> list[Fault]:
-    """Draw at most one fault, for a kind of effect that the call may have."""
+    """Draw at most one fault to inject into a command, an append or a read of the call `op`."""
     chance = walker.chance
     kinds = [kind for kind in OPERATIONS[op].effects for _ in range(OFTEN.get(kind, 0))]
     if not kinds or chance.random() >= FAULTY:
@@ -623,9 +634,10 @@ def drawn_faults(walker: Walker, op: str) -> list[Fault]:
 
 
 def command_fault(walker: Walker, at: int) -> Fault:
-    """Draw a fault for a command.
+    """Draw a fault for a command to the control plane.
 
-    It is lost, applied or not, or its reply refers to state that this broker has not seen.
+    The command times out, whether it was applied or not, or its reply refers to state that this
+    broker has not seen.
     """
     answer = walker.chance.choice(
         (
@@ -645,10 +657,10 @@ def command_fault(walker: Walker, at: int) -> Fault:
 
 
 def replicate_fault(walker: Walker, at: int) -> Fault:
-    """Draw a fault for a batch.
+    """Draw a fault for the append of a batch.
 
-    It is lost, stored or not, or lands at another offset, or meets a fence that no broker here
-    knows of.
+    The append fails, whether the batch was stored or not; or it lands at another offset; or it
+    meets a fence that no broker here knows of.
     """
     answer = walker.chance.choice(
         (
@@ -679,7 +691,7 @@ OFTEN: Mapping[Kind, int] = {"command": 1, "replicate": 2, "read": 1}
 
 
 def around(walker: Walker) -> None:
-    """Add one random outside action on the control plane or a store."""
+    """Add one random step in which another party acts on the control plane or a store."""
     match walker.chance.randrange(5):
         case 0:
             name = walker.chance.choice(("early", "late"))

@@ -76,7 +76,7 @@ class Way(NamedTuple):
 
 
 class Ahead(Environment):
-    """The environment in which the reference runs a call to predict its behaviour."""
+    """The simulated control plane and stores against which the reference predicts a call."""
 
     brought: tuple[Brought, ...] = ()
 
@@ -91,7 +91,7 @@ class Ahead(Environment):
         return after, reply
 
     def way(self, operation: Operation, front: Frontend, reply: object) -> Way:
-        """Return the `Way` of a call that has finished in this environment."""
+        """Return the effects, reply and final state of a call that finished in this environment."""
         reply = operation.settle(on_the_wire(reply))
         return Way(tuple(self.exchanges), reply, front, brought=self.brought)
 
@@ -113,13 +113,13 @@ def way_of(
     front: Frontend,
     world: World,
 ) -> Way:
-    """Run a call on the reference and return its behaviour."""
+    """Run a call on the reference, and return its effects, its reply and the new frontend."""
     ahead = Ahead(world, faults, now)
     return ahead.way(operation, *operation.run(front, args, ahead))
 
 
 WAYS: Memoized[Way] = Memoized(way_of)
-"""A cached `way_of`: the same call from the same state and environment runs only once."""
+"""Runs a call on the reference with caching: once for each state and environment."""
 
 
 def foreseen(asked: Asked, front: Frontend, world: World) -> Way:
@@ -149,7 +149,7 @@ def other_ways(
 
 @cache
 def in_order(op: str, order: tuple[int, ...], run: GroupsRun) -> Operation:
-    """Return a call that takes its groups in this order."""
+    """Return the operation `op`, changed to handle its ranges or segments in the given order."""
 
     def ordered(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         groups: Any = GROUPED[op].route(front, args)
@@ -160,7 +160,10 @@ def in_order(op: str, order: tuple[int, ...], run: GroupsRun) -> Operation:
 
 @Memoized
 def varied(operation: Operation, variant: Variant, bring: "Function | None" = None) -> Operation:
-    """Return a call as a variant makes it. `bring` counts where the variant fetches no view."""
+    """Return the operation wrapped in the repairs that `variant` holds.
+
+    `bring` computes the view after each command, unless `variant` has its own function for that.
+    """
     made, bring = wrapped(operation, variant.changes), variant.bring or bring
     return made if bring is None else replace(made, run=bringing(made, bring))
 
@@ -173,15 +176,18 @@ class Remedied:
     """A variant of a call, as made by a broker that implements the remedy of some findings."""
 
     findings: tuple[str, ...]
-    """The names of the findings; one rule may close several."""
+    """The names of the findings that this remedy removes; one remedy may remove several."""
     operation: Operation
     is_of_views: bool = False
-    """Whether it differs only if a command is refused or a view applies a split or merge itself."""
+    """Whether the remedy matters only after a refused command, a split or a merge.
+
+    A split or merge counts only if the frontend applies it to its own view.
+    """
     bring: Function | None = None
-    """The function that updates the view after such a command, if that is the only change."""
+    """The function that computes the view after a command, if the remedy changes only that."""
 
     def is_seen(self, documented: Way) -> bool:
-        """Return whether this variant can differ from the documented behaviour of a call.
+        """Return whether the call with this remedy can differ from its documented behaviour.
 
         If not, it need not be run.
         """
@@ -193,7 +199,7 @@ class Remedied:
 
 @cache
 def remedied() -> Mapping[str, tuple[Remedied, ...]]:
-    """Map each call to its variants under the remedies that a frontend alone can implement."""
+    """Map each call to its versions with a remedy that a frontend alone can implement."""
     found: dict[tuple[str, Function], Remedied] = {}
     for finding in FINDINGS:
         for rule, call in calls_of(finding):
@@ -207,7 +213,7 @@ def remedied() -> Mapping[str, tuple[Remedied, ...]]:
 
 
 def calls_of(finding: Finding) -> Iterator[tuple[Function, Remedied]]:
-    """Yield each call variant that a finding's remedy defines, paired with its rule."""
+    """Yield each call that a finding's remedy changes, with the function that changes it."""
     remedy = finding.remedy
     if remedy is None or unobserved_clauses().keys() >= {*remedy.amends}:
         return
@@ -232,7 +238,7 @@ def calls_of(finding: Finding) -> Iterator[tuple[Function, Remedied]]:
 
 
 def bringing(operation: Operation, bring: Function) -> Run:
-    """Return a variant of a call in which `bring` computes the view after each command.
+    """Return the call's function, changed so that `bring` computes the view after a command.
 
     This affects the commands that the frontend applies to its own view.
     """
@@ -275,7 +281,10 @@ def ways(
     repairs: Repairs = NONE,
     reads: Reads = (),
 ) -> Iterator[Way]:
-    """Yield each way that a call may go, that with all of the broker's repairs first."""
+    """Yield each allowed behaviour of a call: its effects, its reply and the new frontend.
+
+    The behaviour that follows all of the broker's repairs comes first.
+    """
     if not repairs:
         yield from documented_ways(asked, branch, world, foresee)
         return
@@ -295,7 +304,11 @@ NO_MARKS: Map[RangeId, Any] = Map()
 def allowed_calls(
     asked: Asked, front: Frontend, world: World, repairs: Repairs, reads: Reads = ()
 ) -> Iterator[Operation]:
-    """Yield the call in each variant, and then with each remedy and freedom too."""
+    """Yield every implementation of a call that a broker with these repairs may have.
+
+    First come those with repairs alone. Then each is combined with each remedy, and with each
+    choice that the specification leaves open.
+    """
     op = asked.operation.name
     several = tuple(variants(op, repairs, front, asked.args, world, reads))
     yield from (varied(asked.operation, variant) for variant in several)
@@ -308,7 +321,11 @@ def allowed_calls(
 
 
 def documented_ways(asked: Asked, branch: Branch, world: World, foresee: Foresee) -> Iterator[Way]:
-    """Yield the documented way, and then those that differ from it."""
+    """Yield the allowed behaviours of a call for a broker without repairs.
+
+    The documented behaviour comes first, then each different one that a remedy or an open choice
+    allows.
+    """
     documented = foresee(asked, branch.front, world)
     found: list[tuple[Remedied, Way]] = []
     of_views = any(is_telling(each) for each in documented.exchanges)
@@ -327,18 +344,25 @@ def documented_ways(asked: Asked, branch: Branch, world: World, foresee: Foresee
 
 
 def alternatives(op: str, front: Frontend) -> tuple[Remedied, ...]:
-    """Return the allowed variants of a call: remedies, and choices that are left open."""
+    """Return the other allowed implementations of a call, beside the documented one.
+
+    They apply a remedy, or make a choice that the specification leaves open.
+    """
     return (*remedied().get(op, ()), *(free(op, each) for each in choices(op, front)))
 
 
 @cache
 def free(op: str, chosen: tuple[Function, ...]) -> Remedied:
-    """Return the variant of a call under other permitted readings of the source document."""
+    """Return the call `op` as implemented under other permitted readings of Malachi's document."""
     return Remedied((), operation_with(op, together(chosen)))
 
 
 def is_telling(exchange: Exchange) -> bool:
-    """Return whether a command was refused, or is a split or merge that a view applies itself."""
+    """Return whether a command could show a remedy that changes how views are updated.
+
+    That is so if the command was refused, or is a split or merge that the frontend applies to its
+    own view.
+    """
     effect, answer = exchange.effect, exchange.answer
     if not isinstance(effect, CommandEffect) or not isinstance(answer, CommandAnswer):
         return False
@@ -357,7 +381,10 @@ def is_other(one: Way, other: Way) -> bool:
 
 
 def unlearned(front: Frontend, args: Arguments, _effects: Effects) -> Answered:
-    """Seed a range's state as if its end were unknown, although plans raised its counter."""
+    """Run `seed_unrecovered_range` as if the frontend did not know the range's end.
+
+    The frontend keeps its next offset, which only `produce_plan` had raised.
+    """
     range_id = args["range"]
     held = front.offsets[range_id]
     forgetting = replace(front, offsets=front.offsets.delete(range_id))
@@ -371,7 +398,10 @@ UNLEARNED = replace(OPERATIONS["seed_unrecovered_range"], run=unlearned)
 def planned_after(
     call: str, args: Arguments, before: Frontend, after: Frontend, planned: frozenset[RangeId]
 ) -> frozenset[RangeId]:
-    """Return the ranges whose counters were raised only by plans, updated for one more call."""
+    """Return the ranges whose next offset is known only from `produce_plan`, after one call.
+
+    `planned` is that set before the call.
+    """
     if call == "open":
         return frozenset()
     if call == "produce_plan":
@@ -396,7 +426,10 @@ class Heard(NamedTuple):
 
 
 class Informed(Ahead):
-    """Effects that replay the store replies that a broker got, and perform any other read."""
+    """An environment that repeats the injected store replies that a broker got for its reads.
+
+    Any other read returns what the store holds.
+    """
 
     def __init__(
         self, asked: Asked, world: World, heard: list[Heard], knows: Frontend | None = None
@@ -404,7 +437,7 @@ class Informed(Ahead):
         super().__init__(world, (), asked.now)
         self._heard = heard
         self._knows = knows
-        """The frontend whose counter limits reads of an active segment; None for no limit."""
+        """The frontend whose known end offset limits reads of an active segment, or None."""
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count

@@ -1,8 +1,8 @@
-"""The process that makes one call on a worker, in the sources that the caller has sent.
+"""The process that runs one function call on a Dask worker, using the client's source code.
 
-It reads a pickled function and its task from standard input. On standard output it writes pickles:
-a string every second, which is the progress or empty, and at last the outcome as bytes. If nobody
-reads them any more, the worker is gone, and the process ends.
+It reads a pickled function and its argument from standard input. On standard output it writes
+pickles: every second a string, which is the progress or empty, and finally the outcome as bytes. If
+nobody reads them any more, the worker is gone, and the process ends.
 """
 
 import gc
@@ -22,7 +22,7 @@ SECONDS_BETWEEN_MESSAGES = 1.0
 
 
 def main() -> None:
-    """Make the call, and end the process."""
+    """Run the pickled function from standard input, send its outcome, and end the process."""
     gc.set_threshold(50_000)  # imports make many objects, and no garbage
     if not INSTALLED.is_relative_to(Path(sys.argv[1]).resolve()):
         sys.exit(f"its Python imports the rules in {INSTALLED}, not those that were sent")

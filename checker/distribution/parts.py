@@ -1,8 +1,8 @@
-"""Splits an open search by its first acts, and joins the reports of the parts.
+"""Splits an open search into parts for several machines, and merges the parts' reports.
 
-Every run is in some part: a hash of its first acts names the part, and a run with fewer acts is in
-all of them. The order of these acts does not count, so that runs which meet in one state are mostly
-in one part. A state that runs of several parts reach is searched by each of them.
+A hash of a run's first acts decides which part searches it; a run with fewer acts is in every part.
+The hash ignores the order of these acts, so that runs which reach the same state are mostly in one
+part. A state that several parts reach is searched by each of them.
 """
 
 from collections import Counter
@@ -19,17 +19,17 @@ from malachi_model.checker.system.judging import JudgedRule
 from malachi_model.checker.system.open_search import OpenSpace
 
 MISSING = "a missing part"
-"""What has stopped a search if the report of a part did not arrive."""
+"""The reason given for an unfinished search if one of its parts sent no report."""
 
 
 class Part(NamedTuple):
-    """One of several parts of an open search."""
+    """One share of an open search that is split among machines by the runs' first acts."""
 
     number: int
-    """From 1."""
+    """The number of this part, counted from 1."""
     total: int
     acts: int
-    """How many first acts decide which part has a run."""
+    """How many acts at the start of a run decide which part searches that run."""
 
     def __str__(self) -> str:
         return f"part {self.number} of {self.total}"
@@ -40,7 +40,7 @@ class Part(NamedTuple):
         return int.from_bytes(digest[:8]) % self.total == self.number - 1
 
     def narrow(self, model: Model) -> Model:
-        """Restrict the new model of an open search to this part, and return it."""
+        """Restrict a model that has not been searched yet to this part's runs, and return it."""
         rule = model.steps[0].rule
         assert isinstance(rule, JudgedRule), f"{model.name} is a model of the cluster"
         assert isinstance(rule.space, OpenSpace), f"{model.name} is an open search"
@@ -49,12 +49,19 @@ class Part(NamedTuple):
 
 
 def parts_of(acts: int, total: int) -> list[Part]:
-    """Return so many parts of an open search, which all but the last of its acts decide."""
+    """Split an open search of `acts` acts into `total` parts.
+
+    All acts of a run but the last decide which part searches it.
+    """
     return [Part(number, total, acts - 1) for number in range(1, total + 1)]
 
 
 def joined(reports: Sequence[Report], *, is_missing: bool) -> Report:
-    """Return one report for parts in which no invariant is broken. Their counts are added up."""
+    """Merge the reports of the parts of a search, none of which found a violation.
+
+    Their counts are added up. With `is_missing` a part sent no report, and the result is
+    unfinished.
+    """
     stops = [MISSING] * is_missing + [each.stopped_by for each in reports if each.stopped_by]
     first = reports[0]
     laws = zip(*(each.laws for each in reports), strict=True)
@@ -91,9 +98,10 @@ def _joined_law(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
 
 
 def first_broken(whole: Model, reports: Sequence[Report]) -> Report:
-    """Return the report of the part whose counterexample the search of the whole model finds.
+    """Of the parts' reports, return the one with the counterexample an unsplit search finds.
 
-    That is the shortest one, and of these the first in the order of steps and outcomes.
+    That is the shortest counterexample, and among equally short ones the first in the order of
+    steps and outcomes.
     """
     traced = [(_moves_of(whole, each.trace), each.trace, each) for each in reports if each.trace]
     moves, trace, report = min(traced, key=lambda each: (len(each[0]), each[0]))
@@ -104,7 +112,10 @@ def first_broken(whole: Model, reports: Sequence[Report]) -> Report:
 
 
 def _moves_of(whole: Model, trace: Trace) -> list[tuple[int, int]]:
-    """Return the number of each step and outcome of a part's trace in the whole model."""
+    """Translate a trace from one part of a split search into moves of the unsplit model.
+
+    Each move is a pair of a step's index and an outcome's index.
+    """
     places = {step.name: place for place, step in enumerate(whole.steps)}
     state, found = whole.initial, []
     for move in trace.moves:

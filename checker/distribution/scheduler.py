@@ -1,4 +1,4 @@
-"""The client of a Dask scheduler: it has the workers make calls in the sources that run here."""
+"""The client of a Dask scheduler: runs functions on workers, with this machine's source code."""
 
 import logging
 import pickle
@@ -23,19 +23,28 @@ from malachi_model.checker.processes import BREATH
 from malachi_model.checker.search.report import REQUEST
 
 RETRIES = 2
-"""How often a call is made again if its process is killed. Dask has a like limit for workers."""
+"""How often a call is retried if its process is killed.
+
+Dask has a similar limit for workers that die.
+"""
 ENDS = frozenset({"finished", "error", "cancelled"})
-"""The states of a future that is done. One that is `lost` is computed again."""
+"""The statuses of a Dask future that is done.
+
+`lost` is not among them, because Dask computes a lost future again.
+"""
 GONE = "the scheduler is gone"
 CONNECT_SECONDS = 10
 SECONDS_BETWEEN_LOOKS = 1
-"""How often the scheduler is asked whether it has workers."""
+"""The seconds between two checks that the scheduler still has workers."""
 PATIENCE = "distributed.comm.timeouts.connect"
-"""The setting of Dask that says how long a scheduler may be without workers."""
+"""The name of the Dask setting for how long to wait while a scheduler has no workers."""
 
 
 def packed_sources() -> bytes:
-    """Return the package that runs here as a zip file. The same files give the same bytes."""
+    """Return the source code of the running package as a zip file, to send to workers.
+
+    The same files give the same bytes.
+    """
     files = {each.name: each for each in Path(malachi_model.__file__).parent.iterdir()}
     for path in (path for each in FOLDERS for path in (INSTALLED / each).rglob("[!.]*")):
         if "__pycache__" not in path.parts[len(INSTALLED.parts) :]:
@@ -102,7 +111,7 @@ class Scheduler:
         self._staffed = monotonic()
         """When the scheduler was last seen to have a worker."""
         self.threads = 0
-        """How many calls the workers could make at a time when the first of them was there."""
+        """The total number of worker threads when the scheduler first had a worker."""
         while (trouble := self._look()) is None and not self.threads:
             sleep(BREATH)
         if trouble is not None:
@@ -113,7 +122,7 @@ class Scheduler:
         self._sources = client.submit(bytes, sources, key=f"sources-{self._topic}")
 
     def _look(self) -> str | None:
-        """Ask the scheduler for its workers. Return why it is useless to wait, if it is."""
+        """Check that the scheduler has workers; return a reason to give up waiting, or None."""
         try:
             threads = sum(self._client.nthreads().values())
         except Exception as error:  # noqa: BLE001 - Dask raises a bare Exception for a closed client
@@ -126,7 +135,10 @@ class Scheduler:
         return None
 
     def _refuse_other_pythons(self) -> None:
-        """Raise CommandError if a machine could not load the byte code of `worker`."""
+        """Raise CommandError if a machine of the cluster runs another minor version of Python.
+
+        It could not load the byte code of the module `worker`, which is sent to it.
+        """
         versions, own = self._client.get_versions(), [*map(str, sys.version_info[:2])]
         for name, found in {"the scheduler": versions["scheduler"], **versions["workers"]}.items():
             if (other := found["host"]["python"].split(".")[:2]) != own:
@@ -139,10 +151,10 @@ class Scheduler:
     def answers(
         self, work: Callable[[Task, Show], Answer], tasks: Sequence[Task], tell: Show | None
     ) -> Generator[tuple[int, Answer], None, None]:
-        """Yield what `work` returns for each task, with the task's index, as the answers come.
+        """Run `work` on each task on the workers, and yield (index, result) as each finishes.
 
-        A task that gets no answer is left out, and a line says why. An error in `work` is raised as
-        a CommandError. `tell` hears what the calls last said of their progress.
+        A task that gets no result is left out, and a message says why. An error in `work` is raised
+        as a CommandError. `tell` is called with the latest progress that the workers have reported.
         """
         calls = [pickle.dumps((work, task)) for task in tasks]
         try:
@@ -162,7 +174,7 @@ class Scheduler:
                 self._client.cancel(list(waiting.values()))
 
     def _submitted(self, call: bytes, priority: int) -> Any:  # noqa: ANN401 - Dask has few types
-        """Return the future of a call."""
+        """Submit a pickled call to the scheduler, and return its future."""
         import_module("cloudpickle").register_pickle_by_value(worker)
         run = worker.run
         return self._client.submit(
@@ -174,7 +186,10 @@ class Scheduler:
         )
 
     def _ended(self, waiting: dict[int, Any], tell: Show | None) -> Iterator[int]:
-        """Yield the index of each future that is done, until none is waited for."""
+        """Wait for the futures in `waiting`, and yield the index of each as it finishes.
+
+        Stops early on an interrupt, or if the scheduler or all its workers are gone.
+        """
         looked = monotonic()
         while waiting and not REQUEST.is_made:
             ended = [at for at, future in waiting.items() if future.status in ENDS]
@@ -189,7 +204,10 @@ class Scheduler:
                     tell(self._progress)
 
     def _answer(self, future: Any, task: object) -> list[Any]:  # noqa: ANN401 - Dask has few types
-        """Return the answer of a future that is done in a list, which is empty if it has none."""
+        """Return a finished future's result as a list of one item, or an empty list if it has none.
+
+        Raises the CommandError with which the call failed, if any.
+        """
         try:
             address, outcome, errors = future.result(timeout=self._patience)
         except Exception as error:  # whatever Dask or a worker's machine raises

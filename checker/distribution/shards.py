@@ -1,4 +1,4 @@
-"""Shards: processes that share work without talking, as all deal it out in the same way."""
+"""Shards: processes that split a list of tasks by a fixed rule, without communicating."""
 
 from collections.abc import Sequence
 from typing import NamedTuple, TypeVar
@@ -7,23 +7,23 @@ Unit = TypeVar("Unit")
 
 
 class Shard(NamedTuple):
-    """One of several shards."""
+    """One of `total` processes, such as CI jobs, that each do a fixed share of the work."""
 
     number: int
-    """From 1."""
+    """The number of this shard, counted from 1."""
     total: int
 
     def __str__(self) -> str:
         return f"shard {self.number}/{self.total}"
 
     def share(self, units: Sequence[Unit]) -> list[Unit]:
-        """Return the units that fall to this shard when they are dealt out in turn."""
+        """Return this shard's share of the units of work, which are assigned round-robin."""
         return list(units[self.number - 1 :: self.total])
 
     def as_json(self) -> dict[str, object]:
-        """Return what it adds to a JSON report."""
+        """Return the field that identifies this shard in a JSON report."""
         return {"shard": self._asdict()}
 
     def notice(self) -> str:
-        """Return the line that says that a report is not of the whole."""
+        """Return a line that warns that the report covers only this shard's share of the work."""
         return f"{self}: this is a part; the whole passes only if all {self.total} shards pass"

@@ -1,8 +1,8 @@
-"""The task that a Dask worker runs: it unpacks the caller's sources and makes a call in them.
+"""The task that a Dask worker runs: it unpacks the client's source code and calls a function.
 
-This module is sent to the workers by value, and imports nothing of the project. So it does not
-matter which release a worker has installed. Each call has a process of its own, which keeps
-callers with different rules apart and gives the memory of a search back.
+This module is pickled with its code, and imports nothing of the project. So it does not matter
+which release a worker has installed. Each call has a process of its own, which keeps clients with
+different rules apart and frees the memory of a search afterwards.
 """
 
 import os
@@ -22,9 +22,10 @@ CALLS = "malachi_model.checker.distribution.calls"
 
 
 def run(sources: bytes, call: bytes, topic: str) -> tuple[str, bytes | None, str]:
-    """Return the worker's address, the pickled outcome of a call if any, and its error output.
+    """Run a pickled call in a new process that uses the zipped `sources`.
 
-    Raises ChildProcessError if the process was killed, so that Dask tries again.
+    Returns the worker's address, the pickled outcome or None, and the error output. Raises
+    ChildProcessError if the process was killed, so that Dask tries again.
     """
     worker = import_module("distributed").get_worker()
     folder = _unpacked(sources, Path(worker.local_directory))
@@ -49,7 +50,11 @@ def run(sources: bytes, call: bytes, topic: str) -> tuple[str, bytes | None, str
 
 
 def _outcome(process: Any, call: bytes, worker: Any, topic: str) -> bytes | None:  # noqa: ANN401 - Dask has few types
-    """Send a call and pass its progress on. Return its outcome; None if it ends without one."""
+    """Send a pickled call to the child process, and return its pickled outcome.
+
+    Progress messages are forwarded as Dask events under `topic`. Returns None if the process ends
+    without an outcome.
+    """
     task = worker.state.tasks[worker.get_current_task()]
     with suppress(BrokenPipeError, EOFError, pickle.UnpicklingError):
         with open(process.stdin.fileno(), "wb", closefd=False) as stream:
@@ -65,7 +70,10 @@ def _outcome(process: Any, call: bytes, worker: Any, topic: str) -> bytes | None
 
 
 def _unpacked(sources: bytes, parent: Path) -> Path:
-    """Return the folder with these sources. It appears whole, since other tasks look for it too."""
+    """Unzip `sources` into a folder under `parent` unless that is done, and return the folder.
+
+    The folder is created atomically, since other tasks may look for it at the same time.
+    """
     folder = parent / f"malachi-model-{sha256(sources).hexdigest()[:32]}"
     if not folder.exists():
         with TemporaryDirectory(dir=parent) as scratch, ZipFile(BytesIO(sources)) as archive:

@@ -1,8 +1,8 @@
-"""Derives from a stream of events the answers to clients that the invariants of harm check.
+"""Derives from a run's events what clients were answered, for the invariants of harm to check.
 
-A cluster reports more to the observer: which client asked, and what each frontend has been told. A
-case of calls has none of that. Its records may repeat their values, so each is identified here by
-its segment and offset.
+A simulated cluster also reports which client asked, and what each frontend has been told. A
+recorded list of calls has none of that. Its records may repeat their values, so each is identified
+here by its segment and offset.
 """
 
 from collections.abc import Iterator, Mapping
@@ -41,7 +41,11 @@ UNANSWERED: Mapping[str, str] = {
 
 @dataclass(slots=True)
 class Consumer:
-    """The records delivered to one consumer. A page that begins at its cursor is its next page."""
+    """The records delivered to one consumer so far.
+
+    Events name no consumer, so a page counts as this consumer's if it begins at the cursor where
+    the last one ended.
+    """
 
     given: set[bytes] = field(default_factory=set)
     last: dict[bytes | None, Written] = field(default_factory=dict)
@@ -71,7 +75,10 @@ class Answers:
             yield self._consumed(before)
 
     def _holdings(self, state: RunState) -> Iterator[Holding]:
-        """Yield the replica count of each batch that is new, or of which a copy lost records."""
+        """Yield how many replicas hold each acknowledged batch that the last event affected.
+
+        A batch is affected if it is new, or if a copy of its segment lost records.
+        """
         batches, copies = list(self.history.latest), state.now.copies
         for each in filter(copies.__contains__, state.touched):
             own = state.before.copies.get(each)
@@ -110,7 +117,11 @@ class Answers:
         return Receipt(frozenset(reported), frozenset(stored))
 
     def _consumed(self, state: RunState) -> Consumed:
-        """Return the page just read, with the consumer's earlier records that relate to it."""
+        """Return the page that a consumer just read, in the form that the invariants check.
+
+        Earlier records of the consumer are included if the page repeats them or continues their
+        key.
+        """
         event, page = state.event, state.event.reply
         assert isinstance(event, Event), "a frontend serves pages"
         range_id, asked, cursor = (
@@ -181,9 +192,10 @@ class Answers:
 
 
 def _known_skips(skips: tuple[Skip, ...], passed: list[tuple[RangeId, Passed]]) -> Iterator[Skip]:
-    """Split each skip that has a count into one skip for each known record that it covers.
+    """Split a page's skips (reports of lost offsets) into one skip for each lost record.
 
-    Only known records count, because a case may begin above offset 0.
+    Only records that the run has seen count, because a recorded run may begin above offset 0. A
+    skip of unknown length is kept as it is.
     """
     for skip in skips:
         if skip.offsets is None:

@@ -46,16 +46,17 @@ class Binding:
     invariant: Judgement
     judges: Judges
     keys: tuple[str, ...]
-    """For each parameter of the invariant, the key of its value in a `Subject`."""
+    """For each parameter of the invariant, the key under which its argument is looked up."""
     needs: tuple[Need, ...]
     select: Selection
     calls: frozenset[str] = frozenset()
     """The kinds of events on which the invariant is checked."""
 
     def test(self, function: Judgement, *, otherwise: bool) -> Test:
-        """Return a predicate that evaluates the invariant, or its precondition, on a subject.
+        """Wrap `function`, the invariant or its precondition, as a predicate of one `Subject`.
 
-        The predicate returns `otherwise` if the run lacks a value that the subject needs.
+        A subject is the item that is checked, such as a range or a batch, and supplies the
+        arguments. The predicate returns `otherwise` if the run does not provide one of them.
         """
         values = itemgetter(*self.keys, self.keys[0])  # one more, so that it is always a tuple
         parameters = signature(self.invariant).parameters.values()
@@ -81,7 +82,10 @@ class Binding:
 
 @cache
 def bindings_of(invariant: Judgement) -> tuple[Binding, ...]:
-    """Return an invariant's bindings; empty if the table cannot compute one of its parameters."""
+    """Return each way to check an invariant: on which states or events, with which arguments.
+
+    The result is empty if `table` cannot compute one of the invariant's parameters.
+    """
     return tuple(each for each in _bindings(invariant) if each is not None)
 
 
@@ -115,7 +119,10 @@ def _narrowed(trigger: Trigger, only: Test) -> Trigger:
 
 
 def _keys_of(invariant: Judgement) -> Iterator[str]:
-    """Yield each parameter's key in the table: `name: Type` if that is listed, else `name`."""
+    """Yield for each parameter of an invariant the key under which `table` lists its value.
+
+    The key is `name: Type` if the table has that, and otherwise `name`.
+    """
     given = {key for table in SUBJECTS.values() for each in table.values() for key in each.gives}
     for name, kind in get_type_hints(invariant).items():
         typed = f"{name}: {TYPES.get(kind)}"
@@ -146,7 +153,11 @@ def _in_states(each: Callable[..., Any]) -> Selection:
 
 @cache
 def _on_events(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> Selection:
-    """Return a function that lists the subjects of a step's events that match a trigger."""
+    """Return a function that lists the items on which to check an invariant in one step.
+
+    It applies `each` to every event of the step that matches one of `triggers`, and keeps the items
+    that pass that trigger's filter.
+    """
     conditions: dict[str, list[Any]] = {}
     for trigger in triggers:
         for call in trigger.calls:

@@ -1,7 +1,7 @@
 """The facts that the cluster reports to the observer: requests, answers, faults, disk contents.
 
-No fact shows a frontend's counters, heads or rolls. A plain string among the facts is a phrase for
-the reader of a trace.
+No fact shows a frontend's internal state, such as its offset counters or pending rolls. A plain
+string among the facts is a phrase for the reader of a trace.
 """
 
 from collections.abc import Hashable
@@ -23,7 +23,11 @@ from malachi_model.spec.vocabulary import (
 )
 
 Setting = tuple[TopicName, str]
-"""The key of a value that clients set and look up: a topic, and `keys`, `policy` or `g in r1`."""
+"""The key of a value that clients can set and look up: a topic, and the value's name.
+
+The name is `keys` for the size of the keyspace, `policy`, or for example `g in r1` for the position
+of group g in range r1.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +64,7 @@ class StillHeld:
 
 @dataclass(frozen=True, slots=True)
 class Settled:
-    """The timers of all frontends have run, without faults."""
+    """The cluster has settled: every frontend had time to send its fences and to refresh."""
 
     now: Millis
 
@@ -130,7 +134,10 @@ class Refused:
     records: tuple[Record, ...]
     error: str
     is_excused: bool = False
-    """Whether the specification allows the failure: it was refused twice, or is partly stored."""
+    """Whether the specification allows this failure, whatever else has happened.
+
+    It does, for example, if the request was refused twice or is partly stored.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,14 +169,14 @@ class Set:
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """A frontend has answered a lookup with the values of the settings that it knows."""
+    """A frontend has answered a lookup of keyspaces, policies and group positions."""
 
     values: tuple[tuple[Setting, Hashable], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Pruned:
-    """After a commit, the retired ranges in which the group still has a position."""
+    """After a commit, the group still has positions in these split or merged ranges."""
 
     left: frozenset[RangeId]
 
@@ -199,7 +206,7 @@ class Changed:
     """Topics, ranges or segments changed at the control plane."""
 
     is_known: bool
-    """Whether the acting frontend made the change, so that its view is not stale."""
+    """Whether the frontend that runs this step made the change, and so knows of it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,7 +226,10 @@ class Moved:
 
 @dataclass(frozen=True, slots=True)
 class Expired:
-    """A segment is removed from the control plane; `records` are those below its sealed end."""
+    """Retention has removed a segment from the control plane.
+
+    `records` are the records that the segment held below its sealed end.
+    """
 
     segment_id: SegmentId
     records: tuple[Record, ...]
@@ -316,7 +326,10 @@ class Restarted:
     """The frontend has restarted: it loses its memory, and reads the control plane."""
 
     unfenced: frozenset[SegmentId]
-    """The head segments that no fence has reached. The restart drops their pending rolls."""
+    """The active segments that no fence has reached.
+
+    If the frontend owed a fence for one of them, the restart makes it forget that.
+    """
 
 
 # Consumers
@@ -353,7 +366,7 @@ class Consuming:
     has_skips: bool = True
     has_ancestors: bool = True
     is_judged: bool = True
-    """Whether all the consumer's records are checked now. If not, a later read checks them."""
+    """Whether to check now all that the consumer has received; else a later read does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -370,7 +383,7 @@ class Fetched:
 
 @dataclass(frozen=True, slots=True)
 class Healed:
-    """The live replicas, after a healing pass, of a segment that had lost a replica."""
+    """A healing pass has handled a segment that lost a replica; `holders` are its live ones."""
 
     segment_id: SegmentId
     holders: tuple[Broker, ...]
@@ -391,7 +404,7 @@ class Retaining:
 
 @dataclass(frozen=True, slots=True)
 class HoleOpened:
-    """The documented protocol has just done what a listed hole describes."""
+    """The run has just triggered the named hole, a known flaw of the documented protocol."""
 
     name: str
 

@@ -1,9 +1,9 @@
 """Attributes a broken invariant to a known finding, in a search and in a recorded run.
 
 A scope lists the findings that occur in it, and a search tolerates only those. A search sees a
-state and not the path to it, so it recognises a finding by its effect on the state. A recorded run
-also has `Marks`, which distinguish more findings. F36 breaks no invariant, but keeps a range
-closed: see `world/behaviours/progress.py`.
+state and not the path to it, so it recognises a finding by its effect on the state. For a recorded
+run, facts about its past (`Marks`) distinguish more findings. F36 breaks no invariant, but keeps a
+range closed: see `world/behaviours/progress.py`.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,7 +20,7 @@ from malachi_model.spec.truth import Acknowledged, Expired, edge_of, entry_of, i
 from malachi_model.spec.vocabulary import Offset, RangeId, SegmentId
 
 Found = str | tuple[str, ...] | None
-"""The result of a recogniser: the name of a finding, several names, or None."""
+"""The known findings that explain a violation: one name such as `F6`, several, or None."""
 REPLICAS = 3
 """The number of replicas that finding F39 needs: a primary and two followers."""
 
@@ -30,13 +30,16 @@ class Recogniser(NamedTuple):
 
     find: Callable[[Subject], Found]
     in_searches: tuple[str, ...] = ()
-    """The findings that it can recognise in a search, which has no `Marks`."""
+    """The findings that `find` can recognise from one state, without the run's past."""
     needs: tuple[Need, ...] = ()
-    """The data that it reads in a search, in addition to what the invariant reads."""
+    """The kinds of data that `find` reads in a search, beyond those of the invariant."""
 
 
 def findings_in(invariant: str, subject: Subject) -> tuple[str, ...]:
-    """Return the names of the known findings that explain an invariant's violation on a subject."""
+    """Return the names of the known findings that explain why an invariant is broken.
+
+    `subject` is the item on which it is broken, such as a range or a batch.
+    """
     recogniser = RECOGNISERS.get(invariant)
     try:
         found = None if recogniser is None else recogniser.find(subject)
@@ -54,12 +57,12 @@ def _edge_in(view: View, segment_id: SegmentId) -> Offset | None:
 
 
 def _refused_registration(state: State, segment_id: SegmentId) -> str | None:
-    """Return the finding that explains a segment log which the control plane did not register.
+    """Return the finding that explains a segment's log whose registration was refused, or None.
 
-    Without marks, such a log is recognised as follows. The segment comes after a listed one, so it
-    has not expired. It is not listed, or was registered later with another start than its log has.
-    It is F7 if both a roll and a failover closed the previous segment, and the log does not start
-    at that segment's edge.
+    A recorded run shows the refusal. A search infers it from the state: the segment comes after a
+    listed one, so it has not expired, and yet it is not listed, or is listed with another start
+    than its log has. The finding is then F7 if both a roll and a failover closed the previous
+    segment and the log does not start at that segment's sealed end, and otherwise F6.
     """
     listing = listing_in(state.plane, segment_id.range_id)
     listed = entry_of(listing, segment_id)
@@ -78,7 +81,7 @@ def _refused_registration(state: State, segment_id: SegmentId) -> str | None:
 
 
 def _hiding(state: State, segment_id: SegmentId) -> str | None:
-    """Return the finding that explains why a segment's acknowledged records are hidden, or None."""
+    """Return the finding that explains why consumers cannot see a segment's records, or None."""
     marks = state.marks
     if marks is not None and state.is_listed(segment_id):
         if segment_id in marks.moved:
@@ -91,7 +94,10 @@ def _hiding(state: State, segment_id: SegmentId) -> str | None:
 
 
 def _hiding_either(state: State, *pair: Acknowledged | Expired) -> set[str]:
-    """Return the findings that hide either of two batches, if they are in different segments."""
+    """Return the findings that explain why consumers cannot see one of two batches.
+
+    The result is empty if both batches are in the same segment.
+    """
     segments = {each.segment_id for each in pair if isinstance(each, Acknowledged)}
     is_expired = state.marks is not None and any(isinstance(each, Expired) for each in pair)
     if len(segments) < len(pair) and not is_expired:
@@ -107,7 +113,7 @@ def _is_hidden(state: State, batch: Acknowledged) -> bool:
 def hidden_batch(it: Subject) -> Found:
     """Return the finding that explains an acknowledged batch outside every listed segment.
 
-    The batch's segment is not listed, or the batch is above that segment's edge.
+    The control plane does not list the batch's segment, or has sealed it below the batch's end.
     """
     return _hiding(it.after, it.segment_id)
 
@@ -118,9 +124,9 @@ def other_owner(it: Subject) -> Found:
 
 
 def missing_from_queue(it: Subject) -> Found:
-    """Return the finding that explains an acknowledged record missing from its key's queue.
+    """Return the finding that explains an acknowledged record missing among those of its key.
 
-    The record is hidden, or is in another range.
+    The record is outside every listed segment, or is in a range that does not own its key.
     """
     state, batch = it.after, it["batch"]
     if _is_hidden(state, batch):
@@ -136,7 +142,8 @@ def missing_from_queue(it: Subject) -> Found:
 def shared_offsets(it: Subject) -> Found:
     """Return the findings that explain why acknowledged batches share an offset.
 
-    Either one batch of each overlapping pair is hidden, or the range has started again.
+    Either consumers cannot see one batch of each overlapping pair, or the range reuses the offsets
+    of expired records.
     """
     causes = [
         _hiding_either(it.after, one, other)
@@ -162,9 +169,10 @@ def used_ids(it: Subject) -> Found:
 
 
 def own_length(it: Subject) -> Found:
-    """Return the finding that explains a frontend's state after its seal lost to an earlier one.
+    """Return the finding that explains a frontend's state after it sealed a sealed segment.
 
-    Its counter is at the recorded edge, while its view has the end that its own fence returned.
+    In that state its offset counter is at the end that was recorded first, while its view has the
+    end that its own fence returned.
     """
     front, recorded = it.event.after, _edge_in(it.before.plane, it.segment_id)
     if it.after.marks is not None and not it.after.is_raft:
@@ -176,16 +184,21 @@ def own_length(it: Subject) -> Found:
 
 
 def cut_at_own_length(it: Subject) -> Found:
-    """Return F39 if a copy was cut and fenced at the end that the coordinator's own view lists."""
+    """Return the finding F39 if a copy was truncated to the end in the coordinator's view.
+
+    The copy must also be fenced, and the segment already sealed at the control plane. Otherwise
+    return None.
+    """
     copy, believed = it["after: Copy"], _edge_in(it.event.args["view"], it.segment_id)
     is_sealed = _edge_in(it.before.plane, it.segment_id) is not None
     return "F39" if is_sealed and copy and copy.is_fenced and copy.end == believed else None
 
 
 def cut_to_the_failovers_length(it: Subject) -> Found:
-    """Return F39 if a roll fenced the primary, a failover both followers, and all end too early.
+    """Return the finding F39 if all fenced copies of a segment end below its sealed end.
 
-    The primary was cut to the longer follower, so the two longest copies agree.
+    In F39 a roll fences the primary and a failover both followers. The primary is then truncated to
+    the longer follower, so the two longest copies must also end at the same offset.
     """
     ends = sorted(copy.end for _, copy in it["replicas"] if copy.is_fenced)
     edge = _edge_in(it.after.plane, it.segment_id)
@@ -206,7 +219,10 @@ def _has_found_nothing(it: Subject) -> bool:
 
 
 def _is_unlearned(it: Subject, source: RangeId) -> bool:
-    """Return whether a frontend's counter for a range is below an edge at the control plane."""
+    """Return whether a frontend has not yet learned how far the range `source` extends.
+
+    That is so if its offset counter is below a sealed end that the control plane lists.
+    """
     edges = [edge_of(segment) or 0 for _, segment in listing_in(it.before.plane, source)]
     counter: int = it.event.before.offsets.get(source, 0)
     return counter < max(edges, default=0)

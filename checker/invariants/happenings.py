@@ -1,4 +1,4 @@
-"""The cluster's internal happenings, which neither clients nor the observer see."""
+"""What happens inside the cluster, unseen by clients; `system/holes.py` detects holes by it."""
 
 from typing import Literal, NamedTuple
 

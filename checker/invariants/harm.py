@@ -1,4 +1,4 @@
-"""Checks the answers that clients got against the invariants of harm."""
+"""Checks the answers that clients got against the invariants of harm: the promises to users."""
 
 from collections.abc import Iterable, Mapping
 from typing import get_args, get_type_hints
@@ -19,7 +19,11 @@ JUDGES: Mapping[type, tuple[Judgement, ...]] = {
 
 
 def verdicts_on(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:
-    """Return two sets of invariant names: broken by an answer, and with their precondition met."""
+    """Check answers to clients, and return two sets of invariant names.
+
+    The first has the invariants that some answer breaks, the second those whose precondition some
+    answer meets.
+    """
     broken, met = set[str](), set[str]()
     for answer in answers:
         for invariant in JUDGES[type(answer)]:

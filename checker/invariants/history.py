@@ -1,4 +1,4 @@
-"""Tracks what clients were told during a run, and which records the queues of a topic hold."""
+"""Tracks what clients were told during a run, and which records each key has, in order."""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -84,7 +84,10 @@ class Batch(NamedTuple):
 
     said: Acknowledged
     is_stored: bool
-    """Whether a store of the run acknowledged the batch. A made-up answer has it in no log."""
+    """Whether a store really acknowledged the batch.
+
+    False if a test case only supplied the store's answer, so that no log holds the batch.
+    """
     sent_at: int = 0
     """The number of the earliest event in which the batch can have been sent."""
     acknowledged_at: int = 0
@@ -107,18 +110,21 @@ class TopicHistory:
     promised: dict[tuple[Group, RangeId], tuple[str, CommittedPosition]] = field(
         default_factory=dict
     )
-    """For each group and range, the confirming frontend and position of the last commit.
+    """For each group and range, the last commit: the frontend that took it, and the position.
 
-    There is an entry only if a frontend confirmed that commit.
+    It is listed only if that frontend confirmed the commit.
     """
     sent: Counter[Content] = field(default_factory=Counter)
-    """How often clients sent each content."""
+    """How often clients sent each (key, value) pair."""
     first_sent: dict[Content, int] = field(default_factory=dict)
-    """The number of the event in which each content was sent first."""
+    """For each (key, value) pair, the number of the event in which it was first sent."""
     safe: Counter[Content] = field(default_factory=Counter)
-    """How often each content was acknowledged."""
+    """How often each (key, value) pair was acknowledged."""
     stored: Counter[Content] = field(default_factory=Counter)
-    """How often primaries stored each content, or were said to. No log holds it more often."""
+    """How often primaries stored each (key, value) pair, or answered that they had.
+
+    No log holds the pair more often than this.
+    """
 
     def all_batches(self) -> list[Batch]:
         """Return the batches of all ranges that have not expired."""
@@ -155,12 +161,15 @@ class History:
     gone: set[SegmentId] = field(default_factory=set)
     """The segments that were removed from the control plane."""
     given: dict[RangeId, set[Cursor]] = field(default_factory=dict)
-    """Every cursor that a consumer of a range was given, also in an earlier topic of its name."""
+    """For each range, every cursor that was ever returned to a consumer.
+
+    Cursors from a deleted topic of the same name are included.
+    """
     spares: dict[SegmentId, set[Broker]] = field(default_factory=dict)
     """The brokers that were added to a segment after it was sealed."""
     created: set[TopicName] = field(default_factory=set)
     landed: dict[Place, tuple[Record, ...]] = field(default_factory=dict)
-    """The batches that are stored but not yet adopted by a frontend, by segment and last offset."""
+    """The stored batches whose reply no frontend has handled yet, by segment and last offset."""
     planned: dict[SegmentId, list[tuple[Record, ...]]] = field(default_factory=dict)
     """The batches that were planned for a segment and that no store has taken, oldest first."""
 
@@ -169,7 +178,10 @@ class History:
         return self.topics[range_id.topic]
 
     def follow_commands(self, event: AnyEvent, before: View, after: View) -> None:
-        """Update the topics' histories and the marks of known findings from an event's commands."""
+        """Update the run's history from the commands that an event sent to the control plane.
+
+        This includes the facts by which known findings are recognised (`Marks`).
+        """
         for command, reply in heard_in(event):
             match command:
                 case CreateTopic(topic) if _is_listed(after, topic) > _is_listed(before, topic):
@@ -268,10 +280,11 @@ class History:
                 self.topics[topic].first_sent.setdefault((each.key, each.value), self.count)
 
     def _acknowledged_by(self, event: AnyEvent, made_up: Collection[int]) -> Iterator[Batch]:
-        """Yield the batches that a call acknowledges.
+        """Yield the batches that a call acknowledges to a client.
 
-        A produce that fails does not say which of its batches stay. An adopted answer belongs to a
-        batch that a store has taken, or to a planned batch if the run does not show the store.
+        A failed `produce` yields none, since it does not say which of its batches stay. For
+        `adopt_offsets`, the batch is the one that a store took at these offsets or, if the run does
+        not show the store, the oldest one planned for the segment.
         """
         if isinstance(event, Event) and isinstance(event.reply, Produced):
             for at, (kind, (sent, *_), answer) in enumerate(event.effects):
@@ -334,9 +347,10 @@ def record_at(log: Log | None, offset: int) -> Record | None:
 
 
 class Queues:
-    """A topic's per-key queues at one moment, with each record's value replaced by a unique id.
+    """The records of each key of a topic at one moment, oldest first: the key's queue.
 
-    The invariants of queues identify a record by its value, and clients of a run may repeat values.
+    Each record's value is replaced by a unique id, because the invariants identify a record by its
+    value, and clients of a run may repeat values.
     """
 
     def __init__(self, now: Moment, topic: TopicName) -> None:
@@ -366,7 +380,7 @@ class Queues:
         return {each: Copy(Offset(0), tuple(its), None) for each, its in records.items()}
 
     def at(self, key: bytes | None) -> Queue:
-        """Return the queue that a key belongs to."""
+        """Return a key's queue: the records at the key's position in the keyspace, oldest first."""
         plane = self.now.plane
         blocks = blocks_in(plane, self.topic)
         position = position_of(key, metadata_of(plane, self.topic).topics[self.topic].keyspace_size)
@@ -380,11 +394,11 @@ class Queues:
 def queued(
     now: Moment, name: TopicName, topic: TopicHistory, batches: Iterable[Batch], *, is_whole: bool
 ) -> Iterator[tuple[Acknowledged, Queue]]:
-    """Yield each record of the batches, with its occurrences in the queue of its key.
+    """Yield each record of the batches, with its occurrences among the records of its key.
 
-    Records are identified by unique ids. Unless `is_whole`, all other records are left out of the
-    queue. Otherwise a stored record that no batch explains gets the id of an acknowledged record,
-    if its content is stored more often than it was sent.
+    Values are replaced by unique ids. Without `is_whole`, only the records of `batches` are looked
+    at. With it, all stored records are, and one that was stored more often than it was sent gets
+    the id of the acknowledged record that it duplicates.
     """
     queues, first, found = Queues(now, name), dict[Content, bytes](), list[Acknowledged]()
     for number, (said, is_stored, *_) in enumerate(batches):
@@ -416,9 +430,10 @@ def queued(
 def queues_around(
     before: Moment, after: Moment, name: TopicName, topic: TopicHistory
 ) -> Iterator[tuple[Queue, Queue]]:
-    """Yield for each key its queue before a step, as far as clients know it, and after the step.
+    """Yield for each key its records, oldest first, before and after a step.
 
-    Expired records are left out, and so are earlier records that no client has heard of.
+    Expired records are left out. The list from before the step has only the records that a client
+    has heard of.
     """
     heard = [(it.said.segment_id, each) for it in topic.all_batches() for each in it.said.records]
     heard += [(it.segment_id, it.record) for some in topic.delivered.values() for it in some]

@@ -17,7 +17,7 @@ from malachi_model.spec.premises import Judgement, clause_cited, in_words, premi
 
 
 class Ability(NamedTuple):
-    """The events that a rule's steps emit, and the kinds of data that they read and write."""
+    """The events that the steps of one rule can emit, and the data that they read and write."""
 
     calls: frozenset[str]
     """The kinds of the steps' events on which invariants are checked."""
@@ -39,7 +39,11 @@ class Source:
 
     @cached_property
     def abilities(self) -> Mapping[str, Ability]:
-        """For each rule name, the data that all its steps read, and that any emits or writes."""
+        """For each rule name, what its steps emit, read and write.
+
+        Data counts as read if all steps of the rule read it, and as written if any step writes it.
+        An event counts if any step emits it.
+        """
         found: dict[str, Ability] = {}
         for step in self.steps:
             new = Ability(self.calls(step), self._met(step.reads), self._met(step.writes))
@@ -56,7 +60,10 @@ class Source:
 
 
 def transition(source: Source, step: Step, before: Parts, after: Parts) -> Transition:
-    """Return the `Transition` of a step's outcome, with only the events that its rule declares."""
+    """Return the events of one outcome of a step, with the states before and after it.
+
+    Events of a kind that the step's rule does not declare are left out.
+    """
     calls = source.abilities[step.rule_name].calls
     events = source.events(step, before, after) if calls else ()
     made = Transition(events, source.state(before, None), source.state(after, before))
@@ -108,9 +115,10 @@ def connected(
 
 
 def _is_for(binding: Binding, able: Ability) -> bool:
-    """Return whether an invariant applies to the steps of a rule.
+    """Return whether an invariant is to be checked on the steps of a rule.
 
-    If no state shows batches, an invariant of batches applies to the steps that acknowledge one.
+    `able` says what these steps emit, read and write. A state invariant about acknowledged batches
+    is checked on the steps that acknowledge one, for models whose states hold no batches.
     """
     needs = frozenset(binding.needs)
     match binding.judges:
@@ -154,7 +162,10 @@ def _of_states(
     test: Test,
     of_all: bool,
 ) -> Judgement:
-    """Return a state predicate: whether all subjects pass `test`, or any if `of_all` is false."""
+    """Return a state predicate that applies `test` to each item that `select` lists.
+
+    With `of_all` every item has to pass, and otherwise at least one.
+    """
     together, state = all if of_all else any, source.state
 
     def question(*values: Hashable) -> bool:
@@ -165,7 +176,10 @@ def _of_states(
 
 
 def _of_steps(source: Source, select: Selection, test: Test, of_all: bool) -> Judgement:
-    """Return a step predicate: whether all subjects pass `test`, or any if `of_all` is false."""
+    """Return a step predicate that applies `test` to each item that `select` lists.
+
+    With `of_all` every item has to pass, and otherwise at least one.
+    """
     together = all if of_all else any
 
     def question(step: Step, before: Parts, after: Parts) -> bool:

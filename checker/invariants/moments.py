@@ -42,7 +42,10 @@ ACTIVE = vocabulary.State.ACTIVE
 
 
 class RunState(State):
-    """The state after one event of a run. It lists only the subjects that the event may affect."""
+    """The state after one event of a run, as invariants query it.
+
+    Its methods list only the ranges, segments and batches that the event may have affected.
+    """
 
     def __init__(
         self, history: History, now: Moment, event: AnyEvent, before: Moment, *, is_made_up: bool
@@ -51,19 +54,22 @@ class RunState(State):
         self.plane, self.is_raft, self.policies = now.plane, history.is_raft, history.policies
         self.marks, self.gone, self.is_made_up = history.marks, history.gone, is_made_up
         self.relisted: list[RangeId] = []
-        """The ranges whose entry or segments the event changed at the control plane."""
+        """The ranges that the event changed at the control plane, or whose segments it did."""
         self.touched: list[SegmentId] = []
         """The segments of which a copy has changed."""
         self.shaken: dict[TopicName, RangeId] = {}
-        """The topics whose queues changed other than by appending, each with the range."""
+        """The topics in which a key's records changed other than by an append.
+
+        Each maps to the range where that happened.
+        """
         self.doubled: set[TopicName] = set()
-        """The topics that have stored some content more often than it was sent."""
+        """The topics that have stored some (key, value) pair more often than it was sent."""
 
     @property
     def news(self) -> tuple[Need, ...]:
-        """The kinds of data that the event changed.
+        """The kinds of data that the event changed, such as `copies` or `batches`.
 
-        A state invariant that needs none is skipped.
+        A state invariant that reads none of them need not be checked again.
         """
         if self.plane is not self.before.plane:
             return get_args(Need)
@@ -121,7 +127,11 @@ class RunState(State):
                     yield each
 
     def _follow_records(self, segment_id: SegmentId) -> None:
-        """Count the records that a primary stored, and note any queue change but an append."""
+        """Count the records that a segment's primary has newly stored.
+
+        Also note the topic in `shaken` if its readable records changed other than by an append at
+        the end of the range.
+        """
         range_id = segment_id.range_id
         topic, log = self.history.of(range_id), self.now.log(segment_id)
         for each in log.records[shared(self.before.log(segment_id), log) :] if log else ():
@@ -315,9 +325,9 @@ class RunState(State):
                 yield range_id, position
 
     def readable_end(self, front: Frontend, range_id: RangeId) -> Offset | None:
-        """Return a frontend's counter for a range, capped at the end of what is stored.
+        """Return a frontend's next offset for a range, capped at the end of the stored records.
 
-        The counter of a writing frontend is above the log while a batch is under way.
+        The cap is needed because a frontend reserves offsets before its batch is stored.
         """
         counter = front.offsets.get(range_id)
         if self.is_made_up or counter is None:

@@ -34,7 +34,10 @@ class Configuration(NamedTuple):
     policies: Map[PolicyName, TopicPolicy]
     keyspace: int
     first_offset: int = 0
-    """The offset at which a topic's first range begins. A skip below it reports no record."""
+    """The offset at which a topic's first range begins.
+
+    Offsets below it never held a record, so a page that skips them reports no loss.
+    """
 
 
 class Bookmark(NamedTuple):
@@ -66,24 +69,30 @@ class Exposure:
     due: frozenset[Written] = frozenset()
     """The records that the frontend must deliver to its consumers."""
     listed: frozenset[Written] = frozenset()
-    """The records covered by a read that the frontend installed; due after its next recovery."""
+    """The records covered by the frontend's latest view of the control plane.
+
+    The frontend must deliver them once it has next asked the primaries where its ranges end.
+    """
     ends: frozenset[RangeId] = frozenset()
     """The ranges whose end offset the frontend has learned."""
     old_ends: frozenset[RangeId] = frozenset()
-    """The ranges whose end came from an already closed segment, and may be ignored (PRD-24)."""
+    """The ranges whose end the frontend heard from a segment that was already closed.
+
+    The frontend may ignore such an end (PRD-24).
+    """
     versions: Map[Setting, int] = Map()
-    """The oldest version of each setting that the frontend may still report."""
+    """For each keyspace, policy and group position, the oldest version that may be reported."""
     sent: Map[SegmentId, int] = Map()
     """The bytes that the frontend has sent to each segment, if segments roll by size."""
     is_behind: bool = False
     """Whether others changed segments or ranges since the frontend's last installed read."""
     reads: Map[int, Reading] = Map()
     recoveries: Map[int, frozenset[Written]] = Map()
-    """For each recovery under way, the records that it makes due."""
+    """For each recovery under way, the records that the frontend must deliver after it."""
     refusing: frozenset[SegmentId] = frozenset()
     """The sealed segments that have refused a batch of the frontend since its last refresh."""
     unexcused: frozenset[bytes] = frozenset()
-    """The records that the frontend is producing, and that so far have no valid reason to fail."""
+    """The records of the frontend's pending produces that are not allowed to fail so far."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +117,10 @@ class History:
     bookmarks: Map[tuple[str, RangeId], Bookmark] = Map()
     """Each consumer's progress in each range."""
     settings: Map[Setting, tuple[Hashable, ...]] = Map()
-    """All versions of each setting, even from unanswered commands. Version 0 is `None`."""
+    """For each keyspace, policy and group position, every value that it may have had.
+
+    Values from unanswered commands are included. The index is the version, and version 0 is `None`.
+    """
     confirmed: Map[Setting, int] = Map()
     wishes: Map[SegmentId, Wish] = Map()
     """The placement requirements of each segment that has no record yet."""
@@ -120,7 +132,10 @@ class History:
     The time is None until the cluster has settled.
     """
     forgotten: frozenset[SegmentId] = frozenset()
-    """The segments whose roll a restart may have dropped. They wait for the next cause to roll."""
+    """The segments whose pending fence a restart may have dropped.
+
+    They need not be sealed until there is a new reason to roll them.
+    """
     fencing: frozenset[tuple[str, SegmentId]] = frozenset()
     """The fences that were sent and have not arrived yet, as (sender, segment)."""
     closing: frozenset[tuple[str, SegmentId]] = frozenset()

@@ -2,7 +2,7 @@
 
 It records what clients were told, and what each frontend has been told. From that it decides which
 records a frontend must deliver to its consumers, and whether a request has a valid reason to fail.
-No rule of the cluster reads these notes.
+The cluster never reads the observer's state, so observing changes no run.
 """
 
 from collections import Counter
@@ -130,9 +130,10 @@ class Observer:
         return self.has_failed or self.has_cause(self.name)
 
     def excuse(self, *, everybody: bool = False) -> None:
-        """Allow the pending produces to fail at each frontend that has a valid reason now.
+        """Allow pending produces to fail at each frontend that now has a reason to fail them.
 
-        With `everybody`, allow it at all frontends.
+        A lasting fault or a stale view is such a reason. With `everybody`, allow it at all
+        frontends.
         """
         for name, told in self.exposures.items():
             if told.unexcused and (everybody or self.has_cause(name)):
@@ -158,7 +159,10 @@ class Observer:
         self.answers.append(Timeout(fact.count))
 
     def on_settled(self, fact: facts.Settled) -> None:
-        """Stop allowing failures for earlier faults, and make the pending seals due now."""
+        """Handle the end of all faults: requests must succeed again.
+
+        Each segment that was waiting to be sealed must be sealed by now.
+        """
         closed_by = self.history.closed_by
         now = {each: fact.now for each, time in closed_by.items() if time is None}
         none: frozenset[tuple[str, SegmentId]] = frozenset()
@@ -261,7 +265,10 @@ class Observer:
         )
 
     def on_refused(self, fact: facts.Refused) -> None:
-        """Report a failed produce for checking: it needs a reason to fail while it was pending."""
+        """Pass a failed produce to the invariants, with whether it was allowed to fail.
+
+        It was if a valid reason, such as a fault, arose at any time while it was pending.
+        """
         values, unexcused = {each.value for each in fact.records}, self.exposure.unexcused
         may_fail = fact.is_excused or self.may_fail or not values <= unexcused
         self.answers.append(Response(fact.error, may_fail, self.is_wrong))
@@ -282,7 +289,7 @@ class Observer:
         self.answers.append(Response(fact.error, fact.is_excused or self.may_fail, self.is_wrong))
 
     def on_set(self, fact: facts.Set) -> None:
-        """Record a new version of each setting that a request may have changed."""
+        """Record a new version of each keyspace, policy or position that a request may have set."""
         for key, value in fact.values:
             earlier = self.history.settings.get(key, (None,))
             self.note(settings=self.history.settings.set(key, (*earlier, value)))
@@ -291,7 +298,11 @@ class Observer:
                 self.expose(self.name, versions=self.exposure.versions.set(key, len(earlier)))
 
     def on_shown(self, fact: facts.Shown) -> None:
-        """Report each looked-up setting for checking, with the versions that are still allowed."""
+        """Pass each value that a lookup returned to the invariants, with the allowed values.
+
+        A keyspace, policy or position may not be older than the version that the frontend has been
+        told.
+        """
         versions = self.exposure.versions
         for key, answer in fact.values:
             oldest = versions.get(key, 0)
@@ -306,13 +317,13 @@ class Observer:
         self.expose(self.name, versions=versions)
 
     def on_pruned(self, fact: facts.Pruned) -> None:
-        """[RNG-25] Report for checking that a group keeps no position in a retired range."""
+        """[RNG-25] Have it checked that a group keeps no position in a split or merged range."""
         self.answers.append(Lookup(fact.left, (frozenset(),)))
 
     def on_counted(self, fact: facts.Counted) -> None:
-        """Report for checking the count of segments on too few racks.
+        """Pass a frontend's count of segments on too few racks to the invariants.
 
-        It is checked only if the frontend can know it.
+        The count is not checked while the frontend's view may be stale, or after a fault.
         """
         if self.may_fail:
             return
@@ -409,13 +420,13 @@ class Observer:
         self.note(confirmed=self.history.confirmed.update(latest))
 
     def on_swept(self, fact: facts.Swept) -> None:
-        """Expect a seal for each segment that is old enough for the sweep."""
+        """Require a seal for each segment of the topic that is old enough to be rolled by age."""
         for segment_id, opened_at in self.history.opened_at.items():
             if segment_id.range_id.topic == fact.topic and opened_at <= fact.opened_by:
                 self.expect_closed(segment_id)
 
     def on_fence_sent(self, fact: facts.FenceSent) -> None:
-        """Report a roll's fence for checking: the segment must be due to close."""
+        """Pass a sent fence to the invariants, with whether its segment had a reason to close."""
         history = self.history
         self.answers.append(Closure(fact.segment_id in history.closed_by, is_failing=False))
         self.note(fencing=history.fencing | {(self.name, fact.segment_id)})
@@ -512,10 +523,10 @@ class Observer:
         self.expose(self.name, recoveries=told.recoveries.set(fact.number, told.listed))
 
     def on_recovery_ended(self, fact: facts.RecoveryEnded) -> None:
-        """Require the frontend to deliver the records that the finished recovery covers.
+        """Require the frontend to deliver the records that its finished recovery covers.
 
-        [RFR-23] Ranges are left out if their primary is mute and the frontend keeps an end that it
-        heard before.
+        [RFR-23] A range is left out if its primary did not answer and the frontend keeps an end
+        that it heard before.
         """
         told = self.exposure
         stale = (told.ends | told.old_ends) & fact.mute
@@ -529,7 +540,10 @@ class Observer:
         )
 
     def on_restarted(self, fact: facts.Restarted) -> None:
-        """Reset what a restarted frontend knows. A fence that it had begun is left unrecorded."""
+        """Reset the observer's record of what a frontend knows, after the frontend restarts.
+
+        A fence whose answer the frontend had not yet recorded counts as a lasting fault.
+        """
         history, told = self.history, self.exposure
         listed = history.promised - history.expired
         fresh = Exposure(told.brokers, told.racks, listed=listed, versions=history.confirmed)
@@ -563,7 +577,7 @@ class Observer:
         )
 
     def stream_of(self, fact: facts.Consuming, got: facts.Pages) -> Stream:
-        """Add pages to a consumer's bookmark in one range, and return its whole stream there."""
+        """Add new pages to what a consumer has received from one range, and return all of it."""
         key = (fact.consumer, got.range_id)
         mark = self.history.bookmarks.get(key, Bookmark())
         records = [one for page in got.pages for one in page.records]
@@ -618,7 +632,7 @@ class Observer:
     # Bookkeeping
 
     def on_acting(self, fact: facts.Acting) -> None:
-        """Set the frontend at which the following facts happen."""
+        """Note which frontend the following facts are about."""
         self.name = fact.frontend
 
     def on_hole_opened(self, fact: facts.HoleOpened) -> None:
@@ -644,7 +658,7 @@ class Observer:
         vars(self.exposures[name]).update(changes)
 
     def promise(self, values: set[bytes]) -> frozenset[Written]:
-        """Mark the records with these values as known to a client, and return where they are."""
+        """Record that a client knows of the records with these values, and return those records."""
         found = frozenset(each for each in self.history.written if each.value in values)
         if not found <= self.history.promised:
             self.note(promised=self.history.promised | found)

@@ -103,7 +103,7 @@ def segments_in(view: View, topic: TopicName) -> Listing:
 
 
 def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
-    """Return the ancestors of a range and the range itself, as a frontend lists them."""
+    """Return the ancestors of a range and then the range itself, from a frontend's view."""
     block = block_in(front.view, range_id)
     return () if block is None else (*block.parents, range_id)
 
@@ -152,7 +152,11 @@ def known_by(front: Frontend) -> Known:
 
 
 def viewed_in(read: PendingRead) -> Viewed:
-    """Convert a control plane read to `Viewed`, with the later commands to vnodes that answered."""
+    """Convert a read of the control plane to the `Viewed` value that invariants take.
+
+    Of the commands sent since the read began, only those for vnodes that answered the read are
+    kept.
+    """
     since = tuple(
         each
         for each in read.since
@@ -164,7 +168,10 @@ def viewed_in(read: PendingRead) -> Viewed:
 def wish_of(
     policies: Mapping[PolicyName, TopicPolicy], front: Frontend, topic: TopicName | None
 ) -> Wish:
-    """Return a frontend's placement requirements for a topic; for None, by its options alone."""
+    """Return the rules by which a frontend must place the replicas of a topic's segments.
+
+    If `topic` is None, only the frontend's options count, and no topic policy.
+    """
     options = front.options
     known = None if topic is None else metadata_of(front.view, topic).topics.get(topic)
     policy = None if known is None or known.policy is None else policies.get(known.policy)

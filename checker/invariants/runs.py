@@ -48,7 +48,10 @@ SAID_TWICE: Mapping[str, str] = {
         "what_the_read_can_take_survives_the_refresh"
     ),
 }
-"""Invariants that restate another one for the deep scopes. A run checks only the original."""
+"""Invariants that only restate another one in a form for searches, each with the reason.
+
+A stream of events is checked against the original alone.
+"""
 OF_AUTHORITATIVE = frozenset(
     {
         "a_command_brings_the_control_planes_own_view",
@@ -60,7 +63,10 @@ OF_AUTHORITATIVE = frozenset(
 In the other modes a command returns the caller's own view (RNG-41, RNG-43).
 """
 TOLD = ("batch", "batches", "position", "delivered", "cursor", "standing", "before: Queue")
-"""The parameters that hold what clients were told. Their invariants are reported first."""
+"""The names of the invariant parameters that hold what clients were told.
+
+Violations of invariants with such a parameter are reported first.
+"""
 
 
 class Violation(NamedTuple):
@@ -85,7 +91,11 @@ def why_not_judged(name: str) -> str | None:
 
 @cache
 def _plan(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], ...]:
-    """Return the bindings to check on a run, first those about what clients were told."""
+    """Return the invariants to check on a run, each with its predicate.
+
+    Those about what clients were told come first. `tempting` names invariants that are known to be
+    false, and are checked all the same.
+    """
     chosen = [
         each
         for name, invariant in all_invariants().items()
@@ -102,7 +112,11 @@ def _plan(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], .
 def _asked(
     mode: Mode, tempting: frozenset[str], news: tuple[Need, ...], *kinds: str
 ) -> tuple[tuple[Binding, Test], ...]:
-    """Return the bindings that apply to a step, given what it changed and its kinds of events."""
+    """Return the invariants that have to be checked after one step, each with its predicate.
+
+    An invariant of events is chosen by the kinds of the step's events, any other by `news`: the
+    kinds of data that the step changed.
+    """
     return tuple(
         (each, holds)
         for each, holds in _plan(mode, tempting)
@@ -148,13 +162,11 @@ class RunJudge:
     ) -> list[Violation]:
         """Check one event, and return the invariants that it breaks for the first time.
 
-        `also` are further outer events of the same step, such as the end of a failover.
-
-        `made_up` are the indices of the effects whose answers came from no control plane or store.
-        For such a call only the states are checked, and the page that a consumer gets.
-
-        With `is_opaque` the event does not show the true state of its frontend, so only the states
-        are checked.
+        `also` are further events of stores or coordinators in the same step, such as the end of a
+        failover. `made_up` are the indices of the call's requests whose answers a test supplied,
+        not a control plane or a store. For such a call only the states are checked, and the page
+        that a consumer gets. With `is_opaque` the event does not show the true state of its
+        frontend, so only the states are checked.
         """
         state = RunState(self.history, after, event, before, is_made_up=bool(made_up))
         state.follow(made_up)

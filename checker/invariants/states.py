@@ -1,7 +1,8 @@
 """`State`: the interface through which invariants query one moment of a run.
 
-It has two implementations: the parts of a deep scope (`world/behaviours/showing.py`), and a moment
-of a stream of events (`moments.py`). Each supplies the primitives; the rest is computed here.
+It has two implementations: for a state of a searched scope (`world/behaviours/showing.py`), and for
+a moment of a stream of events (`moments.py`). Each supplies the basic queries; the rest is computed
+here.
 """
 
 from collections.abc import Container, Iterable, Iterator, Mapping
@@ -71,7 +72,7 @@ ENDLESS = 1 << 4096
 
 
 class NotShownError(Exception):
-    """The run lacks a value that this subject needs, so the invariant is not checked on it."""
+    """The run does not provide a value that an invariant needs, so this check is skipped."""
 
 
 @dataclass(slots=True)
@@ -93,8 +94,8 @@ class Marks:
 class State:
     """One moment of a run, as invariants query it.
 
-    A method is never called if the run does not provide its `Need`. The methods that list subjects
-    may leave out those which the last step cannot have affected.
+    A method is called only if the run provides the kind of data that it returns. Methods that list
+    ranges, segments or batches may leave out those which the last step cannot have affected.
     """
 
     __slots__ = ()
@@ -121,7 +122,7 @@ class State:
         raise NotImplementedError
 
     def copies(self, segment_id: SegmentId) -> Iterable[Copy]:
-        """Return every copy of a segment, in the form that is compared with its sealed length."""
+        """Return every replica's copy of a segment, to be compared with the sealed length."""
         raise NotImplementedError
 
     def changed_logs(self) -> Iterable[tuple[Log, Log]]:
@@ -200,11 +201,11 @@ class State:
         raise NotImplementedError
 
     def queued(self) -> Iterable[tuple[Acknowledged, Queue]]:
-        """Return each acknowledged batch with the queue of its key."""
+        """Return each acknowledged batch with its key's queue: that key's records, oldest first."""
         raise NotImplementedError
 
     def changed_queues(self) -> Iterable[tuple[RangeId | None, Queue, Queue]]:
-        """Return each queue before and after a step, with the range that changed, if known."""
+        """Return each key's records before and after a step, with the changed range if known."""
         raise NotImplementedError
 
     def delivered(self) -> Iterable[Delivered]:
@@ -230,13 +231,19 @@ class State:
         return position_of(key, keyspace_size)
 
     def readable_end(self, front: Frontend, range_id: RangeId) -> Offset | None:
-        """Return the offset that a non-full page must reach in an open segment: the counter."""
+        """Return the offset up to which a frontend must serve a range's open segment.
+
+        This is the frontend's offset counter. A page that is not full must reach it.
+        """
         return front.offsets.get(range_id)
 
     # What there is to read
 
     def end(self, range_id: RangeId) -> Offset:
-        """Return the end offset of a range's log, counting expired records but not hidden ones."""
+        """Return the offset at which a range's log ends.
+
+        Expired records count. Records beyond a sealed end or in an unlisted segment do not.
+        """
         listing = listing_in(self.plane, range_id)
         ends = (log.start + size for log, size in self._visible(listing) if size)
         starts = (segment.start_offset for _, segment in listing)
@@ -293,7 +300,10 @@ class State:
         return entry_of(listing_in(self.plane, segment_id.range_id), segment_id) is not None
 
     def _visible(self, listing: Listing) -> Iterator[tuple[Log, int]]:
-        """Yield the log of each listed segment, and how many of its records are below the edge."""
+        """Yield each listed segment's log, and how many of its records are within the seal.
+
+        For a segment that is not sealed, all records count.
+        """
         for segment_id, segment in listing:
             log, edge = self.log(segment_id), edge_of(segment)
             if log is not None:
@@ -309,5 +319,8 @@ class State:
 
 
 def place_of(cursor: HistoryCursor | ConsumeCursor) -> Cursor:
-    """Return a cursor as a (source, offset) pair; the start cursor becomes (0, 0)."""
+    """Return a cursor as a (source, offset) pair; the start cursor becomes (0, 0).
+
+    `source` is an index into the range's ancestors, followed by the range itself.
+    """
     return cursor if isinstance(cursor, Cursor) else Cursor(0, Offset(0))

@@ -1,6 +1,7 @@
-"""Functions that list the subjects of invariants: a step's ranges, segments, batches and calls.
+"""Functions that list the items on which invariants are checked: ranges, segments, batches.
 
-An invariant is evaluated once for each subject. The table says which function here lists them.
+Such an item is a `Subject`, and an invariant is evaluated once for each. `table.py` says which
+function here lists the subjects of which invariant.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -46,12 +47,15 @@ from malachi_model.spec.vocabulary import (
 UNANSWERED = " unanswered"
 """The suffix of an event's kind if one of its commands got no answer."""
 MOST_PAGES = 30
-"""An upper bound on the number of pages in any range's history in a deep scope."""
+"""An upper bound on the pages needed to read a range and its ancestors in any scope."""
 ONE = Count(1)
 
 
 class Subject(dict[str, Any]):
-    """One item that an invariant is evaluated on. It maps parameter keys to their values."""
+    """One item that an invariant is checked on, such as a range or a batch.
+
+    It is a mapping from the invariant's parameters to their values for this item.
+    """
 
     __slots__ = ("after", "before", "event", "range_id", "segment_id")
     values_by_key: ClassVar[Mapping[str, Callable[["Subject"], object]]] = {}
@@ -81,7 +85,11 @@ Selection = Callable[["Transition"], Sequence[Subject]]
 
 
 class Transition(dict[Selection, Sequence[Subject]]):
-    """A step's events with its states before and after. It caches the step's lists of subjects."""
+    """A step's events, with the states before and after it.
+
+    It also caches the lists of items, such as ranges or batches, on which invariants are checked in
+    this step.
+    """
 
     __slots__ = ("after", "before", "events")
 
@@ -110,7 +118,7 @@ def heard_in(event: AnyEvent) -> tuple[tuple[Command, CommandReply], ...]:
 
 
 def is_unanswered(reply: object) -> bool:
-    """Return whether a reply is only a failure to get a usable answer from the control plane."""
+    """Return whether the control plane gave no usable reply: neither success nor refusal."""
     return isinstance(reply, Failed | Unexpected)
 
 
@@ -126,7 +134,7 @@ def kind_of(event: AnyEvent) -> str:
 
 
 def once(step: Transition, event: AnyEvent) -> Iterable[Subject]:
-    """Return a single subject for the event, for invariants that are about no particular range."""
+    """Return the event as the only item to check, for invariants about no particular range."""
     return (Subject(step, event),)
 
 
@@ -186,7 +194,10 @@ def each_removed_copy(step: Transition, event: AnyEvent) -> Iterator[Subject]:
 
 
 def each_promise(step: Transition, event: AnyEvent) -> Iterator[Subject]:
-    """Yield a subject for each commit confirmed to a group, with the position it resumes at."""
+    """Yield as items to check the commits that a frontend has confirmed to a group.
+
+    Each has the confirmed position, and the position at which the group would now resume.
+    """
     after = step.after
     for range_id, promised in after.promises(event.frontend, *event.args.values()):
         block = block_in(after.plane, range_id)
@@ -216,7 +227,7 @@ def _is_open(state: State, topic: TopicName) -> bool:
 
 
 def each_block(step: Transition) -> Iterable[Subject]:
-    """Return a subject for each range of the topics that accept records."""
+    """Return as items to check the ranges of all topics that accept records."""
     return [each for each in each_range(step) if _is_open(step.after, each.range_id.topic)]
 
 
@@ -233,7 +244,7 @@ def each_segment(step: Transition) -> Iterable[Subject]:
 
 
 def each_spare(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each segment and each broker that may have been added to it."""
+    """Yield as items to check each segment with each broker added to it after its seal."""
     for each in step.after.segments():
         for broker in step.after.spares(each):
             yield Subject(step, None, each.range_id, each).given({"broker": broker})
@@ -272,7 +283,7 @@ def each_key(step: Transition) -> Iterator[Subject]:
 
 
 def each_queued(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each acknowledged batch, with the queue of its key."""
+    """Yield as items to check each acknowledged batch, with all records of its key in order."""
     for batch, queue in step.after.queued():
         yield _of_batch(step, batch).given({"standing": queue})
 
@@ -344,7 +355,7 @@ def each_changed_copy(step: Transition) -> Iterator[Subject]:
 
 
 def each_changed_queue(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each key's queue, with its contents before and after the step."""
+    """Yield as items to check the ordered records of each key, before and after the step."""
     for range_id, before, after in step.after.changed_queues():
         yield Subject(step, None, range_id).given({"before: Queue": before, "after: Queue": after})
 
@@ -357,7 +368,7 @@ def _ask(step: Transition, front: Frontend, call: str, reply: object, **args: An
 
 
 def ask_for_fences(step: Transition) -> Iterator[Subject]:
-    """Call `fences_to_send` on each frontend, and yield the results as subjects."""
+    """Call `fences_to_send` on each frontend, and yield the results for an invariant to check."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
         rolls = rules.fences_to_send(front, NOW, WINDOW)[1]
@@ -368,7 +379,7 @@ def ask_for_fences(step: Transition) -> Iterator[Subject]:
 
 
 def ask_what_is_awaited(step: Transition) -> Iterator[Subject]:
-    """Call `awaiting_fence` for each frontend and range, and yield the results as subjects."""
+    """Call `awaiting_fence` for each frontend and range, and yield the results to be checked."""
     rules: Any = step.after.rules
     for front in step.after.fronts():
         for each in ranges_in(front.view):
@@ -380,7 +391,10 @@ def ask_what_is_awaited(step: Transition) -> Iterator[Subject]:
 
 
 def ask_for_pages(step: Transition) -> Iterator[Subject]:
-    """Yield as subjects each frontend's first page of each range, read from empty stores."""
+    """Read a first page of each range through each frontend, and yield the pages to be checked.
+
+    The stores answer every read as if they were empty.
+    """
     rules: Any = step.after.rules
     for front in step.after.fronts():
         for each in ranges_in(front.view):
@@ -397,7 +411,10 @@ def _serve(state: State) -> Callable[[Broker, SegmentId, Offset, Count], ReadRep
 
 
 def ask_for_records(step: Transition) -> Iterator[Subject]:
-    """Yield as subjects the reads of each range at every offset up to the frontend's counter."""
+    """Read each range at every offset up to the frontend's counter, and yield the results.
+
+    Each result is one item for an invariant to check.
+    """
     state, rules = step.after, step.after.rules
     assert rules is not None, "a search asks"
     front = state.reader()
@@ -411,7 +428,10 @@ def ask_for_records(step: Transition) -> Iterator[Subject]:
 
 
 def ask_for_histories(step: Transition) -> Iterator[Subject]:
-    """Yield as subjects the history pages of each range whose copies all exist."""
+    """Page through each range and its ancestors, and yield the pages to be checked.
+
+    A range is left out if a copy of one of its segments is missing.
+    """
     state, rules = step.after, step.after.rules
     assert rules is not None, "a search asks"
     front = state.reader()
@@ -430,6 +450,6 @@ def ask_for_histories(step: Transition) -> Iterator[Subject]:
 
 
 def history_of(state: State, front: Frontend, range_id: RangeId) -> tuple[Any, ...]:
-    """Return the stored records of a range and its ancestors, by a frontend's list of segments."""
+    """Return the stored records of a range and its ancestors, in the segments a frontend lists."""
     sources = sources_of(front, range_id)
     return tuple(each for source in sources for each in state.stretch(front, range_id, source))

@@ -1,12 +1,10 @@
 """The table that says when each invariant of `spec.laws` is checked, and with which arguments.
 
 An invariant declares when it is checked (`@after`), and its parameters say what it takes.
-
-`TRIGGERS` gives, for each phrase of `@after`, the calls that it refers to. `SUBJECTS` lists the
-items that an invariant is evaluated on, by one of its parameters. `VALUES` computes each other
-parameter. `EXCEPTIONS` has a line for each invariant that these three do not settle.
-
-So a new invariant whose parameters are already here needs no new line.
+`TRIGGERS` gives the calls that each phrase of `@after` refers to. `SUBJECTS` chooses, from the
+invariant's parameters, the items that it is checked on, such as each range or each batch. `VALUES`
+computes each other parameter. `EXCEPTIONS` has a line for each invariant that these three do not
+settle. So a new invariant whose parameters are already here needs no new line.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -84,28 +82,31 @@ class Trigger(NamedTuple):
 
     calls: frozenset[str]
     when: Callable[[Subject], object] | None = None
-    """A filter on the subjects of these events; None checks all of them."""
+    """A further condition on each item (range, segment, call) to be checked; None for all."""
 
 
 def on(*calls: str, when: Callable[[Subject], object] | None = None) -> Trigger:
-    """Return a trigger for the named calls, matching only events with no unanswered command."""
+    """Return a `Trigger` that has an invariant checked after the named calls.
+
+    A call counts only if the control plane answered all its commands.
+    """
     return Trigger(frozenset(calls), when)
 
 
 def lost(*calls: str) -> tuple[str, ...]:
-    """Return the event kinds for the named calls when one of their commands got no answer."""
+    """Return the names that events of these calls have if a command got no answer."""
     return tuple(each + UNANSWERED for each in calls)
 
 
 def either(*calls: str) -> tuple[str, ...]:
-    """Return the event kinds for the named calls, both with and without answered commands."""
+    """Return the event names of these calls, both with answered and with unanswered commands."""
     return (*calls, *lost(*calls))
 
 
 def _is_whole(it: Subject) -> bool:
     """Return whether a call's commands were either all answered or all unanswered.
 
-    A failed `produce` never qualifies, since it keeps only some of its views.
+    It is always False for a failed `produce`, which keeps only some of its updates to the view.
     """
     if it.event.call == "produce" and not isinstance(it.event.reply, Produced):
         return False
@@ -113,7 +114,7 @@ def _is_whole(it: Subject) -> bool:
 
 
 def _has_moved(it: Subject) -> bool:
-    """Return whether a call successfully changed the replica set of the subject's segment."""
+    """Return whether a call successfully changed the replica set of the segment being checked."""
     moves = [
         reply
         for command, reply in heard_in(it.event)
@@ -142,7 +143,10 @@ HEARING = ("adopt_offsets", "forget_sealed", "give_up")
 `give_up` is the caller's decision when a batch fails or is lost.
 """
 REMOVING = frozenset({"store_drop", "store_cut", "store_copy", "store_force"})
-"""The store events that rewrite a copy on purpose. Invariants of changes skip that copy."""
+"""The store events that deliberately remove or rewrite a copy of a segment.
+
+Invariants that compare a copy before and after a step skip these events.
+"""
 
 TRIGGERS: Mapping[Event, Trigger] = {
     "a plan": on("produce_plan", when=lambda it: isinstance(it.event.reply, Planned)),
@@ -193,9 +197,10 @@ TRIGGERS: Mapping[Event, Trigger] = {
     "a page": on("read_consume", when=lambda it: isinstance(it.event.reply, Page)),
     "a resumed consumer": on("committed_offsets"),
 }
-"""The trigger for each phrase of `@after`.
+"""For each phrase of `@after`, the events after which the invariant is checked.
 
-`any change` needs no event: see `SUBJECTS`. The observer supplies `an answer to a client`.
+Two phrases are not listed: `any change` needs no event (see `SUBJECTS`), and the observer supplies
+`an answer to a client`.
 """
 
 
@@ -203,12 +208,16 @@ TRIGGERS: Mapping[Event, Trigger] = {
 
 
 class Each(NamedTuple):
-    """A kind of subject: the function that lists such subjects, and the data that it needs."""
+    """One kind of item that invariants are checked on, such as each range or each batch.
+
+    It has the function that lists these items, and the kinds of data that a run must provide for
+    that.
+    """
 
     subjects: Callable[..., Iterable[Subject]]
     needs: tuple[Need, ...]
     gives: tuple[str, ...] = ()
-    """The parameters whose values these subjects already carry."""
+    """The invariant parameters whose values come with each item, and not from `VALUES`."""
 
 
 SUBJECTS: Mapping[str, Mapping[str, Each]] = {
@@ -252,11 +261,11 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
         "promised": Each(subjects.each_promise, ("control", "consumers"), ("promised", "resumed")),
     },
 }
-"""Selects an invariant's subjects by its kind (state, change or event) and its parameters.
+"""Says on which items an invariant is checked, such as each range or each batch.
 
-The first key listed here that is a parameter of the invariant decides. An invariant of events with
-none of them is evaluated on each range or segment that the event names if a value depends on that,
-and otherwise once.
+The outer key is the invariant's kind: state, change or event. The first inner key that is a
+parameter of the invariant decides. If none is, an invariant of events is checked on each range or
+segment that the event names, or just once if no argument depends on a range or segment.
 """
 
 
@@ -269,21 +278,21 @@ class Value(NamedTuple):
     of: Callable[[Subject], object]
     needs: tuple[Need, ...] = ()
     is_of_range: bool = False
-    """Whether the value depends on the subject's range or segment."""
+    """Whether the value depends on which range or segment is being checked."""
 
 
 def of_range(of: Callable[[Subject], object], *needs: Need) -> Value:
-    """Return a `Value` that depends on the subject's range or segment."""
+    """Declare how to compute an invariant's argument that depends on the range or segment."""
     return Value(of, needs, is_of_range=True)
 
 
 def of_call(of: Callable[[Subject], object], *needs: Need) -> Value:
-    """Return a `Value` that does not depend on the subject's range or segment."""
+    """Declare how to compute an invariant's argument that is the same for all ranges."""
     return Value(of, needs)
 
 
 def argument(name: str, default: object = None, *needs: Need) -> Value:
-    """Return a `Value` that reads the named argument of the subject's event."""
+    """Declare an invariant's argument that is taken from the named argument of the call."""
     return Value(lambda it: it.event.args.get(name, default), needs)
 
 
@@ -320,7 +329,10 @@ def _closing(it: Subject) -> Closing:
 
 
 def _asked(it: Subject) -> Asked:
-    """Return a call's commands and reply, and which commands changed the view that it keeps."""
+    """Return a call's commands with their replies, and the call's own reply, as an `Asked`.
+
+    It also says which of the commands changed the frontend's view for good.
+    """
     event, commands = it.event, effects_of(it.event, "command")
     is_undone = event.call in ALL_OR_NOTHING and isinstance(event.reply, Refusal)
     if event.call == "record_fence" and commands:  # it hides the refusal of its seal
@@ -330,7 +342,7 @@ def _asked(it: Subject) -> Asked:
 
 
 def _read_listing(it: Subject) -> Listing:
-    """Return the segments of the subject's range, as the refresh's read lists them."""
+    """Return the segments that a refresh's control plane read lists for the checked range."""
     read = it.event.args["read"]
     if read.unread and route(read.view, it.range_id.topic) in read.unread:
         raise NotShownError
@@ -338,7 +350,7 @@ def _read_listing(it: Subject) -> Listing:
 
 
 def _last_copies(it: Subject) -> Stored | None:
-    """Return the copies of the subject's segment, or else of the last segment of its range."""
+    """Return the copies of the segment being checked, or else of the range's last segment."""
     if it.segment_id is not None:
         return it.after.stored(it.segment_id)
     listing = listing_in(it.event.after.view, it.range_id)
@@ -361,7 +373,7 @@ def _has_failed_read(it: Subject) -> bool:
 
 
 def _readable(it: Subject) -> Seen:
-    """Return a frontend's state for a range, with its counter capped at what is stored."""
+    """Return a frontend's state for a range, with its next offset capped at the stored end."""
     counter = it.before.readable_end(it.event.before, it.range_id)
     seen = seen_by(it.event.before, it.range_id)
     return seen if counter == seen.counter else replace(seen, counter=counter)
@@ -511,7 +523,7 @@ TYPES: Mapping[object, str] = {
 
 
 def _if_commanded(it: Subject, key: str) -> object:
-    """Return the subject's value for `key` if the call sent a command, and otherwise None."""
+    """Return the argument named `key` if the call sent a command, and otherwise None."""
     return it[key] if effects_of(it.event, "command") else None
 
 
@@ -527,15 +539,15 @@ Subject.values_by_key = {key: each.of for key, each in VALUES.items()}
 
 
 class Instead(NamedTuple):
-    """Overrides, for one invariant, of the subjects and values that its parameters imply."""
+    """Exceptions for one invariant to the table's rules on when and with what it is checked."""
 
     values: Mapping[str, str] = {}
-    """Maps a parameter's key to the key of `VALUES` that is used in its place."""
+    """For a parameter of the invariant, another key of `VALUES` from which to compute it."""
     each: Each | None = None
     trigger: Trigger | None = None
     """Additional events on which the invariant is checked."""
     only: Callable[[Subject], bool] | None = None
-    """A filter that drops the subjects for which another clause makes an exception."""
+    """A filter on the items to check; it drops those that another clause exempts."""
     asks: Each | None = None
     """For an invariant of a read-only call: how a search makes that call in each state."""
 
@@ -555,7 +567,10 @@ def _is_active(front: Frontend, range_id: RangeId) -> bool:
 
 
 def _is_not_retired(it: Subject) -> bool:
-    """[RFR-13] Return whether the range is active; a retired range's head is always dropped."""
+    """[RFR-13] Return whether the range being checked is active, and not split or merged.
+
+    A frontend always drops its cached head segment of a retired range.
+    """
     return _is_active(it.event.after, it.range_id)
 
 
@@ -576,14 +591,17 @@ def _asks_the_primary_now(it: Subject) -> bool:
 
 
 def _has_read_no_migration(it: Subject) -> bool:
-    """Return whether a refresh's read shows no migrating topic, for which it takes no command."""
+    """Return whether a refresh's read of the control plane shows no migrating topic.
+
+    Such a topic accepts no command.
+    """
     return not any(each.migrating for each in it.event.args["read"].view.vnodes.values())
 
 
 def _has_no_retired_position(it: Subject) -> bool:
-    """[RNG-24] Return whether all commits of a read are in active ranges.
+    """[RNG-24] Return whether all commits in a control plane read are for active ranges.
 
-    A replayed commit removes the positions in retired ranges.
+    This matters because replaying a commit removes the group's positions in split or merged ranges.
     """
     committed = whole(it["read: Viewed"].catalog).committed.values()
     own = (each.positions for each in it["read: Viewed"].since if isinstance(each, CommitOffset))
@@ -598,7 +616,10 @@ def _may_roll(it: Subject) -> bool:
 
 
 def _is_not_garbled(it: Subject) -> bool:
-    """Return whether every reply is a success or a refusal, the only kinds the invariant knows."""
+    """Return whether none of a call's commands got a malformed (`Unexpected`) reply.
+
+    The invariant covers only successes and refusals.
+    """
     return not any(isinstance(reply, Unexpected) for _, reply in heard_in(it.event))
 
 

@@ -89,20 +89,20 @@ class Anomaly:
     kind: Kind
     record: Subject | None
     how: str
-    """A description of what the first reader saw."""
+    """What the first reader to see the anomaly observed, as text for the report."""
     sightings: dict[Client, Sighting]
-    """The first sighting of each reader."""
+    """For each reader that saw the anomaly, where it first saw it."""
     related: tuple[Spot, ...] = ()
     """The other input lines that the description in `how` refers to."""
 
     @property
     def first(self) -> Sighting:
-        """Return the earliest sighting."""
+        """Return the earliest observation of the anomaly: its input line, reader and stream."""
         return min(self.sightings.values(), key=lambda each: each.spot)
 
     @property
     def line(self) -> int:
-        """Return the line of the earliest sighting."""
+        """Return the number of the input line on which a reader first saw the anomaly."""
         return self.first.spot.line
 
     @property
@@ -131,7 +131,11 @@ class Anomalies:
         how: str,
         *related: Spot,
     ) -> None:
-        """Record a sighting. Sightings with the same `kind` and `about` form one anomaly."""
+        """Record that a reader saw an anomaly.
+
+        Observations with the same `kind` and the same `about`, usually the record, form one
+        anomaly.
+        """
         first, known = self._found.get((kind, about), (seen.spot, None))
         sightings = {} if known is None else known.sightings
         if seen.spot <= sightings.get(seen.reader, seen).spot:
@@ -140,7 +144,7 @@ class Anomalies:
             self._found[kind, about] = seen.spot, Anomaly(kind, record, how, sightings, related)
 
     def has(self, kind: Kind, about: Hashable) -> bool:
-        """Return whether such an anomaly was noted."""
+        """Return whether an anomaly of this kind was already recorded for the subject `about`."""
         return (kind, about) in self._found
 
     def in_order(self) -> list[Anomaly]:
@@ -164,7 +168,7 @@ class Effort:
     FREE = 5_000_000
     PER_RECORD = 30
     KEPT = 10
-    """The cost, in steps, of keeping one missing record for the report."""
+    """The steps charged to the work budget for keeping one missing record for the report."""
 
     def __init__(self, records: int) -> None:
         self._left = self.FREE + self.PER_RECORD * records
@@ -182,7 +186,7 @@ class Verdict:
 
     events: int = 0
     faults: int = 0
-    """The number of lines that note a fault."""
+    """The number of lines in the history that note a fault, such as a killed node."""
     calls: defaultdict[str, Counter[Outcome]] = field(default_factory=lambda: defaultdict(Counter))
     """For each kind of call, the number of calls with each outcome."""
     produced: int = 0
@@ -190,20 +194,23 @@ class Verdict:
     acknowledged: int = 0
     """The number of records in produce calls that succeeded."""
     confirmed: int = 0
-    """Acknowledged records that were delivered."""
+    """The number of acknowledged records that some reader received."""
     delivered: int = 0
     """The number of records in the pages that readers received."""
     skipped: int = 0
-    """The number of records that a final reading lacks, but that a reported skip explains."""
+    """The number of records missing from a final reading because a page reported a skip.
+
+    A final reading reads a stream to its end after all produces.
+    """
     unread: int = 0
-    """The number of records that may be stored or lost, as no complete reading decides it."""
+    """The number of records for which the history does not show if they are stored or lost."""
     earlier: int = 0
-    """Records from before the history, which are not judged."""
+    """The number of delivered records that predate the history, and so are not judged."""
     unplaced: int = 0
-    """The number of readings that begin at a cursor whose position is unknown."""
+    """The number of readings (chains of pages) that begin at a cursor of unknown position."""
     final_readings: int = 0
     finished_readings: int = 0
-    """Final readings that reached the end."""
+    """The number of final readings, made after all produces, that reached the stream's end."""
     anomalies: list[Anomaly] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     """Sentences that help to understand the verdict."""

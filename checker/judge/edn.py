@@ -1,4 +1,4 @@
-"""Reads the forms of an EDN file, each with its line number, in bounded memory.
+"""Reads the top-level values (forms) of an EDN file with their line numbers, in bounded memory.
 
 The parser library needs hundreds of bytes for each character of a string and each element of a
 vector. So it is given only a few forms at a time, and no long strings.
@@ -15,9 +15,12 @@ from malachi_model.checker.judge.anomalies import LONGEST, brief
 from malachi_model.checker.judge.sources import WHOLE_BYTES, HistoryError, Source, joined
 
 PIECE = 1 << 17
-"""The approximate number of characters given to the parser at once, as it starts slowly."""
+"""The approximate number of characters given to the EDN parser in one call.
+
+Each call has a high startup cost, so several values are parsed together.
+"""
 FORM = 1 << 20
-"""The greatest length of a form in characters, not counting its long strings."""
+"""The most characters in one top-level EDN value, not counting its long strings."""
 STRING = 1_000
 """A string longer than this is replaced by its beginning and a hash."""
 TOKEN = re.compile(r'[\[\](){}]|"(?:[^"\\]++|\\.)*+"?|;.*+|\\.')
@@ -29,7 +32,10 @@ CLOSING = {"[": "]", "(": ")"}
 
 
 def forms(source: Source) -> Iterator[tuple[int, Any]]:
-    """Yield the forms of a file, or those in the one vector that it holds. Raises HistoryError."""
+    """Yield each top-level EDN value of a file, with its line number.
+
+    If the file is a single vector, yield its elements instead. Raises HistoryError.
+    """
     piece: list[tuple[int, str]] = []
     size = 0
     for line, text in texts(source):
@@ -42,7 +48,10 @@ def forms(source: Source) -> Iterator[tuple[int, Any]]:
 
 
 def texts(source: Source) -> Iterator[tuple[int, str]]:
-    """Yield the text of each form with its line. Raises HistoryError."""
+    """Yield the line number and unparsed text of each top-level EDN value.
+
+    Raises HistoryError.
+    """
     text = joined(source.lines(WHOLE_BYTES))
     at, end = 0, len(text.rstrip())
     if opening := OPENING.match(text):
@@ -61,7 +70,10 @@ def texts(source: Source) -> Iterator[tuple[int, str]]:
 
 
 def form_at(text: str, start: int, end: int) -> tuple[str, int]:
-    """Return the text of the form at `start`, and its end index. Raises ValueError."""
+    """Return the text of the EDN value that begins at index `start`, and its end index.
+
+    Raises ValueError.
+    """
     parts, copied, depth, stop, dropped = [], start, 0, end, 0
     for token in TOKEN.finditer(text, start, end):
         at, to = token.span()
@@ -90,9 +102,9 @@ def shortened(string: str) -> str:
 
 
 def parsed_piece(source: Source, piece: list[tuple[int, str]]) -> Iterator[tuple[int, Any]]:
-    """Parse a batch of form texts, and yield each form with its line.
+    """Parse the texts of several EDN values at once, and yield each value with its line.
 
-    If parsing fails, the batch is bisected to find the form at fault.
+    If parsing fails, the batch is bisected to find the invalid value.
     """
     if not piece:
         return
@@ -113,7 +125,7 @@ def parsed_piece(source: Source, piece: list[tuple[int, str]]) -> Iterator[tuple
 
 
 def parsed(text: str) -> list[Any]:
-    """Return all forms of a text. Raises ValueError."""
+    """Parse a text into the list of its top-level EDN values. Raises ValueError."""
     for tag in set(TAG.findall(text)) - BUILT_IN:
         edn_format.add_tag(tag, untagged)
     try:

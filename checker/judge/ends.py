@@ -1,7 +1,10 @@
-"""Checks that each final reading holds all the records that are due when it reaches the end.
+"""Checks that each final reading, a read to a stream's end after all produces, lacks no record.
 
-It also counts the records that stay undecided. Each final reading is judged by itself. A delivery
-in one makes nothing due in another, so their order does not matter.
+A record must be there if it was acknowledged, or delivered outside the final readings, before the
+last page was requested. The module also counts the records that stay undecided.
+
+Each final reading is judged by itself. A record that one of them received is not therefore required
+in another, so their order does not matter.
 """
 
 from collections import defaultdict
@@ -15,7 +18,7 @@ from malachi_model.checker.judge.records import Copy, Ledger, Queue, Record
 
 @dataclass(slots=True)
 class End:
-    """The last page of a final reading, and the gaps of that reading."""
+    """The last page of a read to a stream's end, with the reasons why it may lack records."""
 
     page: Page
     gaps: dict[Gap, int]
@@ -24,24 +27,27 @@ class End:
 
 
 class Ends:
-    """Tracks the record copies that readings lack, and checks final readings for completeness."""
+    """Tracks the records that readers missed, and checks that final readings are complete.
+
+    A final reading reads a stream to its end after all produces.
+    """
 
     def __init__(self, reading: Reading, effort: Effort) -> None:
         self._reading, self._effort = reading, effort
         self.known: defaultdict[Stream, dict[Record, None]] = defaultdict(dict)
         """The records that any reader received, for each stream."""
         self.missing: list[Missing] = []
-        """The missing copies that no gap excuses."""
+        """The records that a reader missed, with no reported skip or other valid reason."""
         self._excused: dict[Gap, set[Copy]] = {gap: set() for gap in Gap}
         self._disputed: set[Copy] = set()
-        """Copies that were never acknowledged, and that only some final readings hold."""
+        """The unacknowledged records that some reads to the end received, and others did not."""
         self._homes: defaultdict[Queue, dict[Stream, None]] = defaultdict(dict)
         self._due: dict[Stream, list[Copy]] = {}
         self._strays: defaultdict[str, list[Copy]] = defaultdict(list)
-        """For each topic, the undelivered copies that could belong to several of its streams."""
+        """For each topic, the record copies that no reader got and whose stream is unknown."""
         self._finals: defaultdict[str, list[Stream]] = defaultdict(list)
         self._open: set[str] = set()
-        """The topics with a stream whose final readings all stop before the end."""
+        """The topics with a stream that readers tried to read to its end, but none finished."""
         self._ends: defaultdict[Stream, list[End]] = defaultdict(list)
 
     def streams_of(self, queue: Queue) -> Sequence[Stream]:
@@ -49,7 +55,7 @@ class Ends:
         return list(self._homes.get(queue, ()))
 
     def prepare(self, streams: Sequence[Stream], ledger: Ledger) -> None:
-        """Compute which record copies a final reading of each stream must contain."""
+        """Compute, for each stream, the records that a reader must have when it reaches the end."""
         due: dict[Stream, list[Record]] = {}
         for stream in streams:
             for record in self.known[stream]:
@@ -74,7 +80,10 @@ class Ends:
             self._due[stream] = sorted(copies, key=lambda each: each.due)
 
     def miss(self, missing: Missing) -> None:
-        """Record that the reading lacks a copy, and whether a gap in the reading explains it."""
+        """Record that the current reader missed a record, and look for a valid reason.
+
+        A valid reason is a `Gap`, such as a reported skip or retention.
+        """
         self._effort.spend(2)
         self._reading.missing[missing.copy] = missing
         missing.excuse = self._reading.excuse(missing.copy, missing.page)
@@ -88,7 +97,7 @@ class Ends:
         self._effort.spend(Effort.KEPT)
 
     def after(self, page: Page) -> None:
-        """Check the reading for missing records, if this page ends a final reading."""
+        """If this page ends a read to the end of the stream, check that no record is missing."""
         reading, due = self._reading, self._due.get(page.stream)
         if due is None or not page.leads_to_final:
             return
@@ -107,7 +116,11 @@ class Ends:
         reading.restore(state)
 
     def _lacks(self, copy: Copy, page: Page) -> None:
-        """Judge a copy of the stream that the reading does not hold at its end."""
+        """Judge a stored record that the reader has not received by the end of the stream.
+
+        The record is noted as missing, as explained by a `Gap` such as a reported skip, or as
+        undecided.
+        """
         known = self._reading.missing.get(copy)
         if known is not None:
             if known.excuse is None:
@@ -118,7 +131,11 @@ class Ends:
             self._disputed.add(copy)
 
     def judge_strays(self) -> None:
-        """Judge undelivered copies of an unknown stream against all streams of their topic."""
+        """Decide whether the undelivered records whose stream is unknown are lost.
+
+        Such a record could be in any stream of its topic, so the final pages of all those streams
+        are considered together.
+        """
         for topic, strays in self._strays.items():
             streams = self._finals[topic]
             ends = [end for stream in streams for end in self._ends[stream]]
@@ -173,7 +190,7 @@ class Ends:
             verdict.notes.append("final readings differ in records that were never acknowledged")
 
     def _is_open(self, copy: Copy, skipped: set[Copy]) -> bool:
-        """Return whether the history leaves undecided if a copy is stored or lost."""
+        """Return whether the history cannot tell if a copy of a record is stored or lost."""
         if copy in self._disputed or copy in self._excused[Gap.RETENTION]:
             return True
         if copy.is_in_final:
@@ -188,7 +205,10 @@ class Ends:
 
 
 def may_hide(end: End, gap: Gap, copy: Copy) -> bool:
-    """Return whether a copy can lie in a gap of a final reading."""
+    """Return whether `gap`, such as a reported skip, can explain why a reader lacks a record.
+
+    `end` is the last page of that reader's read to the end of the stream.
+    """
     first, line = copy.record.copies[0], end.gaps.get(gap, 0)
     if gap is Gap.RETENTION and not end.page.stream.promise.is_repeating:
         return first.begun < min(line, end.oldest)
@@ -196,7 +216,7 @@ def may_hide(end: End, gap: Gap, copy: Copy) -> bool:
 
 
 def ends_of(stream: Stream) -> Iterator[Page]:
-    """Yield the pages with which final readings of a stream reach its end."""
+    """Yield each page with which a reader reached the end of a stream after all produces."""
     stack = list(stream.roots)
     while stack:
         page = stack.pop()

@@ -32,7 +32,10 @@ SETTINGS = {
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """The guarantees that the system claims, from the history's header. It is the first event."""
+    """The guarantees that the tested system claims, as the history's header declares them.
+
+    This is the first event of a history.
+    """
 
     delivery: Delivery = "exactly-once"
     """Whether a reader may receive the same record more than once."""
@@ -124,7 +127,11 @@ class Fault:
 
 
 Event = Promise | Invoked | Ended | Fault
-"""An event of a history. Each call has a unique `id`, which only links it to its end."""
+"""An event of a history.
+
+The start and the end of a call are two events with the same unique `id`, which has no other
+meaning.
+"""
 
 
 def events(file: Path | Source) -> Iterator[tuple[int, Event]]:
@@ -170,10 +177,10 @@ def promise(header: object) -> Promise:
 
 
 class Calls:
-    """Tracks the open calls of a history, and matches each end to its call.
+    """Tracks the unfinished calls of a history, and pairs each result line with its call.
 
-    Several recorders may each number their own calls. If their numbers collide, `client` or
-    `process` in the end of a call says which call it is.
+    Calls are paired by number. Several recorders may each number their own calls. If two open calls
+    have the same number, the `client` or `process` field of the result line decides.
     """
 
     def __init__(self) -> None:
@@ -251,7 +258,10 @@ def footer(found: dict[str, Any]) -> int:
 
 
 def is_fault(found: dict[str, Any]) -> bool:
-    """Return whether a line that neither begins nor ends a call is a note, and not a typo."""
+    """Return whether a line that is no part of a call is a note, such as of a killed node.
+
+    Returns False if it looks like a mistyped start or end of a call.
+    """
     if "fault" in found:
         return True
     if not found or found.keys() & {"records", "cursor", "format"} or found.get("op") in [*INVOKED]:
@@ -368,7 +378,7 @@ INVOKED: Mapping[str, tuple[Callable[..., Invoked], tuple[str, ...], Mapping[str
     "commit": (Commit, (*POSITION, "cursor"), {}),
     "committed": (Committed, POSITION, {}),
 }
-"""For each call its class, the fields that it needs, and the defaults of those that it may have."""
+"""For each operation: its event class, its required fields, and its optional fields' defaults."""
 READERS: Mapping[str, Callable[[object, str], Any]] = {
     **dict.fromkeys(("topic", "group", "stream"), text),
     **dict.fromkeys(("from", "cursor"), cursor),

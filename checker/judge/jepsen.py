@@ -78,10 +78,14 @@ class Key:
     acknowledged: int = 0
     """The time of the latest successful send."""
     finals: dict[Client, Position] = field(default_factory=dict)
-    """Each process's latest reading from the beginning of the key."""
+    """For each process, its progress in its latest read from the beginning of the key."""
 
     def log(self, name: str) -> Log:
-        """Return the key's `Log`. Only empty polls after the last send complete a reading."""
+        """Return the sends and reads of this key as a `Log`.
+
+        A read counts as complete only if it ended with `EMPTY_POLLS` empty polls after the last
+        successful send.
+        """
         for each in self.finals.values():
             if each.empty >= EMPTY_POLLS and each.empty_since > self.acknowledged:
                 each.run.end, each.run.ended = each.polled, each.empty_since
@@ -247,7 +251,7 @@ class History:
 
 
 def is_finished(position: Position) -> bool:
-    """Return whether a reading reached the end of its key."""
+    """Return whether a process has read its key, which is a partition, to the end."""
     return position.run.end is not None
 
 

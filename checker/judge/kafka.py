@@ -101,13 +101,16 @@ def event_in(source: Source, number: int, line: bytes) -> tuple[str, dict[str, A
 
 
 class Stop(NamedTuple):
-    """The point at which a consumer stopped, with its run in a partition still assigned to it."""
+    """The point at which a consumer stopped, and what it had read of one assigned partition."""
 
     run: Run
     spot: Spot
     time: int
     is_orderly: bool
-    """Whether the consumer shut down without a failed last commit, so its group resumes there."""
+    """Whether the consumer shut down cleanly, and its last commit did not fail.
+
+    If so, its group resumes where it stopped.
+    """
 
 
 @dataclass(slots=True)
@@ -124,9 +127,9 @@ class Logs:
     verdict: Verdict = field(default_factory=Verdict)
     sessions: int = 0
     producers: set[int] = field(default_factory=set)
-    """The ids of the sessions that sent at least one record."""
+    """The ids of the producer sessions (one start of the tool each) that sent a record."""
     consumers: list[Sighting] = field(default_factory=list)
-    """The last line of each consumer."""
+    """For each consumer, the location of the last line that it logged."""
     open_producers: set[str] = field(default_factory=set)
     """The files with a producer that did not log all of its sends."""
 
@@ -192,7 +195,11 @@ class Logs:
         }
 
         def likelihood(place: tuple[Partition, int]) -> tuple[bool, int, Partition]:
-            """Rank a position: one below the first acknowledged offset may be from an older run."""
+            """Return a sort key for how likely a failed send's record is at a partition and offset.
+
+            An offset below the first acknowledged one ranks lower, because its record may be from
+            an earlier test.
+            """
             return place[1] >= firsts.get(place[0], NEVER), place[1], place[0]
 
         free = {record: sorted(places, key=likelihood) for record, places in seen.items()}
@@ -208,10 +215,11 @@ class Logs:
 
 
 def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
-    """Mark the consumer runs that reach a partition's end, and return why others are undecided.
+    """Decide for each stopped consumer whether it should have read a partition to its end.
 
-    Each stop is compared with all runs, whenever they happened, so their order does not matter.
-    `acknowledged` is the time of the partition's last acknowledgement.
+    If so, its `Run` is marked as ended. Returns a sentence for each stop that stays undecided. Each
+    stop is compared with all reads of the partition, whenever they happened, so their order does
+    not matter. `acknowledged` is the time of the partition's last acknowledgement.
     """
     firsts = sorted(run.first for run in log.runs)
     delivered = sorted({offset for run in log.runs for offset, _ in run.cells()})
@@ -235,7 +243,7 @@ def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
 
 
 class OneLog:
-    """Parses the log of one producer or consumer, which may cover several sessions."""
+    """Parses the log of one Kafka producer or consumer, which may have been restarted."""
 
     def __init__(self, logs: Logs, source: Source, container: str) -> None:
         self._logs, self._source = logs, source
@@ -243,7 +251,10 @@ class OneLog:
         self._client = Client(f"{container} in {file}" if container else file)
         self._runs: dict[Partition, Run] = {}
         self._revoked: dict[Partition, Run] = {}
-        """Runs that ended since the last assignment: a consumer also revokes when it shuts down."""
+        """The consumer's reads of the partitions that were revoked since the last assignment.
+
+        They are kept because a consumer also revokes its partitions when it shuts down.
+        """
         self._is_assigned = self._is_commit_refused = False
         self._unsummed: Counter[Partition] = Counter()
         """The number of records read per partition since the last `records_consumed` event."""
@@ -252,7 +263,7 @@ class OneLog:
         self._is_verbose = False
         self._counted = 0
         self._hole: HistoryError | None = None
-        """The error for the first summary whose counts disagree with the lines before it."""
+        """The error for the first summary event whose counts differ from the logged records."""
         self._is_consumer = False
         self.is_sending = False
         """Whether a producer has sent something, and has not ended yet."""
@@ -306,7 +317,7 @@ class OneLog:
         self._stop(is_orderly=False)
 
     def _rebalanced(self, moved: list[Partition], *, is_assigned: bool) -> None:
-        """End the consumer's runs in the partitions that a rebalance assigns or revokes."""
+        """End the consumer's current read of each partition that a rebalance assigns or revokes."""
         self._revoked |= {each: self._runs.pop(each) for each in moved if each in self._runs}
         if is_assigned:
             self._revoked.clear()
@@ -365,7 +376,7 @@ class OneLog:
             self._logs.open_producers.add(self._source.name)
 
     def _delivered(self, line: int, found: dict[str, Any]) -> None:
-        """Add a record that the consumer received to its run in that partition."""
+        """Add a record that the consumer received to its current read of that partition."""
         self._is_verbose = True
         partition, offset = partition_of(found), whole(found, "offset")
         run = self._runs.get(partition)

@@ -38,7 +38,10 @@ class Sent:
     outcome: Outcome = "lost"
     offset: int | None = None
     clock: int = 0
-    """The id of the clock behind `began` and `ended`. Only times of one clock are comparable."""
+    """The id of the clock that measured `began` and `ended`.
+
+    Times from different clocks cannot be compared.
+    """
     began: int = 0
     ended: float = NEVER
     answered: Spot | None = None
@@ -59,25 +62,25 @@ class Run:
 
     reader: Client
     is_from_start: bool = False
-    """Whether the run certainly starts at the beginning of the partition."""
+    """Whether this read certainly starts at the beginning of the partition."""
     pages: list[Page] = field(default_factory=list)
     end: Spot | None = None
-    """The line at which the run reached the partition's end after the last send, if it did."""
+    """The line at which this read reached the partition's end after the last send, or None."""
     ended: float = NEVER
-    """The time at which the run reached the partition's end."""
+    """The time at which this read reached the partition's end."""
 
     @property
     def first(self) -> float:
-        """The offset at which the run started; -1 for the beginning of the partition."""
+        """The offset at which this read started; -1 for the beginning of the partition."""
         return -1 if self.is_from_start else self.pages[0].cells[0][0] if self.pages else NEVER
 
     @property
     def last(self) -> int:
-        """The highest offset that the run received, or -1."""
+        """The highest offset that the reader received in this read, or -1 if there is none."""
         return max((at for at, _ in self.cells()), default=-1)
 
     def cells(self) -> Iterator[Cell]:
-        """Yield the offset and value of each record that the run received."""
+        """Yield the offset and value of each record that the reader received in this read."""
         for page in self.pages:
             yield from page.cells
 
@@ -106,14 +109,18 @@ class Record:
     seen: Sighting | None = None
     """The record's first delivery."""
     due: float = NEVER
-    """When the record was first delivered outside a final reading; 0 if it was acknowledged."""
+    """The time from which every read to the partition's end must include the record.
+
+    It is 0 if the record was acknowledged. Otherwise it is the record's first delivery in a read
+    that does not cover the whole partition.
+    """
 
 
 def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> Verdict:
-    """Judge partitions, and write the result into the verdict.
+    """Judge the sends and reads of each partition, and write the result into the verdict.
 
-    If the readers together read everything, `everybody` holds the last line of each reader;
-    otherwise it is empty.
+    If the readers are known to have read everything between them, `everybody` holds the last line
+    of each, and a record that none received is lost. Otherwise `everybody` is empty.
     """
     logs, found = list(logs), Anomalies()
     verdict.produced = sum(len(log.sent) for log in logs)
@@ -139,9 +146,12 @@ class Partition:
         self._log, self._found, self._effort = log, found, effort
         self._cells: dict[Cell, Record] = {}
         self._records: list[Record] = []
-        """The records with a known sender. Of two acknowledged at one offset, one is lost."""
+        """The records that match a logged send.
+
+        If two were acknowledged at the same offset, both are listed, and one of them is lost.
+        """
         self._unplaced: defaultdict[str, list[Sent]] = defaultdict(list)
-        """The attempts without an offset, by value; the likeliest to be stored is last."""
+        """For each value, the sends whose offset is unknown; the likeliest to be stored is last."""
         for each in sorted(log.sent, key=lambda each: ("fail", "lost", "ok").index(each.outcome)):
             if each.outcome == "ok" and each.offset is not None:
                 self._records.append(Record(each.offset, each.value, each, due=0))
@@ -209,11 +219,11 @@ class Partition:
         self._judge_strangers()
 
     def _judge_run(self, run: Run) -> None:
-        """Check that a run gets each record between its first and last offset once, in order."""
+        """Check that one unbroken read gets each record in its offset span once, and in order."""
         got: dict[Record, Spot] = {}
         at_offset: dict[int, Record] = {}
         steps: list[tuple[int, Spot]] = []
-        """Each offset that was a new maximum in the run, with the line that delivered it."""
+        """Each offset that exceeded all earlier ones of this read, with its input line."""
         for page in run.pages:
             for cell in page.cells:
                 offset, record = cell[0], self._cells.get(cell)
@@ -247,7 +257,10 @@ class Partition:
         replaced: Record | None,
         highest: tuple[int, Spot],
     ) -> None:
-        """Report a record whose offset is not above those that its run got before."""
+        """Report a delivery whose offset is not above all earlier ones of the same read.
+
+        It shows a duplicated, a replaced or a reordered record.
+        """
         seen = self._sighting(run, page.spot)
         if record in got:
             how = f"is delivered to {run.reader} again without a rebalance: first on {got[record]}"
@@ -259,7 +272,11 @@ class Partition:
             self._add("reordered", record, seen, how, highest[1])
 
     def _judge_end(self, run: Run, end: Spot, beyond: list[Record]) -> None:
-        """Report as lost the due records beyond the offset at which a final reading ends."""
+        """Report as lost the stored records that lie beyond the end that a reader reached.
+
+        A record counts as stored if it was acknowledged, or delivered earlier in a read that does
+        not cover the whole partition.
+        """
         self._effort.spend(len(self._records) - len(self._ordered) + len(beyond))
         for record in (*beyond, *self._records[len(self._ordered) :]):
             if record.due < run.ended:

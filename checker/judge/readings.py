@@ -16,16 +16,16 @@ from malachi_model.checker.judge.records import Copy, Queue, Record
 
 
 class Gap(IntEnum):
-    """A reason why a reading may legitimately lack records. Reasons are tried in this order."""
+    """A valid reason why a reader may lack records. The reasons are tried in this order."""
 
     RESUMED = auto()
-    """The cursor is unknown, and may lie after records that another group member received."""
+    """The read resumes at an unknown cursor, perhaps past records that another member received."""
     UNCOUNTED = auto()
     """The page reports a skip, but not its size."""
     COUNTED = auto()
     """The page reports how many records it skips."""
     OUTSIDE = auto()
-    """The reading begins at a cursor whose position is unknown."""
+    """The reader starts at a cursor whose position the history does not show."""
     RETENTION = auto()
     """Retention may have removed the oldest records without a report."""
 
@@ -46,14 +46,23 @@ class Page:
     cursor: str | None = None
     skipped: float = 0
     root: int = 0
-    """The line of the first page of the reading that this page belongs to."""
+    """The input line of the first page in the chain of pages that this page continues."""
     digest: int | None = None
-    """A hash of all records of the reading so far, in any order; None after a gap."""
+    """An order-independent hash of the records in this page and in all pages that it continues.
+
+    It is None if records may have been skipped on the way.
+    """
     children: tuple["Page", ...] | list["Page"] = ()
     is_end: bool = False
-    """Whether this is an empty final page, after which its reader got no further page."""
+    """Whether the reader reached the stream's end with this page, after all produces.
+
+    The page is then empty, and its reader got no further page.
+    """
     leads_to_final: bool = False
-    """Whether this page is part of a reading that leads to a final call."""
+    """Whether this page is marked as final, or a consume call marked as final continues it.
+
+    Final calls read a stream to its end after all produces.
+    """
 
     def sighting(self) -> Sighting:
         """Return the page's line, reader and stream, for use in an anomaly."""
@@ -69,25 +78,31 @@ class Stream:
     promise: Promise
     roots: list[Page] = field(default_factory=list)
     final_readers: dict[Client, None] = field(default_factory=dict)
-    """The readers that asked for a final page, as an ordered set."""
+    """The readers that began a read to the stream's end after all produces, as an ordered set."""
     disputes: dict[str, dict[int, Page]] = field(default_factory=dict)
-    """The cursors that readings reached with different records, with a page for each digest."""
+    """The cursors that readers reached after receiving different sets of records.
+
+    Each maps the hash of such a set to a page that returned the cursor.
+    """
     commits: dict[str, int] = field(default_factory=dict)
-    """The last two clients that committed a position, each with the line where it began."""
+    """The last two clients that committed a position, each with the line where its commit began."""
     _answered: dict[str, Page] = field(default_factory=dict)
-    """For each cursor, the first page without a gap that returned it."""
+    """For each cursor, the first page that returned it with no records skipped on the way."""
     _handed: dict[str | None, Page | None] = field(default_factory=dict)
-    """For each cursor, the page that another reader continues from; None if it is ambiguous."""
+    """For each cursor, the page that a reader continues if it got the cursor from another reader.
+
+    It is None if pages with different records before them returned that cursor.
+    """
     _own: defaultdict[Client, dict[str | None, Page]] = field(
         default_factory=lambda: defaultdict(dict)
     )
     """For each reader and cursor, the last page that returned that cursor to the reader.
 
-    The key None holds its last page of all. A reader without a node means that client through any
-    node.
+    The cursor None maps to the reader's latest page. Each page is also stored under its client
+    without a node, to find it whichever node served it.
     """
     _begun: dict[tuple[str, Record], Page] = field(default_factory=dict)
-    """The pages without a known cursor, by their reader and first record."""
+    """The pages that were requested without a known cursor, by reader name and first record."""
 
     def committed(self, client: str, line: int) -> None:
         """Note that a client begins to commit a position."""
@@ -127,7 +142,7 @@ class Stream:
     def answer(
         self, line: int, page: Page, origin: str | None, got: Ended, records: tuple[Record, ...]
     ) -> None:
-        """Fill a page with its answer, and link it into its reading."""
+        """Fill a page with the answer to its consume call, and link it to the page it continues."""
         page.line, page.records, page.cursor = line, records, got.cursor
         if got.skipped == NEVER:
             page.gaps += (Gap.UNCOUNTED,)
@@ -150,7 +165,11 @@ class Stream:
             self._compare(page.cursor, page)
 
     def _go_back(self, page: Page) -> None:
-        """Give a page without a cursor the parent of an earlier page with the same first record."""
+        """Link a page that was requested without a cursor, if its reader went back.
+
+        If an earlier such page of the reader began with the same record, this page continues from
+        the same place as that one.
+        """
         first = page.records[0]
         if len(first.attempts) == 1:
             page.parent = self._begun.setdefault((page.reader.name, first), page).parent
@@ -173,7 +192,7 @@ class Stream:
             parent.is_end = False
 
     def _compare(self, cursor: str, page: Page) -> None:
-        """Note whether another reading got other records before the same cursor."""
+        """Note whether another reader reached the same cursor after receiving other records."""
         handed = self._handed.setdefault(cursor, page)
         if page.digest is None or self.promise.is_repeating:  # there a cursor is several places
             return
@@ -185,74 +204,91 @@ class Stream:
 
 
 def lead_to_final(page: Page | None) -> None:
-    """Mark a page and its ancestors as leading to a final call."""
+    """Mark a page, and all pages that it continues, as part of a read to the stream's end."""
     while page is not None and not page.leads_to_final:
         page.leads_to_final, page = True, page.parent
 
 
 @dataclass(slots=True, eq=False)
 class Delivery:
-    """The delivery of one copy of a record within a reading."""
+    """One delivery of a record to a reader, with its place in the reader's chain of pages."""
 
     copy: Copy
     page: Page
     at: int
-    """The number of copies that the reading got before this one."""
+    """The number of records delivered before this one in the same chain of pages."""
     previous: "Delivery | None"
     """The previous delivery with the same key."""
     latest: Copy
-    """The copy that was sent last among those delivered so far with this key."""
+    """Of the records with this key that the reader has received so far, the one sent last."""
     oldest: float
-    """The earliest `Copy.ended` among the copies of this key since the last gap."""
+    """The earliest time by which one of this key's received records was certainly stored.
+
+    Only deliveries since the reader last may have skipped records count.
+    """
 
 
 @dataclass(slots=True, eq=False)
 class Missing:
-    """A record copy that a reading should have received by a certain page, but did not."""
+    """A stored record that a reader should have received by a certain page, but did not."""
 
     copy: Copy
     page: Page
     before: Copy | None = None
-    """The later copy whose delivery revealed the gap. None at a cursor or at the end."""
+    """The later record whose delivery showed that this one was skipped.
+
+    It is None if the record was found missing at a cursor or at the end of the stream.
+    """
     witness: Page | None = None
-    """A page of another reading that shows the copy's position, if the produce calls do not."""
+    """Another reader's page that shows where the record belongs, if the sends do not show that."""
     excuse: Gap | None = None
     came: bool = False
-    """Whether the reading received the copy later."""
+    """Whether the reader did receive the missing record later."""
 
 
 class Reading:
-    """The records that a reader has received up to a page.
+    """The records that a reader has received along one chain of pages, up to the current page.
 
-    `walk` moves this state through the trees of pages of a stream.
+    One instance serves all chains of a stream: `walk` advances it, and rolls it back where chains
+    branch.
     """
 
     def __init__(self) -> None:
         self.followed: dict[Copy, tuple[Delivery, ...]] = {}
-        """For each copy, the deliveries of its key that directly preceded it in any reading.
+        """For each record copy, the deliveries of its key that came right before it for any reader.
 
-        `restore` does not undo this.
+        `restore` does not roll this back.
         """
         self.got: dict[Copy, Delivery] = {}
         self.last: dict[Queue, Delivery] = {}
         self.missing: dict[Copy, Missing] = {}
         self.passed: dict[tuple[Copy, int] | Page | Delivery, Missing | None] = {}
-        """Each skip of a copy by a cursor, and the parts of other readings already searched."""
+        """The records that this reader's cursors skipped, keyed by (record copy, nth skip).
+
+        The pages and deliveries of other readers that were already searched for skipped records are
+        keys too, with the value None.
+        """
         self.repeats: dict[Record, list[int]] = {}
-        """For each record that was sent several times, the numbers of the copies received."""
+        """For each record sent several times, the indexes of the copies received so far."""
         self.gaps: dict[Gap, int] = {}
-        """The line of the last gap of each kind."""
+        """For each valid reason to lack records, the line of the last page that it applied to."""
         self.skips: float = 0
         """How many more missing records the reported skips can account for."""
         self.gapless: float = 0
-        """The index (`Delivery.at`) of the first delivery after the last gap."""
+        """The index of the first delivery after the last place where records may be skipped."""
         self.oldest: float = NEVER
-        """The earliest `Copy.ended` among the deliveries of any key since the last gap."""
+        """The earliest time by which one of the received records was certainly stored.
+
+        Only deliveries since the reader last may have skipped records count.
+        """
         self.complete = 0
-        """The length of the prefix of the stream's due copies that the reading has received."""
+        """How many of the stream's required records the reader has, counted until one is missing.
+
+        The records are ordered by the time from which they are required.
+        """
 
     def walk(self, stream: Stream) -> Iterator[Page]:
-        """Yield each page of a stream, with the reading set to its state just before it."""
+        """Yield each page of a stream, after setting this object to what was read before it."""
         stack = [(page, self.state()) for page in reversed(stream.roots)]
         empty = self.state()
         while stack:
@@ -279,7 +315,10 @@ class Reading:
             self.gapless = len(self.got)
 
     def next_copy(self, record: Record, page: Page) -> Copy | None:
-        """Return the earliest copy that a delivered record can be, or None if no copy is left."""
+        """Return which stored copy of a record a delivery is: the earliest one that it can be.
+
+        Each attempt to send the record may store one copy. Returns None if no copy is left.
+        """
         copies = record.copies
         if len(copies) > 1 and not page.stream.promise.is_repeating:
             numbers = self.repeats.get(record)
@@ -298,13 +337,17 @@ class Reading:
         return None if copy in self.got or copy.begun > page.line else copy
 
     def _is_excused(self, copy: Copy, page: Page) -> bool:
-        """Return whether a gap explains a missing copy, and the next copy may have been sent."""
+        """Return whether a delivery may be a record's next copy, as `copy` was validly skipped.
+
+        Each attempt to send a record may store one copy. The next attempt must have begun before
+        the page was returned.
+        """
         missing = self.missing.get(copy)
         is_sent = copy.record.copies[copy.number + 1].begun < page.line
         return is_sent and missing is not None and missing.excuse is not None
 
     def add(self, copy: Copy, page: Page) -> Delivery:
-        """Append a copy to the reading, and return its delivery."""
+        """Note that the reader received a copy of a record in a page, and return the `Delivery`."""
         queue, at = copy.record.queue, len(self.got)
         previous, latest, oldest = self.last.get(queue), copy, copy.ended
         if at >= self.gapless and oldest < self.oldest:
@@ -323,19 +366,19 @@ class Reading:
         return made
 
     def passes(self, copy: Copy) -> Iterator[Missing]:
-        """Yield a `Missing` for each time that a cursor of the reading skipped this copy."""
+        """Yield a `Missing` for each time that the reader's cursor moved past this record copy."""
         count = 0
         while found := self.passed.get((copy, count)):
             yield found
             count += 1
 
     def state(self) -> "State":
-        """Return a checkpoint of the reading, for `restore`."""
+        """Return a checkpoint of what the reader has received so far, for `restore`."""
         sizes = len(self.got), len(self.missing), len(self.passed)
         return sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete
 
     def restore(self, state: "State") -> None:
-        """Roll the reading back to a checkpoint from `state`."""
+        """Roll back what the reader has received to a checkpoint that `state` returned."""
         sizes, self.gaps, self.skips, self.gapless, self.oldest, self.complete = state
         while len(self.got) > sizes[0]:
             copy, undone = self.got.popitem()
@@ -352,13 +395,17 @@ class Reading:
 
     @property
     def may_go_back(self) -> bool:
-        """Whether the reader may go back to a commit that precedes records it never received."""
+        """Whether the reader may later go back to records that it has never received.
+
+        It may if it started at an unknown position, because its group's commit can lie before that.
+        """
         return Gap.RESUMED in self.gaps or Gap.OUTSIDE in self.gaps
 
     def excuse(self, copy: Copy, page: Page) -> Gap | None:
-        """Return the gap that can explain a missing copy, or None.
+        """Return a valid reason why the reader lacks a record, such as retention, or None.
 
-        This uses up one counted skip.
+        If the reason is a page that reported how many records it skipped, one of those skips is
+        used up.
         """
         if not self.gaps or self._follows_the_gaps(copy):
             return None
@@ -375,7 +422,10 @@ class Reading:
         return None
 
     def _follows_the_gaps(self, copy: Copy) -> bool:
-        """Return whether the reading got, after its last gap, an earlier copy of the same key."""
+        """Return whether a missing record lies after every place where the reader may skip records.
+
+        It does if the reader received an earlier record of the same key after the last such place.
+        """
         last = self.last.get(copy.record.queue)
         if last is None or last.at < self.gapless:
             return False
@@ -386,9 +436,10 @@ class Reading:
         return copy.is_single and any(each and each.at >= self.gapless for each in earlier)
 
     def _may_have_expired(self, copy: Copy, page: Page) -> bool:
-        """Return whether a missing copy may have been removed by retention.
+        """Return whether a record that the reader lacks may have been removed by retention.
 
-        It cannot if the copy, or an older one of its stream, is shown to still exist.
+        It cannot have been if a read shows that this record, or an older one of its stream, still
+        exists.
         """
         if copy.is_single and not page.is_final and copy.last_asked > page.line:
             return False

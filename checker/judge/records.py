@@ -11,7 +11,7 @@ from malachi_model.checker.judge.anomalies import NEVER, Client, Outcome, Send, 
 from malachi_model.checker.judge.history import Produce, Promise
 
 SENDS = 10
-"""The most attempts of a record that an anomaly lists."""
+"""The most attempts to produce a record that the report of an anomaly lists."""
 Name = tuple[str, str | None, str]
 
 
@@ -36,7 +36,7 @@ class Queue:
     """The records of one key."""
 
     stored: list["Copy"] = field(default_factory=list)
-    """The copies that were certainly stored, in the order of `Copy.stored`."""
+    """The key's certainly stored record copies, sorted by the time by which each was stored."""
 
 
 @dataclass(slots=True, eq=False)
@@ -47,7 +47,7 @@ class Record:
     queue: Queue
     attempts: tuple[Attempt, ...] | list[Attempt] = ()
     copies: tuple["Copy", ...] = ()
-    """One copy for each attempt that was not refused, in the order they would be stored."""
+    """The record's possible copies in the log: one for each send that was not refused, in order."""
 
     def subject(self) -> Subject:
         """Return the record as a `Subject`, for use in an anomaly."""
@@ -66,22 +66,26 @@ class Copy:
     is_single: bool
     """Whether only one attempt can have stored the record."""
     batch: Attempt | None = None
-    """The attempt that stored the copy, if only one attempt can have done so."""
+    """The produce call that stored this copy of the record, if only one call can have done so."""
     index: int = 0
-    """The record's index in the batch of that attempt."""
+    """The record's index in the batch of the produce call that stored it."""
     previous: "Copy | None" = None
     """The preceding stored copy with the same key in the same batch, if the batch is known."""
     is_acknowledged: bool = False
     delivered: float = NEVER
     """The time of the copy's first delivery."""
     last_asked: int = 0
-    """The time of the last request whose page held the copy."""
+    """The start time of the latest consume call that returned this copy of the record."""
     due: float = NEVER
-    """The time of the copy's acknowledgement or first non-final delivery, whichever is earlier."""
+    """The time from which every read to the stream's end must include this copy of the record.
+
+    It is the time of its acknowledgement, or of its first delivery by a consume call not marked as
+    final, whichever is earlier.
+    """
     stored: float = NEVER
     """The time of the copy's acknowledgement or first delivery, whichever is earlier."""
     is_in_final: bool = False
-    """Whether a final reading holds the copy."""
+    """Whether a read to the stream's end, made after all produces, received this record copy."""
 
     @property
     def ended(self) -> float:
@@ -89,7 +93,11 @@ class Copy:
         return self.stored if self.is_single else NEVER
 
     def precedes(self, other: "Copy") -> bool:
-        """Return whether produce calls prove this copy precedes all copies of another record."""
+        """Return whether the produce calls prove that this record was stored before `other`.
+
+        It was if it comes first in the same batch, or was stored before the other record was first
+        sent.
+        """
         if self.batch is not None and self.batch is other.batch:
             return self.index < other.index
         return self.ended < other.record.copies[0].begun
@@ -134,7 +142,10 @@ class Ledger:
         return attempt
 
     def make_copies(self) -> None:
-        """Give each record its copies, once all outcomes are known."""
+        """Give each record one possible copy in the log for each send that was not refused.
+
+        Call this once the outcomes of all produce calls are known.
+        """
         for record in self.records.values():
             begins = [each.begun for each in record.attempts if each.outcome != "fail"]
             record.copies = tuple(
@@ -142,7 +153,10 @@ class Ledger:
             )
 
     def settle(self) -> None:
-        """Compute the time by which each copy was stored, once all deliveries are known."""
+        """Compute the time by which each copy of each record was certainly stored.
+
+        Call this once all deliveries are known.
+        """
         for record in self.records.values():
             self._acknowledge(record)
             for copy in record.copies:
@@ -158,9 +172,9 @@ class Ledger:
                 link_batch(attempt)
 
     def _acknowledge(self, record: Record) -> None:
-        """Mark the copies of a record that its acknowledged attempts prove to be stored.
+        """Mark as stored as many copies of a record as its acknowledged sends prove.
 
-        Each such attempt adds one copy to those that were delivered before it began.
+        Each acknowledged send proves one more copy than had been delivered before it began.
         """
         copies = record.copies[:1] if self._promise.is_repeating else record.copies
         answers = sorted(

@@ -34,7 +34,7 @@ class HistoryError(Exception):
 
 
 class Cutoff(HistoryError):  # noqa: N818 # it is one of the errors above
-    """The file ends too early."""
+    """The history file is truncated: it ends before all of its events."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,10 +62,10 @@ class Source:
             raise self.error(error.line, str(error)) from None
 
     def values(self) -> Iterator[tuple[int, Any]]:
-        """Yield the JSON value of each line, or of each entry if the file is one array.
+        """Yield the JSON value of each line, or of each element if the file is one array.
 
-        Each comes with its line. Entries that share a line are numbered on from it, so that the
-        numbers grow. Raises HistoryError.
+        Each value comes with its line number. Elements on the same line get consecutive numbers, so
+        that the numbers keep increasing. Raises HistoryError.
         """
         try:
             lines = read_lines(self.path, WHOLE_BYTES)

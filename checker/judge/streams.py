@@ -1,7 +1,8 @@
-"""Checks each reading of a history against what was sent and what other readings received.
+"""Checks what each reader of a history received against the sends and the other readers.
 
-A first pass over all readings collects what they show of each record. A second pass judges them. So
-no reading is the standard for the others, and their order does not change the verdict.
+A reading is one reader's chain of pages, linked by cursors. A first pass over all readings collects
+what they show of each record. A second pass judges them. So no reading is the standard for the
+others, and their order does not change the verdict.
 """
 
 from bisect import bisect_left
@@ -25,7 +26,7 @@ from malachi_model.checker.judge.records import Copy, Ledger, Queue, Record
 
 
 class Judge:
-    """Judges all readings of a history, and writes the result into its verdict."""
+    """Checks the pages that all readers of a history received, and fills in the verdict."""
 
     def __init__(
         self, ledger: Ledger, promise: Promise, found: Anomalies, verdict: Verdict
@@ -35,20 +36,26 @@ class Judge:
         self._reading = Reading()
         self._ends = Ends(self._reading, self._effort)
         self._next: dict[Copy | Queue, Delivery] = {}
-        """The delivery that followed each copy, or began each key, in the first gapless reading."""
+        """Maps each record copy to the next delivery of its key, and each key to its first.
+
+        Each entry comes from the first reader that got there with no possible skip.
+        """
         self._forks: list[tuple[Delivery, Delivery]] = []
-        """Pairs of deliveries at which two readings without gaps received different copies."""
+        """Pairs of deliveries where two readers got different records at one place in a key.
+
+        Neither reader had a valid reason to skip records.
+        """
         self._copies: defaultdict[Page, list[Copy]] = defaultdict(list)
-        """The copies in each page of a stream with disputed cursors."""
+        """The records of each page, in streams where readers disagree on what precedes a cursor."""
         self._passed: list[Missing] = []
-        """The copies that one reading received before a cursor, and another did not."""
+        """The records that one reader received before a cursor, and another reader did not."""
         self._blamed: set[Queue] = set()
         """The keys with an anomaly."""
         self._earlier: set[Record] = set()
         self._advice: dict[str, None] = {}
 
     def judge(self, streams: Sequence[Stream]) -> None:
-        """Judge the readings of these streams."""
+        """Check the pages that readers received from these streams, and report the anomalies."""
         verdict, reading = self._verdict, self._reading
         self._ledger.make_copies()
         try:
@@ -101,7 +108,7 @@ class Judge:
                     self._forks.append((first, got))
 
     def _note_order(self, copy: Copy, previous: Delivery) -> None:
-        """Record that a reading received `previous` directly before `copy`, once for each pair."""
+        """Record, once per pair, that a reader got `previous` right before `copy` in their key."""
         known = self._reading.followed.get(copy, ())
         self._effort.spend(len(known))
         for each in known:
@@ -144,7 +151,8 @@ class Judge:
     def _twice_in(self, page: Page) -> None:
         """Report a record that one page holds more often than it was sent.
 
-        Going back to a commit repeats records in a later page, but never within one page.
+        This is wrong even with at-least-once delivery: a reader that goes back to a commit gets
+        records again in a later page, never twice in one.
         """
         for record, count in Counter(page.records).items():
             if count > 1 and 0 < bisect_left(record.copies, page.line, key=begun) < count:
@@ -162,7 +170,7 @@ class Judge:
         self._advise("a reader may be given again what it had", '"delivery": "at-least-once"')
 
     def _look_before(self, copy: Copy, page: Page) -> None:
-        """Check that a copy is not late, and that no earlier copy of its key is missing."""
+        """Check that a delivered record is in order, and no earlier one of its key is missing."""
         reading = self._reading
         last = reading.last.get(copy.record.queue)
         if last is not None:
@@ -187,7 +195,10 @@ class Judge:
                 self._ends.miss(each)
 
     def _skipped_before(self, copy: Copy, page: Page) -> Iterator[Missing]:
-        """Yield the missing copies that precede `copy` in its batch or in another reading."""
+        """Yield the records that the reader lacks, though they must come before `copy`.
+
+        They precede it in the same produce call, or in what another reader received.
+        """
         got, missing, searched = self._reading.got, self._reading.missing, self._reading.passed
         found = []
         other = copy.previous
@@ -209,7 +220,7 @@ class Judge:
             yield from reversed(found)
 
     def _check_order(self, copy: Copy, page: Page, last: Delivery) -> None:
-        """Report a copy that is delivered after a copy that it should precede."""
+        """Report a record that is delivered after a record of its key that it should precede."""
         reading = self._reading
         missing = reading.missing.get(copy)
         if missing is not None:
@@ -240,7 +251,7 @@ class Judge:
         self._add("reordered", *about, *lines, about=other.record)
 
     def _compare_cursor(self, page: Page, others: dict[int, Page]) -> None:
-        """Note the copies that other readings received before a page's cursor, but this did not."""
+        """Note the records that this reader lacks, but others got before the same cursor."""
         reading = self._reading
         self._effort.spend(len(others))
         for digest, last in others.items():
@@ -289,7 +300,10 @@ class Judge:
             self._advise("records without a key go to any stream", '"without_key": "spread"')
 
     def _report_forks(self) -> None:
-        """Report readings that got different copies at one position, if the key has no anomaly."""
+        """Report a loss where two readers got different records at the same place in a key.
+
+        Keys that already have an anomaly are skipped.
+        """
         for fork in self._forks:
             first, second = sorted(fork, key=lambda each: each.page.line)
             if first.copy.record.queue in self._blamed:
@@ -328,10 +342,10 @@ def ordinal(copy: Copy) -> str:
 
 
 def begun(copy: Copy) -> int:
-    """Return the key by which the copies of a record are sorted."""
+    """Return the earliest time at which a copy of a record can have been stored, for sorting."""
     return copy.begun
 
 
 def stored_by(copy: Copy) -> float:
-    """Return the key by which the copies of a queue are sorted."""
+    """Return the time by which a copy of a record was certainly stored, for sorting."""
     return copy.stored

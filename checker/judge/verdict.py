@@ -1,4 +1,4 @@
-"""Judges a native history: takes its events one by one, and compares the readings at the end."""
+"""Judges a history in our own format: collects its events, then checks what the readers got."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -55,7 +55,7 @@ class Positions:
     found: Anomalies
     commits: dict[tuple[Group, str], Commits] = field(default_factory=dict)
     own: dict[tuple[str | None, Group], int] = field(default_factory=dict)
-    """The line on which the last acknowledged commit of a group through a node began."""
+    """For each (node, group), the line where the last acknowledged commit there began."""
 
     def begin(self, asked: Commit) -> None:
         """Note that a commit begins."""

@@ -1,4 +1,8 @@
-"""Producer streams of G3: sequence numbers, the window, and the acknowledgement of each append."""
+"""Producer streams in generation G3 of the client protocol.
+
+A stream numbers its appends, limits how many are unacknowledged, and matches each with its
+acknowledgement.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -68,7 +72,10 @@ class Opened:
 
 
 class AppendStream:
-    """The stream to one range at one node, which all producers share. It reopens when it ends."""
+    """The append stream to one range at one node, which all producers share.
+
+    It reopens when it ends.
+    """
 
     def __init__(self, node: Node) -> None:
         self._node, self._lock = node, asyncio.Lock()

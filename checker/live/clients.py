@@ -9,10 +9,10 @@ from malachi_model.checker.live.recorder import Recorder
 
 GROUP = "conform"
 WHOLE = "all-ranges"
-"""The history's name for the stream of a reader that reads every range of the topic."""
+"""The stream name under which the history records a reader that reads all ranges of the topic."""
 NO_TOPIC = "no_such_topic"
 PAGES = 3
-"""The number of pages of a stream that a group member reads before the next one takes over."""
+"""The number of pages that a consumer group's member reads before the next member takes over."""
 
 
 class Reader(ABC):
@@ -23,7 +23,7 @@ class Reader(ABC):
         self.got: set[str] = set()
         """The record values that this reader has received."""
         self.error = ""
-        """The error of its last read at the end of the run, if that failed."""
+        """The error of this reader's last read at the end of the run; empty if it succeeded."""
 
     @abstractmethod
     async def read(self, most: int, *, is_final: bool = False) -> bool:
@@ -31,7 +31,7 @@ class Reader(ABC):
 
 
 class Client(ABC):
-    """Makes calls to one topic, and records them."""
+    """A client of one topic, which records its calls in the history."""
 
     repeats_after_splits = False
     """Whether a reader is given old records again when its range is split or merged."""
@@ -54,11 +54,17 @@ class Client(ABC):
 
     @abstractmethod
     def auditors(self) -> list[Reader]:
-        """Return new readers that together ask every node that may serve the records."""
+        """Return new readers for the final check of the topic.
+
+        Together they ask every node that may serve its records.
+        """
 
     @abstractmethod
     async def take_turn(self, name: str, most: int) -> None:
-        """Act as the group's member for a few pages: resume, read and commit. Raises CallError."""
+        """Act as the consumer group's member: resume at its commit, read a few pages, and commit.
+
+        Raises CallError.
+        """
 
     @abstractmethod
     async def active_ranges(self) -> list[int]:

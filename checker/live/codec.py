@@ -14,7 +14,7 @@ Fields = dict[str, Any]
 LENGTH, REQUEST, RESPONSE = Struct(">I"), Struct(">HI"), Struct(">IH")
 """The frame headers: the length, then key and correlation id, or correlation id and status."""
 FORMS = {1: Struct(">B"), 2: Struct(">H"), 4: LENGTH, 8: Struct(">Q")}
-"""The integers, by their size."""
+"""The formats of unsigned big-endian integers, by their size in bytes."""
 LONGEST_TOKEN = 64
 WORD = re.compile(r"[a-z_]+")
 
@@ -49,7 +49,7 @@ class Key(IntEnum):
 
 
 class Push(IntEnum):
-    """The kinds of frames that a server sends on a stream of G3."""
+    """The kinds of frames that a server pushes on a stream, in protocol generation G3."""
 
     APPEND_ACK = 0
     MOVED = 1
@@ -57,7 +57,7 @@ class Push(IntEnum):
 
 
 class Start(IntEnum):
-    """The kinds of start position for a read in G3."""
+    """The kinds of start position for a read, in protocol generation G3."""
 
     EARLIEST = 0
     LATEST = 1
@@ -82,7 +82,7 @@ class Cursor:
         return self.data[start : self.at]
 
     def unpack(self, form: Struct) -> tuple[int, ...]:
-        """Return the next integers."""
+        """Read and return the next integers, in the `struct` format `form`. Raises FrameError."""
         start = self.at
         self.at += form.size
         try:
@@ -238,7 +238,7 @@ HEADER = Row(name=BINARY, value=BINARY)
 
 
 class Record(Row):
-    """A record. Pages are most of what a client reads, so it takes several fields at once."""
+    """The layout of a record. It decodes several fields at once, as clients mostly read records."""
 
     TAIL = Struct(">QI")
 

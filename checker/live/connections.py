@@ -32,7 +32,11 @@ ADVICE: Mapping[str, str] = {
     "mtls_auth_disabled": f"give --user and {PASSWORD}",
 }
 Lane = Literal["writes", "reads"]
-"""One of two connections to a node; a server stops reading while a stream's window is full."""
+"""Which of the two connections to a node is meant: that for writes or that for reads.
+
+They are separate because a server stops reading a connection while a stream on it has too many
+unacknowledged appends.
+"""
 OnPush = Callable[[Fields | None], None]
 """A callback that receives each push of a stream, and None when the stream has failed."""
 
@@ -50,7 +54,7 @@ class RefusedError(CallError):
 
     @property
     def word(self) -> str:
-        """Return the first word of the reason."""
+        """Return the first word of the server's error, such as `sealed`."""
         return codec.word_of(str(self))
 
 
@@ -214,7 +218,7 @@ class Node:
 
     @property
     def is_resting(self) -> bool:
-        """Return whether a connection has failed, and no new one can be made now."""
+        """Return whether a connection to this node has failed, and no new one can be made yet."""
         is_whole = not any(each.ended for each in self._connections.values())
         return not is_whole and (self._lock.locked() or self.login_at > monotonic())
 

@@ -25,14 +25,17 @@ TIMES: Mapping[str, float] = {"every": 10, "lasts": 5, "timeout": 120}
 """The settings of a fault file that are durations in seconds, with their defaults."""
 LONGEST = 86_400
 LASTING = frozenset({"kill", "pause", "cut", "cut-off", "cut_off"})
-"""Faults with these names need an `undo`."""
+"""The names of the faults that last until they are undone, and so need an `undo` command."""
 RANGE = re.compile(r"\bRANGE\b")
 MOST_RANGES = 8
 """The number of active ranges at which splitting stops; the workload has as many keys."""
 UNDO_TRIES, RANGE_TRIES = 3, 6
 
 Action = Callable[[Mapping[str, str]], Awaitable[None]]
-"""Applies a fault, or its undo, to `NODE` or to `RANGE` of `TOPIC`. Raises FaultError."""
+"""A function that applies a fault or undoes it. Raises FaultError.
+
+It gets its target in the variables `NODE`, or `TOPIC` and `RANGE`.
+"""
 
 
 class FaultError(Exception):
@@ -137,8 +140,9 @@ def _is_text(value: object) -> bool:
 async def run_command(command: str, seconds: float, variables: Mapping[str, str]) -> None:
     """Run a shell command with these variables, and without the password. Raises FaultError.
 
-    It has a session of its own, so that Ctrl-C does not cut an undo short. Its output goes to a
-    file: a pipe would stay open as long as a node runs that it has started.
+    The command runs in its own session, so that Ctrl-C does not interrupt the undoing of a fault.
+    Its output goes to a file, because a pipe would stay open as long as any node that the command
+    started.
     """
     environment = {name: each for name, each in os.environ.items() if name != PASSWORD}
     with TemporaryFile() as output:
@@ -180,7 +184,7 @@ class Faults:
         self.done: Counter[str] = Counter()
         self._failed: dict[str, str] = {}
         self.is_round_over = not plan.faults
-        """Whether every fault of the plan has had one complete turn."""
+        """Whether every fault of the plan has been tried once, including its undo."""
         self.now = ""
         """The fault that is currently in effect; empty if there is none."""
         self.left = ""

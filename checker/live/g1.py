@@ -1,4 +1,7 @@
-"""The client of G1 and G2: any node takes any request, and one cursor covers the whole topic."""
+"""The client for generations G1 and G2 of Malachi's client protocol.
+
+In these, any node takes any request, and one cursor covers the whole topic.
+"""
 
 from collections.abc import Sequence
 
@@ -56,12 +59,12 @@ class G1(Client):
         return CursorReader(self, name, None)
 
     def auditors(self) -> list[Reader]:
-        """Return a reader for each node."""
+        """Return a reader for each node, for the final check of the topic."""
         nodes = enumerate(self.nodes.in_use, 1)
         return [CursorReader(self, f"auditor {number}", node) for number, node in nodes]
 
     async def take_turn(self, name: str, most: int) -> None:
-        """Resume from the group's commit, read and commit again, all through one node."""
+        """Resume at the consumer group's commit, read, and commit again, all through one node."""
         node, cursor = self.nodes.next(), None
         for _ in range(PAGES):
             how = {"group": GROUP} if cursor is None else {}
@@ -73,7 +76,10 @@ class G1(Client):
                 await node.ask(Key.COMMIT, topic=self.topic, group=GROUP, cursor=cursor)
 
     async def active_ranges(self) -> list[int]:
-        """Return the active ranges in a first page's cursor, because no request lists them."""
+        """Return the topic's active ranges, decoded from the cursor that a first fetch returns.
+
+        No request of this protocol generation lists them.
+        """
         fields = {"cursor": None, "group": None, "member": None, "max": 1, "wait_ms": 0}
         page = await self.ask(self.nodes.next(), Key.FETCH, **fields)
         return sorted(positions_in(page["cursor"] or "") or ())

@@ -1,4 +1,7 @@
-"""The client of G3: it routes each key to a range, and speaks to that range's primary."""
+"""The client for generation G3 of Malachi's client protocol.
+
+It routes each key to a range, and talks to that range's primary.
+"""
 
 import asyncio
 from collections.abc import Iterator, Sequence
@@ -89,7 +92,10 @@ class G3(Client):
         return alive
 
     async def routes(self) -> Routes:
-        """Return the routes, which are read again after a call has failed. Raises CallError."""
+        """Return the topic's routing table, reloaded if a call has failed since.
+
+        Raises CallError.
+        """
         async with self._routing:
             if self._routes is None:
                 await self.recorder.pace()
@@ -146,7 +152,7 @@ class G3(Client):
     async def fetch(
         self, name: str, routes: Routes, route: Route, token: bytes | None, most: int, asked: Fields
     ) -> Fields:
-        """Fetch and return the page after a token.
+        """Fetch and return the page of records after the position `token`.
 
         `asked` holds the fields to record for the call in the history. Its `cursor` is a function
         that converts the position after the page to the history's cursor.
@@ -173,7 +179,7 @@ class G3(Client):
         return RangeReader(self, name)
 
     def auditors(self) -> list[Reader]:
-        """Return a single reader, because only its primary serves a range."""
+        """Return a single reader for the final check, as only its primary serves a range."""
         return [RangeReader(self, "auditor")]
 
     # The group
@@ -212,9 +218,9 @@ class G3(Client):
     async def _where(
         self, name: str, routes: Routes, route: Route, about: Fields
     ) -> tuple[bytes, tuple[int, int] | None]:
-        """Return the token and the position of the group's commit in a range.
+        """Return the consumer group's committed position in a range, as a token and decoded.
 
-        The server reveals them only when a stream is opened.
+        The server reveals it only when a stream is opened.
         """
         node, start = route.primary or self.nodes.next(), {"kind": Start.COMMIT, "group": GROUP}
         limits = {"window": 1, "max": 1, "max_bytes": 1, "accept": UNCOMPRESSED}
@@ -237,13 +243,14 @@ class Place(NamedTuple):
     keys: range
     token: bytes | None
     said: str
-    """A description of the range that issued the token, and of the token's position."""
+    """A description of the reader's position for the history: the range, and the place in it."""
 
 
 class RangeReader(Reader):
-    """Reads the ranges in turn, and carries a parent's token over to its children.
+    """A reader of all ranges in turn, which continues in a split range's children where it was.
 
-    The history records all this as one reading, so that the judge sees what happens at a split.
+    The history records all this as one stream of reads, so that the judge sees what happens at a
+    split.
     """
 
     def __init__(self, client: G3, name: str) -> None:
@@ -253,7 +260,7 @@ class RangeReader(Reader):
         self._cursor = START
 
     def _begin_again(self) -> None:
-        """Restart from the beginning under a new name, because tokens are invalid after a merge."""
+        """Read from the beginning under a new client name, as a merge invalidates all positions."""
         self._beginnings += 1
         self.name = f"{self._first_name}.{self._beginnings}"
         self._places, self._cursor, self.got = {}, START, set()
@@ -278,7 +285,8 @@ class RangeReader(Reader):
     async def read(self, most: int, *, is_final: bool = False) -> bool:
         """Read a page of each range, and return whether all were empty.
 
-        With `is_final`, the last page is marked final if all the others are empty.
+        With `is_final`, the history marks the last page as the end of the reading if all the others
+        are empty.
         """
         try:
             routes = await self._client.routes()
@@ -316,7 +324,7 @@ class RangeReader(Reader):
         return not page["records"] and not page["backlog"]
 
     async def _read_nothing(self, *, is_final: bool) -> bool:
-        """Record a `no_such_topic` reply as an empty page, as G1 would return it."""
+        """Record a `no_such_topic` reply as an empty page, as protocol generation G1 returns it."""
         client, asked = self._client, self._asked(is_final=is_final)
         node = client.nodes.next()
         async with client.recorder.call(self.name, "consume", node, asked, None) as answer:

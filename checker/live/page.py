@@ -18,7 +18,10 @@ LIVES, ERRORS = 200, 30
 """The most anomalies of each kind, and the most errors, that the page shows."""
 WIDTH, HEIGHT = 1000, 180
 LETTER, ROW, ROWS, LONGEST_LABEL = 7.5, 15, 4, 16
-"""The names of faults above a chart: the room for a letter and a row, and how many there may be."""
+"""The layout of the fault names above a chart.
+
+These are the width of a letter, the height of a row, the most rows, and the most letters of a name.
+"""
 Values = Sequence[float | None]
 
 
@@ -33,7 +36,7 @@ class Chart(NamedTuple):
 
 
 class Label(NamedTuple):
-    """The name of a fault, above its beginning."""
+    """The name of a fault, drawn above the point of a chart at which the fault began."""
 
     x: float
     y: int
@@ -72,7 +75,7 @@ def html(result: Result) -> str:
 
 
 def labels_of(faults: Sequence[Span], seconds: float) -> Iterator[Label]:
-    """Yield each fault's name in the lowest row that has room. A name without room is left out."""
+    """Yield a chart label for each fault, in the lowest row that has room; skip it if none has."""
     ends = [0.0] * ROWS
     for fault in faults:
         is_long = len(fault.name) > LONGEST_LABEL

@@ -1,7 +1,7 @@
-"""Encodes and decodes the cursors of G1 and the tokens of G3, which Malachi calls opaque.
+"""Encodes and decodes read positions: the cursors of protocol G1 and the tokens of G3.
 
-The demo server builds them as Malachi does. A client decodes them only for information that no
-request provides, and does without it if the layout is different.
+Malachi calls both opaque. The demo server builds them as Malachi does. A client decodes them only
+for information that no request provides, and does without it if the layout is different.
 """
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
@@ -12,7 +12,10 @@ from zlib import crc32
 from malachi_model.checker.live.codec import BYTES, U8, U32, Cursor, FrameError
 
 Position = tuple[int, int]
-"""A read position: an index into a range's ancestors followed by the range, and an offset."""
+"""A position in reading a range: the index of the source being read, and an offset in it.
+
+The sources are the range's ancestors, followed by the range itself.
+"""
 BEGINNING: Position = (0, 0)
 MAP, PAIR, BINARY, SMALL, INTEGER = b"\x83t", b"h\2", b"m", b"a", b"b"
 """Tags of Erlang's external term format."""
@@ -47,7 +50,7 @@ def positions_in(cursor: str) -> dict[int, Position] | None:
 
 
 def token_of(topic: str, issuer: int, position: Position) -> bytes:
-    """Return the token that a range issues for a position."""
+    """Encode a read position as a token of protocol G3, issued by the range `issuer`."""
     return TOKEN.pack(1, crc32(topic.encode(errors="surrogateescape")), issuer, *position)
 
 

@@ -61,10 +61,11 @@ class Recorder:
     async def call(
         self, client: str, op: str, node: Node, asked: Fields, harmless: Collection[str] | None
     ) -> AsyncIterator[Fields]:
-        """Record a call made in the block, which stores its reply in the yielded dict.
+        """Record in the history the call that the `with` block makes.
 
-        After an error listed in `harmless`, the call certainly had no effect; None lists all
-        errors. Any other error leaves its outcome unknown.
+        The block stores the reply in the yielded dict. A call certainly had no effect if it was not
+        sent, or was refused with an error in `harmless` (with any error, if that is None). Any
+        other error leaves the outcome unknown.
         """
         await self.pace()
         number, answer = next(self._numbers), Fields()

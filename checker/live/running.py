@@ -48,7 +48,7 @@ class Settings:
     text: str = ""
     plan: Plan | None = None
     awaits_faults: bool = True
-    """Whether the work goes on after `seconds`, until each fault has had a turn."""
+    """Whether the clients go on after `seconds`, until each fault has been tried once."""
     topic: str = field(default_factory=new_topic)
 
 

@@ -16,7 +16,7 @@ from malachi_model.checker.wording import counted
 
 BUCKETS = 100
 DELIVERIES = 8
-"""The most deliveries listed for a record, in addition to those that the anomaly concerns."""
+"""The most deliveries of a record that the report lists, beside those in the anomaly itself."""
 ENDS = {"ok": "acknowledged", "fail": "refused, so not stored", "lost": "outcome unknown"}
 
 
@@ -37,7 +37,7 @@ class Moment(NamedTuple):
     seconds: float
     text: str
     kind: str = ""
-    """`anomaly`, `fault`, or the empty string."""
+    """The kind of the event, for highlighting: `anomaly`, `fault`, or empty for any other."""
 
 
 @dataclass(slots=True)
@@ -50,7 +50,7 @@ class Life:
 
     @property
     def unlisted(self) -> int:
-        """Return how many deliveries are left out."""
+        """Return how many deliveries of the record the report leaves out."""
         return max(0, self.deliveries - DELIVERIES)
 
 

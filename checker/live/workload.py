@@ -1,6 +1,7 @@
-"""The workload of a run: clients write, read and commit, and finally read up to marker records.
+"""The workload of a run: clients write, read and commit, and finally read the topic to its end.
 
-Each value is sent once, so a value that is delivered twice was duplicated by the cluster.
+The end is recognised by marker records that are appended last. Each value is sent once, so a value
+that is delivered twice was duplicated by the cluster.
 """
 
 import asyncio
@@ -58,9 +59,10 @@ class Workload:
         await reader.read(self._random.choice(PAGES))
 
     async def _produce(self, name: str) -> None:
-        """Send a few records, usually with one key.
+        """Send a few records, usually all with the same key.
 
-        In G1, only then does a refusal prove that nothing was stored.
+        In protocol generation G1, a refusal proves that nothing was stored only if there is one
+        key.
         """
         random = self._random
         size, is_mixed = random.choice(BATCHES), not random.randrange(4)
@@ -92,9 +94,9 @@ class Workload:
     async def finish(self) -> None:
         """Append a marker record for each key, and read until the markers appear.
 
-        A reader's page is marked final once the reader has the markers. It is also marked final if
-        the pages stay empty although the markers were acknowledged, or if they stay empty and the
-        cluster says that the topic does not exist.
+        The history marks a reader's page as final, meaning that it has read everything, once the
+        reader has the markers. It does so too if the pages stay empty although the markers were
+        acknowledged, or if they stay empty and the cluster says that the topic does not exist.
         """
         await self._reconnect()
         deadline, errors = monotonic() + self._patience, set[str]()
@@ -118,12 +120,12 @@ class Workload:
         )
 
     async def _reconnect(self) -> None:
-        """Wait until logins are allowed again at nodes whose login limit the faults used up."""
+        """Wait until each node accepts logins again, if reconnecting after faults hit its limit."""
         nodes = [each for each in self._client.nodes.in_use if each.is_resting]
         await asyncio.sleep(max([0, *(each.login_at - monotonic() for each in nodes)]))
 
     async def _mark(self, key: str, deadline: float, errors: set[str]) -> str | None:
-        """Write a marker for a key and return it once acknowledged.
+        """Write a record that marks the end of a key's records; return its value once acknowledged.
 
         If the deadline passes, add the last error to `errors` and return None.
         """
@@ -155,7 +157,7 @@ class Workload:
     async def _end(
         self, reader: Reader, markers: set[str], late: set[str], *, is_at_end: bool
     ) -> None:
-        """Request final pages from a reader until one is empty."""
+        """Let a reader read until a page is empty, and record these reads as its final ones."""
         if markers <= reader.got:
             is_at_end = await self._catch_up(reader, late)
         deadline = monotonic() + self._patience
@@ -171,7 +173,7 @@ class Workload:
         self.gaps.append(f"{reader.name} could not read to the end{why}")
 
     async def _read_on(self, reader: Reader, *, is_final: bool = False) -> bool:
-        """Read the largest pages, and return whether they came and were empty."""
+        """Let a reader read pages of the maximum size; return whether they came and were empty."""
         reader.error = ""
         try:
             return await reader.read(LARGEST_PAGE, is_final=is_final)

@@ -25,7 +25,7 @@ def assumed() -> dict[str, Assumption]:
 
 
 def summary() -> str:
-    """Return how many holes there are, and how many of them are real."""
+    """Return a paragraph that counts the holes, and those that can happen in today's Malachi."""
     real = [status_of(each).evidence for each in HOLES if status_of(each).is_reachable]
     return (
         f"The documented protocol has {len(HOLES)} known holes. {len(real)} are reachable with the"
@@ -36,7 +36,7 @@ def summary() -> str:
 
 
 def today_of(hole: Cause) -> str:
-    """Return whether a hole is reachable, in which version, and how that is known."""
+    """Return a sentence on whether a hole can happen in today's Malachi, and how that is known."""
     status = status_of(hole)
     verdict = "Reachable" if status.is_reachable else "Not reachable"
     said = f"{verdict} in {VERSION} ({EVIDENCE[status.evidence]})."
@@ -44,7 +44,10 @@ def today_of(hole: Cause) -> str:
 
 
 def facts_of_hole(hole: Cause) -> dict[str, str]:
-    """Return what is told of a hole, by heading. One that is not reachable has no likelihood."""
+    """Return the paragraphs that describe a hole, by heading.
+
+    The likelihood is left out for a hole that cannot happen in today's Malachi.
+    """
     facts = {"In Malachi": today_of(hole), **hole.facts}
     if not status_of(hole).is_reachable:
         del facts["How likely"]
@@ -52,7 +55,10 @@ def facts_of_hole(hole: Cause) -> dict[str, str]:
 
 
 def variants_of(hole: Cause) -> dict[str, str]:
-    """Return a line for each variant of a hole, the reachable ones first."""
+    """Return a line of text for each finding of a hole, by the finding's name.
+
+    Findings that can happen in today's Malachi come first.
+    """
     lines = {}
     for status in sorted(map(STATUSES.__getitem__, hole.variants), key=lambda it: it.rank):
         mark = f"[{status.verdict}, {status.evidence}] {hole.variants[status.finding]}"
@@ -94,7 +100,7 @@ def in_full(cause: Cause) -> Iterator[str]:
 
 
 def in_short(cause: Cause) -> Iterator[str]:
-    """Yield what a user sees of a cause, whether it is real, and its repair."""
+    """Yield a short text on a hole: its symptom, whether it can happen today, and its repair."""
     statuses = [STATUSES[each] for each in variants_of(cause)]
     names = ", ".join(it.finding + ("" if it.is_reachable else f" {it.verdict}") for it in statuses)
     likelihood = f"{cause.likelihood}; " if status_of(cause).is_reachable else ""

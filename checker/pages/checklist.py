@@ -1,4 +1,4 @@
-"""The callers' assumptions as one page of Markdown, for the review of a change."""
+"""Writes a Markdown checklist for code reviews: what Malachi's broker assumes of its callers."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ PARTS = shipped_toml("malachi_model.checker.world", "checklist.toml")["part"]
 
 
 def checklist() -> Iterator[str]:
-    """Yield the lines of the page."""
+    """Yield the lines of the Markdown checklist of what Malachi's broker assumes of its callers."""
     yield from ("# Checklist for a change around the Broker", "")
     yield (
         "The Broker is safe only if its callers keep these assumptions. Ask each question that your"

@@ -26,7 +26,7 @@ APART = frozenset(
 )
 """Modules of `checker/world` that never count as implementing a clause, even if they cite one."""
 OVERLAY = "An overlay: "
-"""The docstring prefix of a function that changes the protocol to fix a finding."""
+"""The prefix that marks the docstring of a function which alters the protocol to fix a finding."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class Place:
     line: int
     function: str
     said: str
-    """The first paragraph of its docstring."""
+    """The first paragraph of the docstring of the function, class or module."""
 
     def text(self) -> str:
         """Return the location as `file:line: function`."""

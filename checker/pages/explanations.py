@@ -71,7 +71,7 @@ class Explanation:
 
     @property
     def properties(self) -> tuple[tuple[str, str], ...]:
-        """The properties that the clause follows from, each with its sentence."""
+        """The high-level properties (`spec/properties.md`) behind the clause, as (id, sentence)."""
         known, clause = properties(), self.clause
         named = () if clause is None else clause.properties
         return tuple((each, known[each]) for each in named if each in known)
@@ -110,9 +110,10 @@ def known_names() -> Iterator[str]:
 
 
 def laws_about(name: str) -> tuple[str, ...]:
-    """Return the invariants that check a clause, given its id.
+    """Return the names of the invariants that check a clause, given the clause's id.
 
-    Given the name of a property, return those of all clauses that name this property.
+    Given the id of a property in `spec/properties.md`, such as `S6`, return those of all clauses
+    that cite the property.
     """
     wanted = name.upper()
     ids = {each.id for each in clauses() if wanted == each.id or wanted in each.properties}

@@ -30,10 +30,13 @@ from malachi_model.spec.commands import CreateTopic, MergeRanges, SplitRange
 from malachi_model.spec.vocabulary import Range, RangeId, SegmentId, Sequence, TopicName
 
 FIRST = SegmentId(RangeId(TopicName("t"), Sequence(0)), Sequence(0))
-"""The segment that the pictures are about."""
+"""The id of a topic's first segment, whose life cycle the generated pictures show."""
 UNLISTED = "not listed"
 MOST = 2_000
-"""The most states explored per model: enough to see the first segment sealed and succeeded."""
+"""The most states explored per model for a picture.
+
+They are enough to see the first segment sealed and the next one opened.
+"""
 CALLS: Mapping[str, str] = {
     "append": "append",
     "append short": "append at a minority",
@@ -63,14 +66,17 @@ Projection = Callable[[Parts], str]
 
 @dataclass(frozen=True, slots=True)
 class Life:
-    """A life-cycle graph: projected states as nodes, and the calls between them as edges."""
+    """A life-cycle graph: its nodes are short labels of states, and its edges are calls."""
 
     start: str
     arrows: Mapping[tuple[str, str], tuple[str, ...]]
 
 
 def life(models: Iterator[Model], projection: Projection, most: int = MOST) -> Life:
-    """Explore the first states of the models breadth first, and return the projected graph."""
+    """Return a life-cycle graph of the first `most` states of each model, found breadth first.
+
+    `projection` reduces each state to a label, and states with the same label share a node.
+    """
     arrows: dict[tuple[str, str], set[str]] = {}
     start = ""
     for model in models:
@@ -178,7 +184,7 @@ LIVES: tuple[tuple[str, str, Projection, tuple[str, ...]], ...] = (
     ("roll", "The life of a roll and its fence", of_roll, ("roll", "faults")),
     ("view", "A frontend's view and the control plane", of_view, ("roll",)),
 )
-"""The life-cycle pictures, each as (name, title, projection, scopes)."""
+"""The life-cycle pictures, each as (name, title, function that labels a state, scope names)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +199,7 @@ class Drawing:
 
     @property
     def mark(self) -> str:
-        """A hash of the drawing's content, by which its SVG is recognised."""
+        """A hash of the drawing's content, stored in its SVG to detect an outdated file."""
         text = f"{self.title}\n{self.description}\n{self.dot}"
         return sha256(text.encode()).hexdigest()[:16]
 
@@ -328,7 +334,11 @@ def states() -> Drawing:
 
 WHEEL = "graphviz-pure"
 PROGRAMS = (str(Path(sys.executable).parent / WHEEL), WHEEL, "dot")
-"""The layout programs to try: the wheel's next to this Python, the wheel's on PATH, then `dot`."""
+"""The graph layout programs to try, in order.
+
+They are that of the package `graphviz-pure`, next to this Python and then on PATH, and Graphviz's
+`dot`.
+"""
 STYLE = """<style>
 svg { color: #1a1a1a; }
 @media (prefers-color-scheme: dark) { svg { color: #eee; background: #161616; } }

@@ -1,9 +1,9 @@
 """Looks up a name in the specification: a chapter, a clause, a function or a reply.
 
-An option, or another word that clauses set apart, leads to those clauses. A glossary noun leads to
-its definition. Any other word leads to the clauses whose title or sentence contains it in any form,
-with title matches first. Several words are searched for together, and also in the reasons of
-clauses.
+An option, or another word that clauses mark up as a name, leads to those clauses. A glossary noun
+leads to its definition. Any other word leads to the clauses whose title or sentence contains it in
+any form, with title matches first. Several words are searched for together, and also in the reasons
+of clauses.
 """
 
 import re
@@ -133,7 +133,10 @@ def nouns() -> dict[str, str]:
 
 
 def words() -> dict[str, tuple[Clause, ...]]:
-    """Map each word that clauses set apart to those clauses, in order of appearance."""
+    """Map each word that clauses mark up as a name, such as an option, to those clauses.
+
+    The words are in order of appearance.
+    """
     found: dict[str, dict[str, Clause]] = {}
     for clause in clauses():
         for word in _WORD.findall(f"{clause.sentence} {clause.why}"):
@@ -176,7 +179,7 @@ def stem_of(word: str) -> str:
 
 
 def properties() -> dict[str, str]:
-    """Map the id of each property, S or P with a number, to its sentence."""
+    """Map the id of each property in `spec/properties.md`, such as `S6`, to its sentence."""
     return dict(_PROPERTY.findall(page("properties")))
 
 

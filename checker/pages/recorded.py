@@ -64,7 +64,7 @@ class Record:
 
     @property
     def job(self) -> Job:
-        """The search job for this record."""
+        """The `Job` that searches the model of this defect, finding or assumption."""
         return Job(self.build, f"in {self.scope}", 0 < (self.steps or 0) <= FEW_STEPS)
 
 
@@ -154,7 +154,7 @@ class Searched:
 
     @property
     def missed(self) -> list[str]:
-        """The names of the records for which the search found no counterexample."""
+        """The names of the defects, findings or assumptions that gave no counterexample."""
         return [each.record.name for each in self.caught if each.trace is None]
 
     @property
@@ -173,7 +173,10 @@ class Searched:
 
 
 def search_recorded(records: Sequence[Record]) -> Searched:
-    """Search all records on all cores, and return partial results if interrupted."""
+    """Search the given defects, findings or assumptions on all cores.
+
+    If interrupted, return the results so far.
+    """
     jobs = [record.job for record in records]
     is_quick = len(jobs) == 1 and jobs[0].is_small  # quicker than a look at the cache
     with REQUEST, Searches(is_cached=not is_quick) as searches:
@@ -182,7 +185,7 @@ def search_recorded(records: Sequence[Record]) -> Searched:
 
 
 def _searched(records: Mapping[int, Record], ends: Mapping[int, Report]) -> Searched:
-    """Combine records with their search reports, both keyed by index, into one result."""
+    """Pair each defect, finding or assumption with its search report, by index, as a `Searched`."""
     caught = (
         Caught(each, ends[at].trace, ends[at].states) for at, each in records.items() if at in ends
     )
@@ -193,7 +196,7 @@ def _searched(records: Mapping[int, Record], ends: Mapping[int, Report]) -> Sear
 
 
 def scope_of(record: Record | Assumption) -> Scope:
-    """Return the scope in which a record is searched."""
+    """Return the scope in which a defect, finding or assumption is searched."""
     scope = scope_named(record.scope)
     if scope is None:
         raise LookupError(f"{record.name} is searched in {record.scope}, which is no scope")

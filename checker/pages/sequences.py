@@ -21,7 +21,7 @@ COORDINATOR = "coordinator"
 SOME_STORE = "store"
 """The placeholder destination of a message that never reached a store."""
 SHOWN: Mapping[str, str] = {"control": "control plane", "logs": "stores"}
-"""The participant names of the parts that are not shown under their own names."""
+"""The display names, in a sequence diagram, of state parts whose own names are not used."""
 
 LOSS = re.compile(r"\b(lose|lost|unheard|unanswered|no answer)\b")
 """Matches the words in a rule's name or label that mean that a message is lost."""
@@ -53,7 +53,8 @@ class Scene:
 def scene_of(model: Model, trace: Trace, roles: Mapping[str, str] | None = None) -> Scene:
     """Convert a trace to the participants and events of a sequence diagram.
 
-    `roles` gives the role of any part whose values do not reveal it.
+    `roles` gives the role, such as `frontend` or `store`, of each state part whose values do not
+    reveal it.
     """
     actors = Participants(model, trace, roles or {})
     states = [trace.initial, *(move.parts for move in trace.moves)]
@@ -115,7 +116,8 @@ class Participants:
     def scripted(self, task: Task, text: str, moved: list[str]) -> Event:
         """Return the diagram event for a step of a script.
 
-        Such a step reads all parts, so the actor is taken from its task.
+        The actor is taken from the script's action `task`, since such a step reads every state
+        part.
         """
         if task.words and task.front not in task.words:
             return Event("does", self.model.name, self.model.name, text)
@@ -162,8 +164,8 @@ class Participants:
     def actor(self, step: Step, message: str | None, moved: list[str]) -> str | None:
         """Return the participant that takes a step, or None.
 
-        This is the owner of the message that it moves, or else the coordinator or frontend
-        involved.
+        That is the frontend whose batch or fence the step changes, or else the coordinator or
+        frontend whose state the step reads.
         """
         if message is not None:
             return self.owners[message]

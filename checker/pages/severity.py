@@ -41,15 +41,18 @@ PROPERTIES: Mapping[Harm, tuple[str, ...]] = MappingProxyType(
         Harm.STANDSTILL: ("P1", "P2", "P3", "P4", "P5", "P6", "P7", "P8", "P9", "P10", "S28"),
     }
 )
-"""For each harm, the properties of `spec/properties.md` whose violation causes it.
+"""For each kind of harm, the properties of `spec/properties.md` whose violation causes it.
 
-Violating another property alone does no harm.
+Violating only a property that is not listed here does no harm.
 """
 
 
 @cache
 def harm_of(clause_id: str) -> Harm:
-    """Return the worst harm among the properties that depend on a clause."""
+    """Return the worst harm that violating a clause can do.
+
+    It is the worst among the properties of `spec/properties.md` that depend on the clause.
+    """
     try:
         named = clause_of(clause_id).properties
     except KeyError:

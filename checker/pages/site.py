@@ -67,7 +67,10 @@ def scopes() -> Iterator[TableRow]:
 
 
 def deviations() -> Iterator[TableRow]:
-    """Yield a table row for each known deviation of the recorded broker."""
+    """Yield a table row for each known difference between the recorded broker and the model.
+
+    They are listed in `deviations.json`.
+    """
     text = files("malachi_model.checker.cases").joinpath("deviations.json").read_text("utf-8")
     for each in json.loads(text)["deviations"]:
         yield TableRow(each["name"], ((each["clause"],), (each["reason"],), (each["call"],)))
@@ -105,7 +108,10 @@ def streams(files: Sequence[Path]) -> dict[str, events.Stream]:
 
 
 def table(runs: Sequence[events.Stream]) -> Iterator[TableRow]:
-    """Yield a table row for each clause that a scenario tests, with a cell for each run."""
+    """Yield a table row for each clause that a conformance scenario tests.
+
+    The row has a cell with the results of each implementation in `runs`.
+    """
     about: dict[str, set[str]] = {}
     for scenario in shipped():
         for name in scenario.clauses:
@@ -118,9 +124,10 @@ def table(runs: Sequence[events.Stream]) -> Iterator[TableRow]:
 
 
 def _cell(run: events.Stream, clause: str, scenarios: set[str]) -> Iterator[str]:
-    """Yield the lines of the table cell for one clause in one conformance run.
+    """Yield the lines of the table cell for one clause in one implementation's conformance run.
 
-    Failures count if they name the clause, and passes if their scenario tests it.
+    A failed scenario is shown if the failure names the clause. A passed scenario is counted if it
+    tests the clause.
     """
     failed = [each for each in run.results.values() if each.get("clause") == clause]
     passed = [
@@ -220,7 +227,7 @@ TAKEN = {
     "rolling": "life-of-roll",
     "refreshing": "life-of-view",
 }
-"""The picture at the top of each chapter."""
+"""For each chapter, the name of the generated picture that is shown at its top."""
 EMPTY = Markup()
 STATIC = ("style.css", "script.js")
 RENAMED = {"index": "protocol", "README": "index", "CONTRIBUTING": "contributing"}
@@ -229,15 +236,18 @@ RENAMED = {"index": "protocol", "README": "index", "CONTRIBUTING": "contributing
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """A section of a page as HTML; for a clause, also its reason and its cross-references."""
+    """A section of a page of the site, as HTML.
+
+    If the section is a clause, this also holds the clause's reason and its cross-references.
+    """
 
     html: Markup
     row: Row | None = None
     why: Markup = EMPTY
     part: str = ""
-    """The heading of a part of the chapter."""
+    """The section's heading if it starts a major part of the chapter; otherwise empty."""
     section: str = ""
-    """The heading of a section within a part."""
+    """The section's heading if it starts a subsection of a major part; otherwise empty."""
 
     @property
     def anchor(self) -> str:

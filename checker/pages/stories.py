@@ -298,7 +298,10 @@ class StateTables:
 
 
 def state_tables(trace: Trace) -> StateTables:
-    """Return the states of a trace as tables. The trace must come from `shown_by`."""
+    """Return the states of a trace as tables of fields and values.
+
+    The trace's states must already be in display form, as `shown_by` returns them.
+    """
     states = [texts(parts) for parts in (trace.initial, *(move.parts for move in trace.moves))]
     # In some worlds a place is there only for a while.
     places = list(dict.fromkeys(place for state in states for place in state))
@@ -333,7 +336,7 @@ class Story:
 
     @property
     def record(self) -> Record:
-        """The record of the defect or finding that was searched."""
+        """The defect or finding that was searched for the counterexample, as a `Record`."""
         return record_behind(self.found)
 
 
@@ -369,6 +372,6 @@ def story_of(found: Explanation, trace: Trace) -> Story:
 
 
 def record_behind(found: Explanation) -> Record:
-    """Return the record to search for the counterexample of an explanation."""
+    """Return the defect or finding whose search gives an explanation's counterexample."""
     assert found.shown_by is not None, f"{found.name} shows itself"
     return record_of(found.shown_by)

@@ -1,4 +1,8 @@
-"""Outputs a counterexample as text, as JSON, or as files: a case, states and calls for a broker."""
+"""Outputs a counterexample as text, as JSON, or as files.
+
+The files are a case file that replays it, its states, and the calls that a broker under test would
+get.
+"""
 
 import re
 from collections.abc import Iterator
@@ -104,9 +108,10 @@ def keep(folder: Path, kept: Kept) -> None:
 
 
 def keep_exported(folder: Path, stem: str, exported: "Exported", *, has_defect: bool) -> None:
-    """Write the states and the calls of an exported trace, and warn if the calls diverge.
+    """Write two files for a counterexample: its states, and the frontend calls that it makes.
 
-    The calls do not include a defect: they show the replies of a broker without it.
+    Warn if replaying the calls leads to other states than the trace has. The calls are made without
+    any seeded defect, so they show the replies of a correct broker.
     """
     write_file(folder / f"{stem}.itf.json", exported.states, parents=True)
     if exported.case is not None:

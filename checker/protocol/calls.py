@@ -1,8 +1,8 @@
 """The table of a frontend's calls, each of which is a function of the reference.
 
-The function's signature defines the call's arguments, effects and reply. The messages of protocol 1
-are derived from it: each argument of the function is an argument of the message, under the same
-name, unless `SHORT` gives it a shorter one.
+The function's signature defines the call's arguments, effects and reply. The messages of the
+conformance protocol (protocol 1) are derived from it: each argument of the function is an argument
+of the message, under the same name, unless `SHORT` gives it a shorter one.
 """
 
 from collections.abc import Callable, Mapping
@@ -46,7 +46,7 @@ Profile = Literal[
 ]
 PROFILES: tuple[Profile, ...] = get_args(Profile)
 Kind = Literal["command", "replicate", "read", "policy"]
-"""A kind of effect."""
+"""A kind of effect, which is a request that a call makes to the control plane or a store."""
 Arguments = Mapping[str, Any]
 Answered = tuple[Frontend, object]
 """The frontend after a call, and the reply."""
@@ -71,7 +71,7 @@ class Effects(Protocol):
 
 
 class Passing:
-    """A wrapper that forwards effects, except for the kinds that have an overriding function."""
+    """Forwards a call's requests to another `Effects`, except the kinds that are overridden."""
 
     def __init__(self, effects: Effects, **functions: Callable[..., Any]) -> None:
         self.effects = effects
@@ -105,14 +105,14 @@ class Passing:
 Run = Callable[[Frontend, Arguments, Effects], Answered]
 
 SHORT: Mapping[str, str] = {"range_id": "range", "segment_id": "segment", "max_records": "max"}
-"""Parameters that have another name in a message."""
+"""Maps a reference function's parameter to its shorter name in conformance messages."""
 EFFECTS: Mapping[str, Kind] = {
     "command_fun": "command",
     "replicate_fun": "replicate",
     "read_fun": "read",
     "policy_fun": "policy",
 }
-"""Maps the name of each parameter that is an effect function to its kind of effect."""
+"""Maps each parameter through which a reference function sends requests to their kind."""
 
 
 @dataclass(frozen=True)
@@ -146,7 +146,7 @@ class Call:
 
     @cached_property
     def effects(self) -> tuple[Kind, ...]:
-        """The kinds of effects that the call may have."""
+        """The kinds of requests (effects) that the call may make, such as commands or reads."""
         return tuple(kind for name, kind in EFFECTS.items() if name in self._parameters)
 
     @cached_property
@@ -185,9 +185,10 @@ class Call:
     ) -> Answered:
         """Make the call with `other`, a defect or a remedy, replacing the reference function.
 
-        `other` receives the original function, the frontend, the arguments, and the effect function
-        of the first kind only. The remaining effects, and the arguments added after the first
-        release, go straight to the original function.
+        `other` receives the original function, the frontend, the arguments, and at most one
+        function for sending requests: that of the call's first kind of effect. The other such
+        functions, and the arguments added after the first release, are already bound to the
+        original function.
         """
         reached = {name: getattr(effects, kind) for name, kind in self.reached}
         rest = {
@@ -216,14 +217,14 @@ class Call:
 
     @cached_property
     def _told(self) -> tuple[tuple[str, str], ...]:
-        """The parameters that are not effects, each paired with its name in a message."""
+        """The function's data parameters, each paired with its name in a conformance message."""
         return tuple(
             (each, SHORT.get(each, each)) for each in self._parameters if each not in EFFECTS
         )
 
     @cached_property
     def reached(self) -> tuple[tuple[str, Kind], ...]:
-        """The parameters that are effects, with their kinds."""
+        """The parameters through which the function sends requests, each with their kind."""
         return tuple((each, EFFECTS[each]) for each in self._parameters if each in EFFECTS)
 
     @cached_property

@@ -1,7 +1,8 @@
-"""Codecs for the values in a message: the shapes of the Informal Trace Format, and bytes.
+"""Codecs for the values in conformance messages, in the JSON of the Informal Trace Format.
 
-A codec encodes a value, decodes one strictly, and describes its input in JSON Schema. The meaning
-of a JSON term is decided by the codec that reads it, never guessed from the term.
+There is also a codec for bytes. A codec encodes a value, decodes one strictly, and describes its
+input in JSON Schema. The meaning of a JSON value is decided by the codec that reads it, never
+guessed from the value.
 """
 
 import base64
@@ -38,7 +39,10 @@ def construction(make: str, fields: Iterable[tuple[str, str]]) -> str:
 
 @cache
 def _compiled(source: str) -> CodeType:
-    """Compile an expression, cached: every faulty broker and remedy needs the same sources."""
+    """Compile a Python expression, with caching.
+
+    The same sources recur, because codecs are built again for every defect and remedy.
+    """
     return compile(source, "<string>", "eval")
 
 
@@ -61,7 +65,7 @@ KEPT = 4096
 SMALL = 2**53
 """Integers of this size or more are written as strings: some JSON readers would lose digits."""
 UNIT: dict[str, Term] = {"#tup": []}
-"""The payload of a variant that has no data: the empty tuple."""
+"""The JSON payload of a tagged union's alternative that has no data: the empty tuple."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +78,10 @@ class Codec(Generic[Value]):
     name: str = ""
     """The name of the codec's definition in the published schema; empty if it is inlined."""
     inline: str = ""
-    """A source template equal to `encode`, with `{}` for the value; empty if there is none."""
+    """Python source that does the same as `encode`, for inlining into generated encoders.
+
+    `{}` marks the place of the value. It is empty if the codec cannot be inlined.
+    """
 
     def used(self) -> Schema:
         """Return the schema to embed elsewhere: a `$ref` if it has a name, else the schema."""
@@ -148,7 +155,10 @@ def hashed(codec: Codec[Value]) -> Codec[Value]:
 
 
 def knowing(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value]) -> Reader[Value]:
-    """Wrap a decoder so that a term object cached in `values` gives its value without decoding."""
+    """Wrap a decoder so that it skips JSON objects whose value is already known.
+
+    `values` maps the `id` of such an object to the value that it encodes.
+    """
 
     def read(term: Term, path: str) -> Value:
         known = values.get(id(term))
@@ -383,8 +393,8 @@ def record_of(make: Callable[..., Value], **codecs: Codec[Any]) -> Codec[Value]:
 def fields_writer(codecs: Mapping[str, Codec[Any]], place: str) -> Callable[[Any], dict[str, Term]]:
     """Generate a function that encodes the fields of a value as a JSON object.
 
-    `place` is the source template that fetches a field by name from the value `it`, such as
-    `it.{}`.
+    `place` is Python source that reads one field of the value, such as `it.{}`. In it, `it` is the
+    value and `{}` is the field's name.
     """
     names = {f"write_{name}": each.encode for name, each in codecs.items()}
     parts = object_of(

@@ -56,7 +56,7 @@ class CommandEffect:
 
 @dataclass(frozen=True, slots=True)
 class ReplicateEffect:
-    """A batch for the primary of a segment."""
+    """A request to the primary of a segment to append and replicate a batch."""
 
     primary: Broker
     segment: SegmentId
@@ -67,7 +67,7 @@ class ReplicateEffect:
 
 @dataclass(frozen=True, slots=True)
 class ReadEffect:
-    """A read of a log."""
+    """A request to read records from one broker's log of a segment."""
 
     primary: Broker
     segment: SegmentId
@@ -150,14 +150,17 @@ def replicating(dispatch: Dispatch) -> ReplicateEffect:
 
 Mode = Literal["memory", "authoritative", "raft"]
 MODES: tuple[Mode, ...] = get_args(Mode)
-"""How a command reaches the control plane (RNG-41, RNG-42, RNG-43)."""
+"""The modes of the control plane, which differ in how a frontend's command reaches it.
+
+See RNG-41, RNG-42 and RNG-43.
+"""
 Held = Map[Broker, Log]
 """The log of each replica of one segment, by broker."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """An injected fault: it overrides the answer to an effect of a call."""
+    """An injected fault: it overrides the answer to a command, batch or read that a call sends."""
 
     kind: Kind
     at: int | None
@@ -168,14 +171,14 @@ class Fault:
     tag: str | None = None
     """If set, the fault applies only to commands with this tag."""
     view: Coming = "keep"
-    """How the view of the command's sender changes."""
+    """How the frontend's view changes when this fault hits one of its commands."""
     followers: frozenset[Broker] | None = None
     """The followers that a batch reaches.
 
     If set, the quorum decides the answer, and `answer` is ignored.
     """
     authority: View | None = None
-    """The control plane after a command, where somebody has seen it."""
+    """The control plane's state after the command, if it was observed; otherwise None."""
 
     def hits(self, number: int, tag: str) -> bool:
         """Return whether the fault applies to the effect with this index and command tag."""
@@ -183,7 +186,7 @@ class Fault:
 
 
 class Script:
-    """Matches the faults of one call to its effects, in the order in which they occur."""
+    """Decides which injected fault applies to each request that a call makes, in order."""
 
     def __init__(self, faults: Collection[Fault]) -> None:
         self._faults = faults
@@ -217,12 +220,15 @@ class World:
     told: Told | None = None
     """The commands that changed the control plane, latest first."""
     logs: Map[SegmentId, Log] = Map()
-    """The primary's log of each segment, which also represents replicas that are identical."""
+    """The primary's log of each segment.
+
+    Unless the segment is in `copies`, all of its replicas are taken to hold this same log.
+    """
     policies: Map[PolicyName, TopicPolicy] = Map()
     copies: Map[SegmentId, Held] = Map()
     """The log of each replica, for the segments whose replicas may differ."""
     repairs: frozenset[str] = frozenset()
-    """The repairs with which commands are applied, in the control plane and in each view."""
+    """The names of the repairs that change how the control plane and the views apply a command."""
 
     @property
     def logged(self) -> LoggedView:
@@ -253,7 +259,7 @@ def world_at(world: World, view: View, commands: Iterable[tuple[Command, Millis 
 
 
 class Settled(NamedTuple):
-    """The result of an effect: the new world, the answer and the caller's new view."""
+    """The result of one request: the new control plane and stores, the answer, and the new view."""
 
     world: World
     answer: Answer
@@ -264,7 +270,10 @@ class Settled(NamedTuple):
 def settle(
     world: World, effect: Effect, fault: Fault | None, view: View, now: Millis | None
 ) -> Settled:
-    """Apply a frontend's effect to the world, with an optional fault, and return the result."""
+    """Apply a frontend's request to the control plane or a store, and return the result.
+
+    `fault`, if given, overrides the answer.
+    """
     match effect:
         case CommandEffect(command):
             if fault is None:
@@ -342,14 +351,18 @@ def _decided(
 def _unanswered(world: World, command: Command, now: Millis | None) -> World:
     """Return the world after the control plane applies a command whose reply is lost.
 
-    The command is applied even in the mode `memory`, where each frontend has its own view.
+    The shared control plane applies it even in the mode `memory`, in which a command otherwise
+    changes only the sender's view.
     """
     authority, _ = _decided(world, world.authority, command, now)
     return commanded(world, authority, command, now)
 
 
 def commanded(world: World, authority: View, command: Command, now: Millis | None) -> World:
-    """Return the world with the control plane's new state, logging the command if it changed."""
+    """Return the world with `authority` as the control plane's new state.
+
+    If that state changed, the command is added to the world's list of applied commands.
+    """
     if authority is world.authority:
         return world
     told = Told(world.told, command, now)
@@ -361,7 +374,7 @@ def commanded(world: World, authority: View, command: Command, now: Millis | Non
 def tell(world: World, command: Command, now: Millis | None = None) -> tuple[World, CommandReply]:
     """Apply a third party's command to the control plane, and return the world and the reply.
 
-    A migration mark goes to the vnode that owns the topic.
+    `BeginMigration` and `EndMigration` are sent to the vnode that owns their topic.
     """
     if not isinstance(command, BeginMigration | EndMigration):
         send = partial(vnodes.command, now=now)
@@ -437,7 +450,7 @@ def fence_at(world: World, segment_id: SegmentId, base: Offset) -> tuple[World, 
 
 
 def drop_at(world: World, segment_id: SegmentId) -> World:
-    """Return the world without a segment's logs and their fence latches."""
+    """Return the world with all copies of a segment deleted, together with their fences."""
     return replace(
         world, logs=without(world.logs, segment_id), copies=without(world.copies, segment_id)
     )
@@ -504,7 +517,10 @@ def change_replica(
 def copies_of(
     world: World, segment_id: SegmentId, brokers: tuple[Broker, ...], start: Offset
 ) -> Held:
-    """Return each replica's log of a segment. Replicas not yet tracked share the one log."""
+    """Return each replica's log of a segment, by broker.
+
+    If the replicas are not yet tracked separately, each gets the segment's single log.
+    """
     if segment_id in world.copies:
         return world.copies[segment_id]
     segment = listed(world, segment_id)
@@ -538,13 +554,13 @@ def listed(world: World, segment_id: SegmentId) -> Segment | None:
 
 
 class Exchange(NamedTuple):
-    """One effect, its answer, and the world after it."""
+    """One request that a call made, its answer, and the control plane and stores after it."""
 
     effect: Effect
     answer: Answer
     world: World
     is_true: bool = True
-    """Whether the answer is the world's real one, and was not injected by a fault."""
+    """Whether the answer came from the control plane or store, and not from an injected fault."""
 
     @property
     def reply(self) -> CommandReply | ReplicateReply | ReadReply | TopicPolicy | None:
@@ -553,14 +569,17 @@ class Exchange(NamedTuple):
 
 
 class Environment:
-    """Serves the effects of one call from a world, injects faults, and records each exchange."""
+    """Answers the requests of one call from simulated stores and a simulated control plane.
+
+    It injects the given faults, and records each request with its answer.
+    """
 
     def __init__(
         self, world: World, faults: Collection[Fault] = (), now: Millis | None = None
     ) -> None:
         self.exchanges: list[Exchange] = []
         self.world = world
-        """The world after the latest effect."""
+        """The state of the control plane and the stores after the call's latest request."""
         self._script = Script(faults)
         self.now = now
 
@@ -588,11 +607,11 @@ class Environment:
         return answer
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
-        """Look up a storage policy. Lookups are not recorded as exchanges."""
+        """Look up a storage policy. Unlike other requests, a lookup is not recorded."""
         return self.world.policies.get(name)
 
     def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
-        """Apply an effect with the fault scripted for it, and record the exchange."""
+        """Carry out a request with any fault injected for it, and record it with its answer."""
         fault = self._script.next(kind, effect)
         settled = settle(self.world, effect, fault, view, self.now)
         self.world = settled.world

@@ -26,17 +26,20 @@ RULE_OF: Mapping[str, str] = {
     for call in CALLS.values()
     if call.function.__name__ in {each.name for each in fields(Rules)}
 }
-"""Maps a call's name to its field in `Rules`. `open` is made by `Rules.reopen`."""
+"""Maps a call's name to the field of `Rules` that holds its function.
+
+The call `open` is made through `Rules.reopen`.
+"""
 
 
 class Effected(NamedTuple):
-    """One effect of a call."""
+    """One request that a call made (a command, batch, read or policy lookup), with its answer."""
 
     kind: Kind
     asked: tuple[Any, ...]
-    """The arguments of the effect's function in `Effects`."""
+    """The arguments of the request, as passed to the method of `Effects` for its kind."""
     answer: Any
-    """The result of the effect's function: for a command, the view and the reply."""
+    """The answer to the request. For a command, it is the pair of the new view and the reply."""
 
 
 class Event(NamedTuple):
@@ -52,7 +55,7 @@ class Event(NamedTuple):
 
 
 class Functions:
-    """Serves effects with one function for each kind, and records each effect in `made`."""
+    """Answers a call's requests with one given function per kind, and records each in `made`."""
 
     def __init__(self, functions: Mapping[Kind, Function]) -> None:
         self._functions = functions
@@ -107,7 +110,7 @@ def call(
 
 
 def routed(rules: Rules, make: Make) -> Rules:
-    """Return rules whose calls of a frontend are all made by `make`."""
+    """Return a copy of `rules` in which every function of a frontend goes through `make`."""
 
     def reopen(front: Frontend, view: View) -> Frontend:
         args = {**opened_with(front.options), "view": view}
@@ -118,9 +121,9 @@ def routed(rules: Rules, make: Make) -> Rules:
 
 
 def observed(rules: Rules, listener: Callable[[Event], None]) -> Rules:
-    """Wrap rules so that each call also passes its event to a listener.
+    """Wrap rules so that each call also passes its `Event` to a listener.
 
-    The events have no frontend name.
+    The rules do not know which frontend is called, so the events do not name it.
     """
 
     def plain(made: Call, front: Frontend, args: Arguments, effects: Functions) -> Answered:
@@ -140,7 +143,7 @@ def _effects_of(made: Call) -> list[Kind]:
 
 
 def _as_rule(made: Call, make: Make) -> Function:
-    """Return a function that is called like the reference's, and goes through `make`."""
+    """Return a function with the signature of the call's reference function that runs `make`."""
     names, kinds, none = tuple(made.arguments), _effects_of(made), Functions({})
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 

@@ -100,9 +100,9 @@ FROM_0 = {
     (vocabulary.Head, "bytes"),
     (vocabulary.Topic, "keyspace_size"),
 }
-"""The types and fields that must be non-negative inside a value.
+"""The types and fields that must not be negative when they are nested in a recorded value.
 
-As arguments of a call they may be any integer.
+As direct arguments of a call, they may be any integer.
 """
 LISTS = {tuple, Collection, Iterable, Sequence}
 IDS = 4096
@@ -185,10 +185,10 @@ def object_form(
 
 
 def part(kind: type, *names: str, **unshown: object) -> Codec[Any]:
-    """Return the codec of an object that is nested in a recorded state.
+    """Return the codec of a class whose instances are nested in a recorded state.
 
-    Fields that recordings omit get the values in `unshown`. Fields that only the recording has are
-    ignored.
+    When decoding, the fields that recordings omit get the default values given as keyword arguments
+    (`unshown`). Unknown JSON fields are ignored.
     """
     shown = names or tuple(name for name in field_names(kind) if name not in unshown)
     return kept(object_form(kind, *shown, make=partial(kind, **unshown), is_open=True))
@@ -349,7 +349,7 @@ def _state(term: Term, name: str) -> State:
 
 
 def _listed() -> Codec[tuple[SegmentId, Segment]]:
-    """Return the codec of a segment together with its id, as a sweep passes it."""
+    """Return the codec of a segment with its id, as a periodic sweep passes it to a frontend."""
     one = form_of(SegmentId)
     rest = object_form(Segment, "range_id", "replica_set", "start_offset", "state")
 
@@ -474,7 +474,7 @@ def _skip(one: Skip) -> Term:
 
 
 AUTHORITY: Literal["authority"] = "authority"
-"""The placeholder for an argument that is the control plane's own state."""
+"""The string that a recording writes for an argument that is the control plane's whole state."""
 
 
 def _committed() -> Codec[Map[tuple[Group, TopicName], Positions]]:

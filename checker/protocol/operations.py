@@ -1,4 +1,4 @@
-"""The calls as messages of protocol 1: the codecs of their arguments and replies."""
+"""The calls as messages of the conformance protocol: the codecs of arguments and replies."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -44,15 +44,24 @@ GroupsRun = Callable[[Frontend, Any, Effects], Answered]
 
 @dataclass(frozen=True, slots=True)
 class Grouped:
-    """Describes how to run a call's independent groups of work in a different order."""
+    """Describes how a call splits into independent groups, which may be handled in any order.
+
+    For example, a produce call has one group of records for each range.
+    """
 
     route: Callable[[Frontend, Arguments], Sequence[Any] | Refusal]
     """Splits the arguments into groups that do not depend on each other."""
     run: GroupsRun
     others: tuple[GroupsRun, ...] = ()
-    """Alternatives to `run` that interleave the effects of several groups."""
+    """Other allowed ways to run the call, which interleave the requests of its groups.
+
+    A group is an independent part of the call, such as the records for one range.
+    """
     is_hashed: bool = True
-    """Whether key hashes decide the groups, so that the implementation may have to be asked."""
+    """Whether the hashes of record keys decide how the call splits into groups.
+
+    If so, the tested implementation may have to be asked for its grouping.
+    """
 
 
 def route(front: Frontend, args: Arguments) -> Groups | Refusal:
@@ -61,7 +70,7 @@ def route(front: Frontend, args: Arguments) -> Groups | Refusal:
 
 
 def produce_groups(front: Frontend, groups: Groups, effects: Effects) -> Answered:
-    """Produce the groups of records, replicating one group after the other."""
+    """Produce records that are grouped by range, replicating one group after the other."""
     front, reply = producing.produce_groups(
         front, groups, effects.replicate, effects.command, effects.policy
     )
@@ -69,7 +78,7 @@ def produce_groups(front: Frontend, groups: Groups, effects: Effects) -> Answere
 
 
 def produce_opened(front: Frontend, groups: Groups, effects: Effects) -> Answered:
-    """Produce the groups of records, opening all their head segments before replicating any."""
+    """Produce records that are grouped by range, opening all head segments before replicating."""
     answers: dict[Command, tuple[View, CommandReply]] = {}
 
     def first(view: View, command: Command) -> tuple[View, CommandReply]:
@@ -86,7 +95,7 @@ def produce_opened(front: Frontend, groups: Groups, effects: Effects) -> Answere
 
 
 def plan_groups(front: Frontend, groups: Groups, effects: Effects) -> Answered:
-    """Plan the groups of records, reserving offsets for one group after the other."""
+    """Run `produce_plan` on records grouped by range, reserving offsets one group at a time."""
     front, reply = producing.plan_groups(front, groups, effects.command, effects.policy)
     return front, in_range_order(reply)
 
@@ -119,7 +128,10 @@ def by_segment(_front: Frontend, args: Arguments) -> list[tuple[Command, ...]]:
 
 
 def heal_in_order(name: str) -> GroupsRun:
-    """Return a function that runs the named heal call with its commands ordered by group."""
+    """Return a function that runs the named heal call on groups of commands, in the given order.
+
+    Each group holds the commands for one segment.
+    """
 
     def run(front: Frontend, groups: Iterable[tuple[Command, ...]], effects: Effects) -> Answered:
         commands = tuple(each for group in groups for each in group)
@@ -136,12 +148,15 @@ GROUPED: Mapping[str, Grouped] = {
         for name in ("apply_heal", "apply_heal_reply")
     },
 }
-"""Maps a call's name to the functions that find and run its independent groups."""
+"""The calls that split into independent groups, such as one per range, by name.
+
+Each maps to the functions that find these groups and run them.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """A call of protocol 1: the function that runs it, and its argument and reply codecs."""
+    """A call of the conformance protocol, with its function and its argument and reply codecs."""
 
     name: str
     profile: Profile
@@ -149,7 +164,7 @@ class Operation:
     reply: Codec[Any]
     arguments: Mapping[str, Codec[Any]] = field(default_factory=dict)
     effects: tuple[Kind, ...] = ()
-    """The kinds of effects that the call may have."""
+    """The kinds of requests (effects) that the call may make, such as commands or reads."""
     grouped: Grouped | None = None
     is_query: bool = False
     """Whether the call leaves the frontend unchanged."""
@@ -194,7 +209,10 @@ class Operation:
 
 
 def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operation:
-    """Return the protocol 1 operation for a call. A defect `other` may replace its function."""
+    """Return the `Operation` that runs, encodes and decodes a call in the conformance protocol.
+
+    `other`, if given, is a defect that replaces the call's function.
+    """
     views = [name for name, kind in call.arguments.items() if kind is View]
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
@@ -220,7 +238,10 @@ def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operati
 
 
 ALIKE: Mapping[str, str] = {"apply_heal": "apply_heal_reply"}
-"""Maps a call without a reply to the call that changes the frontend in the same way (HEA-6)."""
+"""Maps a call that returns no reply to its twin that changes the frontend alike (HEA-6).
+
+The twin also returns a reply.
+"""
 OPERATIONS: Mapping[str, Operation] = MappingProxyType(
     {name: operation_of(call) for name, call in CALLS.items()}
 )

@@ -120,7 +120,10 @@ REFUSALS: Mapping[str, Callable[..., Refusal]] = {
     for each in vars(replies).values()
     if is_refusal_type(each) and each not in {Refusal, replies.Failed, replies.InvalidArgument}
 }
-"""The refusal classes by name. Of the two named `sealed`, this has the one with an end offset."""
+"""The classes of refusals (error replies), by their names in a recording.
+
+Two classes are named `sealed`; this map holds the one that carries an end offset.
+"""
 
 
 def refusal(term: Term, name: str) -> Refusal:
@@ -265,7 +268,11 @@ def write_args(arguments: Arguments, args: Mapping[str, Any]) -> dict[str, Term]
 
 
 def frontend(term: Term, running: Frontend, name: str = "state") -> Frontend:
-    """Decode a recorded frontend, taking its options and unrecorded fields from `running`."""
+    """Decode a recorded frontend.
+
+    Its options, and the fields that recordings omit, come from `running`, the reference's frontend
+    in the replay.
+    """
     held = STATE.decode(term, name)
     held["view"] = carried(Metadata(**held["view"]), running.view)
     return Frontend(running.options, **held)
@@ -277,7 +284,10 @@ def view(term: Term, running: View, name: str) -> View:
 
 
 def carried(whole: Metadata, running: View) -> View:
-    """Build a view from recorded metadata, taking the unrecorded fields from `running`."""
+    """Build a view from recorded metadata.
+
+    The fields that recordings omit come from `running`, the reference's view in the replay.
+    """
     ranges = {key: one for vnode in running.vnodes.values() for key, one in vnode.ranges.items()}
     segments = {
         key: one for vnode in running.vnodes.values() for key, one in vnode.segments.items()
@@ -300,7 +310,10 @@ def carried(whole: Metadata, running: View) -> View:
 
 
 def size_of(one: RangeId, running: Range | None, topics: Map[TopicName, Topic]) -> int:
-    """Return a range's keyspace size: that of `running`, or else that of its topic."""
+    """Return the keyspace size of a recorded range, which recordings omit.
+
+    It comes from `running`, the same range in the replay, or else from the range's topic.
+    """
     if running is not None:
         return running.keyspace_size
     if one.topic not in topics:
@@ -309,7 +322,11 @@ def size_of(one: RangeId, running: Range | None, topics: Map[TopicName, Topic]) 
 
 
 def listed(one: SegmentId, shown: Segment, running: Segment | None) -> Segment:
-    """Complete a recorded segment with the range id and opening time of `running`, if given."""
+    """Return a recorded segment with the fields that recordings omit filled in.
+
+    These are its range id and its opening time. They come from `running`, the same segment in the
+    replay, if there is one.
+    """
     if running is None:
         return replace(shown, range_id=one.range_id)
     return replace(shown, range_id=running.range_id, opened_at=running.opened_at)
@@ -318,7 +335,10 @@ def listed(one: SegmentId, shown: Segment, running: Segment | None) -> Segment:
 def owned(
     whole_view: Metadata, vnode: VnodeId, running: View, migrating: frozenset[TopicName]
 ) -> Metadata:
-    """Return the part of merged metadata that one vnode owns, with the given migration marks."""
+    """Return the part of the whole control plane's metadata that one vnode owns.
+
+    `migrating` becomes that vnode's record of the topics that are being migrated.
+    """
 
     def is_owned(topic: TopicName) -> bool:
         return route(running, topic) == vnode
@@ -335,15 +355,20 @@ def owned(
 
 
 def store(term: Term, running: Map[SegmentId, Log], name: str = "store") -> Map[SegmentId, Log]:
-    """Decode all recorded logs.
+    """Decode the recorded log of each segment.
 
-    A record with the same key and offset as in `running` keeps its content.
+    Recordings omit the contents of records. A record gets its content from the one with the same
+    key and offset in `running`, the logs of the replay.
     """
     logs = STORE.decode(term, name)
     return Map((one, filled(log, running.get(one, log))) for one, log in logs.items())
 
 
 def filled(log: Log, running: Log) -> Log:
-    """Return a decoded log, with each record's content taken from its match in `running`."""
+    """Return a recorded log with the record contents that recordings omit filled in.
+
+    Each record is replaced by the one with the same offset and key in `running`, the log of the
+    replay, if there is one.
+    """
     known = {(one.offset, one.key): one for one in running.records}
     return replace(log, records=tuple(known.get((one.offset, one.key), one) for one in log.records))

@@ -1,7 +1,8 @@
 """`Recorder` makes the calls of one step through `Rules`, and keeps an event of each.
 
-A caller's decision that makes several calls leaves a single event, under the name that case files
-use for it: `install` leaves `refresh`. So the event also shows a defect in the decision itself.
+Some methods of `Rules` make several calls. Such a method leaves a single event, under the name that
+case files use for it: `install` leaves `refresh`. So the event also shows a defect in how the
+method combines its calls.
 """
 
 from collections.abc import Callable
@@ -64,7 +65,7 @@ class Recorder(_Base):
         self.rules, self.name, self.events = rules, name, [*earlier]
 
     def add(self, call: str, args: Arguments, before: Frontend, after: Frontend) -> Frontend:
-        """Record an event for a change of the frontend that has no effects, and return `after`."""
+        """Record an event for a frontend change that sends no request, and return `after`."""
         self.events.append(Event(self.name, call, args, (), OK, before, after))
         return after
 
@@ -100,7 +101,7 @@ class Recorder(_Base):
         return after, reply
 
     def restart(self, front: Frontend, view: View) -> Frontend:
-        """[RFR-28] Restart a frontend on a view."""
+        """[RFR-28] Return a frontend restarted with `view` as its view of the control plane."""
         return self.add("restart", {}, front, self.rules.restart(front, view))
 
     def recover(self, front: Frontend, ends: Ends) -> Frontend:

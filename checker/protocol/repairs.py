@@ -22,7 +22,10 @@ COMMAND_FUNS = {
     "split_range": 1,
     "merge_ranges": 2,
 }
-"""The calls that discard a reply's view when they fail, with the index of `command_fun`."""
+"""The calls that, when they fail, discard the view that came with a command's reply.
+
+Each maps to the index of its `command_fun` argument.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +41,10 @@ class Repair:
 
 
 def instead(function: Function) -> Function:
-    """Return a change that runs `function` in place of a rule, ignoring the original rule."""
+    """Adapt `function` as a replacement for a rule that never calls the original rule.
+
+    Every replacement is passed the original as its first argument; this one drops it.
+    """
 
     @wraps(function)
     def change(_documented: object, *given: object) -> object:
@@ -48,12 +54,18 @@ def instead(function: Function) -> Function:
 
 
 def _at(place: int, function: Function) -> Function:
-    """Return a repair of a call whose `command_fun` is at a place."""
+    """Return a repair's function with its first argument bound to `place`.
+
+    `place` is the index of `command_fun` among the arguments of the repaired call.
+    """
     return wraps(function)(partial(function, place))
 
 
 def _install(install: Function, front: Frontend, read: View | PendingRead, *tell: object) -> object:
-    """Call `install_keeping_newer`, also accepting a bare view as the `install` rule does."""
+    """Run the repaired `install` rule, `install_keeping_newer`.
+
+    Like the original rule, this accepts a plain `View` as well as a `PendingRead`.
+    """
     pending = PendingRead(read) if isinstance(read, View) else read
     return repairs.install_keeping_newer(lambda *given: install(*given, *tell), front, pending)
 
@@ -175,7 +187,10 @@ OF_PLANE = frozenset(name for name, each in REPAIRS.items() if "command" in each
 def decided(
     names: Collection[str], decide: repairs.Deciding, view: View, command: Command
 ) -> tuple[View, CommandReply]:
-    """Apply a command as a control plane does that has these repairs."""
+    """Apply a command with `decide`, wrapped in those named repairs that change commands.
+
+    Returns the control plane's new state and the reply.
+    """
     for repair in REPAIRS.values() if names else ():
         if repair.name in names and callable(change := repair.changes.get("command")):
             decide = partial(change, decide)

@@ -71,13 +71,16 @@ from malachi_model.spec.vocabulary import (
 )
 
 NOW = Millis(0)
-"""The fixed current time in the deep scopes. All other times are relative to it."""
+"""The current time in models whose clock does not advance. Other times are relative to it."""
 WINDOW = Millis(1)
 """How long a frontend waits for the answer to a fence before it may send it again."""
 
 Function = Callable[..., Any]
 Changes = Mapping[str, object]
-"""Maps a rule's name to its replacement. A function receives the original as first argument."""
+"""Maps the name of a field of `Rules` to its replacement.
+
+A replacement that is a function receives the original function as its first argument.
+"""
 RangeIds = tuple[RangeId, ...]
 Copies = Map[Broker, Log]
 Appending = tuple[Copies, Appended | Sealed | Failed]
@@ -85,9 +88,10 @@ Recording = Callable[
     [Frontend, Roll, Offset, ByteSize, Millis, CommandFun], tuple[Frontend, Ok | Refusal]
 ]
 COMPOSITE = frozenset({"install", "adopt_answer", "reshape", "restart", "recover"})
-"""The caller's decisions that make several calls.
+"""The names of the rules that combine several calls of a frontend, such as a refresh.
 
-They are methods of `Rules`, so that their calls use the same instance's functions.
+They are methods of `Rules`, so that their calls use the same instance's functions, with any defect
+or repair.
 """
 
 
@@ -102,12 +106,18 @@ def command_in_raft(view: View, request: Command) -> tuple[View, CommandReply]:
 
 
 def bring(newest: View, _held: View, _request: Command, _reply: CommandReply) -> View:
-    """[RNG-42] Return the caller's view after a reply: the control plane's own."""
+    """[RNG-42] Return a frontend's view after a command's reply, in the mode `authoritative`.
+
+    It is the control plane's newest state.
+    """
     return newest
 
 
 def bring_own(_newest: View, held: View, request: Command, _reply: CommandReply) -> View:
-    """[RNG-43] Return the caller's view after a reply: its own, with the command applied."""
+    """[RNG-43] Return a frontend's view after a command's reply, in the mode `raft`.
+
+    It is the frontend's previous view with the command applied.
+    """
     return commanding.raft_view(held, request, NOW)
 
 
@@ -134,7 +144,7 @@ def expirable(sealed: tuple[SegmentId, ...]) -> tuple[SegmentId, ...]:
 
 
 def forget_the_latch(_copies: object) -> None:
-    """[HEA-22] Return None: by default nothing is left after a segment's copies are deleted."""
+    """[HEA-22] Return None: by default, deleting a segment's copies also deletes their fence."""
 
 
 def as_listed_here(front: Frontend, _newest: View) -> Metadata:
@@ -232,7 +242,10 @@ class Rules(Calls):
         calling.still_to_install
     )
     is_told_again: bool = False
-    """Whether replaying the journal sends its commands to the control plane again."""
+    """Whether a refresh that replays the frontend's journal also resends those commands.
+
+    They then reach the control plane a second time.
+    """
     is_recovering: Callable[[Frontend], bool] = calling.is_recovering
     recovered_end: Callable[[Segment, Mapping[Broker, Offset]], Offset | None] = (
         calling.recovered_end
@@ -281,7 +294,11 @@ class Rules(Calls):
     bring: Callable[[View, View, Command, CommandReply], View] = bring
     remake: Callable[[View, int], View] = remake
     is_raft: bool = False
-    """Whether the mode is `raft`. It stays true even if `bring` is replaced."""
+    """Whether the control plane is in the mode `raft`.
+
+    This stays true even if a defect or a repair replaces `bring`, the rule that updates a view
+    after a reply.
+    """
 
     # The stores
     append: Callable[[Log, tuple[Record, ...]], tuple[Log, Appended | Sealed]] = store.append
@@ -295,7 +312,10 @@ class Rules(Calls):
     cut: Callable[[Log, Offset], Log] = store.cut
     remove: Callable[[Log | None], Log | None] = store.remove
     remove_copies: Callable[[Any], Any] = forget_the_latch
-    """The version of `remove` for deep scopes that keep all copies of a segment in one value."""
+    """The rule that deletes all copies of a segment at once, and returns what is left.
+
+    It takes the place of `remove` in scopes that keep all copies in one value.
+    """
     come_back: Callable[[Log], Log] = store.come_back
     may_return_blank: bool = True
     """Whether a broker that has lost its disk comes back under its old name."""
@@ -303,7 +323,10 @@ class Rules(Calls):
     repairs: frozenset[str] = frozenset()
     """The names of the repairs that were applied to these rules."""
     around: tuple[tuple[str, Function], ...] = ()
-    """The wrappers of the decisions in `COMPOSITE`, as (name, function), innermost first."""
+    """The defects and repairs that wrap the methods of `Rules` that make several calls.
+
+    Each is a pair of a name from `COMPOSITE` and a function. The innermost comes first.
+    """
 
     def install(self, front: Frontend, read: View | PendingRead, *tell: CommandFun) -> Frontend:
         """[RFR-3] Install a snapshot that was read from the control plane into the frontend."""
@@ -326,7 +349,7 @@ class Rules(Calls):
         return reshaped
 
     def restart(self, front: Frontend, view: View) -> Frontend:
-        """[RFR-28] Restart a frontend on a view."""
+        """[RFR-28] Return a frontend restarted with `view` as its view of the control plane."""
         restart = self._wrapped("restart", partial(calling.restart, calls=self))
         restarted: Frontend = restart(front, view)
         return restarted

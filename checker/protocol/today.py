@@ -22,15 +22,22 @@ from malachi_model.spec.replies import CommandReply, Refusal
 from malachi_model.spec.values import replace
 
 ADOPTED = ("any-replica", "listed-replicas", "enough-fences", "orphan-sweep")
-"""The repairs that Malachi has in full."""
+"""The names of the repairs that today's Malachi already implements completely."""
 SEATING = ("forget_sealed", "record_fence", "record_seal", "apply_heal", "apply_heal_reply")
-"""The calls that may set a counter to a sealed edge, beside `drop_stale_active_segments`."""
+"""The calls that may set a range's offset counter to the end of a sealed segment.
+
+`drop_stale_active_segments` may do so too, and is handled separately.
+"""
 
 
 def leave_out_refusals(
     bring: Function, newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
-    """Return the caller's view, without a commit or a new replica set that the log refused."""
+    """Return a frontend's view after a command's reply, as today's Malachi updates it.
+
+    A refused offset commit or replica replacement leaves the view unchanged. For any other reply,
+    the original rule `bring` decides.
+    """
     if isinstance(reply, Refusal) and isinstance(request, CommitOffset | ReplaceSegmentReplicas):
         return held
     came: View = bring(newest, held, request, reply)
@@ -40,7 +47,11 @@ def leave_out_refusals(
 def compare_the_set(
     decide: repairs.Deciding, view: View, request: Command
 ) -> tuple[View, CommandReply]:
-    """Judge a command. New replicas replace only the expected set; moves are not counted."""
+    """Apply a command at the control plane, as today's Malachi does.
+
+    A segment's replicas are replaced only if they equal the set that the command expects. Unlike
+    the repair `expected-replicas`, this does not count how often they have changed.
+    """
     if not isinstance(request, ReplaceSegmentReplicas):
         return decide(view, request)
     listed = metadata_of(view, request.segment_id.range_id.topic).segments.get(request.segment_id)
@@ -50,12 +61,19 @@ def compare_the_set(
 
 
 def follow_the_listed_replicas(drop_stale: Function, front: Frontend) -> Frontend:
-    """Drop stale heads, and give each other head the replicas that the view lists."""
+    """Drop a frontend's stale head segments, and update the replicas of the remaining heads.
+
+    Each gets the replicas that the frontend's view lists for it.
+    """
     return repairs.heal_to_the_listed_replicas(lambda one: (drop_stale(one), None), front)[0]
 
 
 def mark_the_edge(call: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401 - as `call`
-    """Make a call. Where it sets a counter, the durable mark follows, even downward."""
+    """Make a call, and copy each offset counter that it changed to the range's durable offset.
+
+    The durable offset is how far the frontend knows a majority to hold the range. Here it follows
+    the counter even downward.
+    """
     result = call(front, *given)
     after: Frontend = result if isinstance(result, Frontend) else result[0]
     seated = {each: end for each, end in after.offsets.items() if end != front.offsets.get(each)}
@@ -72,8 +90,11 @@ HORIZON: Changes = {
     },
     **dict.fromkeys((*SEATING, "drop_stale_active_segments"), mark_the_edge),
 }
-"""`read-horizon` as Malachi has it: a recovery raises the counter to the primary's end, and a seal
-sets the mark."""
+"""The repair `read-horizon`, which serves only durable records, as today's Malachi has it.
+
+It differs in two ways. A recovery raises the offset counter to the primary's end, without asking a
+majority. A seal sets the range's durable offset.
+"""
 FIXES: Changes = {
     "bring": leave_out_refusals,
     "command": compare_the_set,
@@ -83,7 +104,10 @@ FIXES: Changes = {
 
 
 def as_today(rules: Rules, added: Collection[str] = ()) -> Rules:
-    """Return rules in the mode `raft` with Malachi's own fixes, and with some repairs added."""
+    """Return `rules`, which must be in the mode `raft`, changed to behave like today's Malachi.
+
+    This applies Malachi's own fixes, and the further repairs named in `added`.
+    """
     rules = exchanged(rules, FIXES)
     if {"read-horizon", "steady-horizon"}.isdisjoint(added):
         rules = with_fields(exchanged(rules, HORIZON), repairs=rules.repairs | {"read-horizon"})

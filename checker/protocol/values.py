@@ -1,4 +1,4 @@
-"""Codecs for the values of `spec` and `reference` in the messages of protocol 1.
+"""Codecs for the values of `spec` and `reference` in the messages of the conformance protocol.
 
 The encoder, decoder and published schema of a class are derived from its annotations. Only the
 exceptions are listed here.
@@ -82,7 +82,10 @@ NAMES: Mapping[Any, str] = {
 }
 """The names in the published schema of the types that are not named after a class."""
 EXTENDED: Mapping[type, type] = {Segment: MovedSegment, Metadata: RememberingMetadata}
-"""Records to which a repair adds a field. No message of the documented protocol has it."""
+"""Maps a class to the subclass in which a repair adds a field.
+
+Messages of the unrepaired protocol never contain that field.
+"""
 NOT_SENT = {ExtractTopic, InsertTopic, OtherCommand, Exported}
 """The command and reply classes that never occur in a message."""
 TAGS: Mapping[type, str] = {
@@ -97,14 +100,17 @@ INVALID_ARGUMENT = InvalidArgument("", "")
 
 
 def on_the_wire(reply: object) -> object:
-    """Return a reply without the details that messages omit, those of `InvalidArgument`."""
+    """Return a reply without the details that conformance messages omit.
+
+    These are the fields of `InvalidArgument`, and the ids that metadata keeps of deleted topics.
+    """
     if isinstance(reply, RememberingMetadata):
         return as_listed(reply)
     return INVALID_ARGUMENT if isinstance(reply, InvalidArgument) else reply
 
 
 def as_listed(found: Metadata) -> Metadata:
-    """Return what a vnode lists, without the ids that it keeps of deleted topics (REP-11)."""
+    """Return a vnode's metadata without the ids of deleted topics that the repair REP-11 keeps."""
     if type(found) is Metadata:
         return found
     return Metadata(found.topics, found.ranges, found.segments, found.committed, found.migrating)
@@ -112,7 +118,7 @@ def as_listed(found: Metadata) -> Metadata:
 
 @cache
 def codec_of(kind: Any) -> Codec[Any]:  # noqa: ANN401 # any type that an annotation names
-    """Return the protocol 1 codec of a type."""
+    """Return the codec that the conformance protocol uses for a type."""
     codec = OWN[kind]() if kind in OWN else _codec_of(kind)
     if kind in NAMES:
         return kept(named(NAMES[kind], codec, BOOK))
@@ -213,7 +219,7 @@ def reply_case(kind: type) -> Case:
 
 
 def is_refusal_type(kind: object) -> TypeGuard[type[Refusal]]:
-    """Whether a type is a refusal."""
+    """Return whether a type is a subclass of `Refusal`, the base class of error replies."""
     return isinstance(kind, type) and issubclass(kind, Refusal)
 
 
@@ -261,7 +267,10 @@ OWN: Mapping[Any, Callable[[], Codec[Any]]] = {
 
 @dataclass(frozen=True, slots=True)
 class LoggedView:
-    """A view given as the commands that build it, for adapters that cannot load a view."""
+    """A view given as the list of commands that build it.
+
+    It is sent to tested implementations that cannot load a view directly.
+    """
 
     ring: tuple[tuple[int, VnodeId], ...]
     commands: tuple[tuple[Command, Millis | None], ...]

@@ -1,7 +1,7 @@
-"""Whether a part that a step has written is one that `states` can draw.
+"""Checks that each step of the proof ends in a state of the form that the proof starts from.
 
-`states` fixes more than the invariants say: the brokers, the primary, the range, some lower bounds.
-The induction is closed only if each step keeps all that.
+The start states that `states` generates fix more than the invariants do: the brokers, the primary,
+the range and some lower bounds. The induction is valid only if each step preserves all of that too.
 """
 
 from collections.abc import Iterable
@@ -29,7 +29,7 @@ SHAPE_CLAUSE = "RNG-2"
 
 
 def can_be_drawn(old: object, new: object) -> bool:  # noqa: PLR0911 - one for each kind of part
-    """Return whether the new value of a part has the shape that the proof assumes."""
+    """Return whether a state part's new value has the form that the proof's start states have."""
     match new:
         case _ if new is old:
             return True
@@ -51,7 +51,7 @@ def can_be_drawn(old: object, new: object) -> bool:  # noqa: PLR0911 - one for e
 
 
 def _drawn(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
-    """Return the values of a map; none if nobody has changed it since it was drawn."""
+    """Return the values of a map; nothing for a `LazyMap`, which the step has left unchanged."""
     return () if isinstance(part, LazyMap) else part.values()
 
 

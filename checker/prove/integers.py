@@ -59,7 +59,10 @@ class Decider(Protocol):
 
 
 class Spelling:
-    """A decider for which only identically written sums are equal, so that sums can be hashed."""
+    """A decider that treats two symbolic sums as equal only if they are written identically.
+
+    That allows values with symbolic integers to be hashed and used as keys.
+    """
 
     def decide(self, _atom: Atom) -> bool:
         """Return False: sums that are written differently count as unequal."""

@@ -1,15 +1,19 @@
-"""Everything that is to be proved, by name: each step, and what surrounds the steps.
+"""All proof obligations, by name: one for each step of the model, and the following.
 
-`initially`   the first state fulfils the laws.
-`growth`      what ties a frontend, a message, a view or a copy to the listing of the control plane
-              survives every change by which the listing only grows.
-`overlap`     two acknowledged batches share no offset, and none lies above an edge: that follows
-              from the other laws, in every state.
-`f1 refreshes with a journal`
-              a refresh keeps what was commanded since the read, whatever the numbers in it are.
-`pacing`      fences are sent, and awaited, by their windows, at any time and for any window.
-`three copies ...`
-              the reference's own quorum and failover keep the laws: see `replicas`.
+`initially`: the initial state satisfies the invariants.
+
+`growth`: a frontend, a message, a view or a copy stays consistent with the control plane's list of
+segments when that list only grows.
+
+`overlap`: two acknowledged batches share no offset, and none lies above its segment's sealed end.
+That follows from the other invariants, in every state.
+
+`f1 refreshes with a journal`: a refresh keeps the commands sent since its read began, whatever the
+numbers in them are.
+
+`pacing`: fences are sent and awaited according to their timeouts, at any time and for any timeout.
+
+`three copies ...`: the reference's own quorum and failover keep the invariants: see `replicas`.
 """
 
 from collections.abc import Hashable, Iterable, Mapping
@@ -81,9 +85,9 @@ CUT: Mapping[str, str] = {
 def obligations(
     rules: Rules, segments: int, without: frozenset[str] = frozenset()
 ) -> dict[str, Obligation]:
-    """Return all proof obligations by name, the largest first.
+    """Return all proof obligations by name, the most expensive first.
 
-    Start states need not satisfy the invariants in `without`.
+    The states before a step are not assumed to satisfy the invariants in `without`.
     """
     model = model_for(rules, segments)
 
@@ -130,7 +134,11 @@ def initially(rules: Rules, segments: int) -> Obligation:
 
 
 def growth(drawer_of: Drawers) -> Obligation:
-    """Return the obligation that untouched parts stay consistent when the listing grows."""
+    """Return the obligation that a new or newly sealed segment breaks no other part's invariants.
+
+    The control plane's list of segments grows in this way, while frontends, messages, views and
+    copies stay unchanged.
+    """
 
     def stage(draw: Draw) -> Iterable[Taken]:
         drawer = drawer_of(draw)
@@ -175,7 +183,7 @@ def _copies(
 
 
 def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
-    """Return the listing after its open segment is sealed, or else a new one is appended."""
+    """Return the control plane after its active segment is sealed, or else a new one is opened."""
     if entries and entries[-1].state is State.ACTIVE:
         closed = replace(
             entries[-1],
@@ -195,10 +203,10 @@ def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
 
 
 def replaying(rules: Rules, drawer_of: Drawers) -> Obligation:
-    """Return the obligation that a refresh keeps the frontend's commands since the read.
+    """Return the obligation that a refresh keeps the commands sent since its read began.
 
-    Nothing else is required: with a journal, a view may list segments that the control plane does
-    not.
+    Nothing else is required of it: a frontend that replays its journal of commands may list
+    segments that the control plane does not.
     """
 
     def stage(draw: Draw) -> Iterable[Taken]:
@@ -220,7 +228,7 @@ def replaying(rules: Rules, drawer_of: Drawers) -> Obligation:
 
 
 def _commanded(draw: Draw, name: str, entries: Entries) -> Command:
-    """Draw a command that the frontend may have sent.
+    """Return a symbolic command that the frontend may have sent.
 
     It seals a listed segment, or registers the first one.
     """
@@ -236,7 +244,7 @@ def _commanded(draw: Draw, name: str, entries: Entries) -> Command:
 
 
 def overlap(drawer_of: Drawers) -> Obligation:
-    """Return the obligation that acknowledged batches neither overlap nor lie above an edge."""
+    """Return the obligation that acknowledged batches neither overlap nor pass a sealed end."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         drawer = drawer_of(draw)
@@ -265,7 +273,7 @@ def overlap(drawer_of: Drawers) -> Obligation:
 def _acknowledged(
     drawer: StateDrawer, name: str, entries: Entries, place: int, parts: dict[str, Hashable]
 ) -> Acknowledged:
-    """Draw an acknowledged batch that is in its segment's copies, as the invariants require."""
+    """Return a symbolic acknowledged batch that is stored in its segment, as the invariants say."""
     draw, start = drawer.draw, entries[place].start_offset
     listed = listing_of(listing(entries))
     copies = drawer.copies(f"{name} in s{place}", start, FORMS)
@@ -284,9 +292,9 @@ def _acknowledged(
 
 
 def pacing(rules: Rules, drawer_of: Drawers) -> Obligation:
-    """Return the obligation that fences are sent and awaited according to their windows.
+    """Return the obligation that fences are resent and awaited according to their timeouts.
 
-    It covers any time and any window.
+    It covers any current time and any length of timeout.
     """
 
     def stage(draw: Draw) -> Iterable[Taken]:

@@ -88,11 +88,11 @@ if TYPE_CHECKING:
     from malachi_model.spec.truth import Passed
 
 MOST_OF_A_HISTORY = 1500
-"""The most records per segment in the obligation that reads a whole history."""
+"""The most records per segment in the proof of `read_history`, which reads a range's whole past."""
 PAGES = ("read", "read_consume", "stream_history")
-"""The rules that these obligations are about."""
+"""The names of the reading functions that the proof obligations of this module cover."""
 MOST_OF_A_PAGE = 2
-"""The most segments that a range without ancestors has in these obligations."""
+"""The most segments of a range that has no parent range, in the proofs about reading."""
 
 
 def paging(rules: Rules, segments: int) -> Mapping[str, Obligation]:
@@ -204,7 +204,7 @@ def _of_a_page(draw: Draw, reader: Reader, asked: Asked) -> Iterator[Claim]:
 
 
 def whole_claims(asked: Asked) -> Iterator[Claim]:
-    """Yield the claims about a page as a whole, independent of its individual records."""
+    """Yield the invariants to prove of a page as a whole, independent of its individual records."""
     whole = asked.whole()
     yield claim(reading.a_skip_is_behind_the_cursor, whole)
     yield claim(reading.a_skip_of_unknown_length_ends_its_source, whole)
@@ -214,7 +214,7 @@ def whole_claims(asked: Asked) -> Iterator[Claim]:
 
 
 def place_claims(asked: Asked, place: Place) -> Iterator[Claim]:
-    """Yield the claims about a page at one position of the stream."""
+    """Yield the invariants to prove of a page at one position: an offset in one of its ranges."""
     passage = asked.near(place)
     for law in (
         reading.a_page_delivers_what_is_stored_between_its_cursors,
@@ -227,7 +227,7 @@ def place_claims(asked: Asked, place: Place) -> Iterator[Claim]:
 
 
 def reads_claims(reader: Reader) -> Iterator[Claim]:
-    """Yield the claim that a reader asked only the primaries of segments."""
+    """Yield the claim that a reading frontend sent its reads only to the primaries of segments."""
     listing = tuple(sorted(metadata_of(reader.front.view, TOPIC).segments.items()))
     yield claim(reading.a_page_asks_primaries_alone, tuple(reader.store.asked), listing)
 
@@ -303,15 +303,18 @@ LAW_NAMES = frozenset(law.__name__ for law in LAWS)
 
 
 MOST = 1
-"""The most segments that a source lists; with two, there are ten times as many paths."""
+"""The most segments per range in the proof of one iteration of `read_consume`.
+
+With two, there are ten times as many execution paths.
+"""
 BEFORE = b"before"
-"""The placeholder value of the records in a partial page, except the one being examined."""
+"""The placeholder content of a partly filled page's records, except the one being examined."""
 ENDS_OF_A_TURN = ("_delivered", "_next_source")
-"""The functions with which `read_consume` ends a turn that is not its last."""
+"""The helper functions with which `read_consume` ends a loop iteration that is not its last."""
 
 
 class Look(Enum):
-    """The aspect of a page on which its invariants are checked."""
+    """Which part of a page the proof checks: the whole page, its last skip, or one position."""
 
     WHOLE = "as a whole"
     SKIPS = "at the last skip so far"
@@ -323,11 +326,14 @@ TROUBLES: Mapping[Look, tuple[Trouble, ...]] = {
     Look.SKIPS: (None,),
     Look.PLACE: (("limits", 1),),
 }
-"""The faults to try on the read of a turn, by aspect. A failed page has no records to examine."""
+"""The store faults to try in one iteration of `read_consume`, by the part of the page checked.
+
+A failed page has no records to examine.
+"""
 
 
 class TurnedError(Exception):
-    """Raised to stop `read_consume` after one turn, while the page is still incomplete."""
+    """Raised to stop `read_consume` after one loop iteration, with its page still incomplete."""
 
     def __init__(self, page: Page) -> None:
         super().__init__(f"the page stands at {page.cursor}")
@@ -349,7 +355,10 @@ class SoFar:
 
 
 def turning(segments: int, *, is_child: bool) -> Obligation:
-    """Return the obligation for one turn of `read_consume`, in the range or its ancestor."""
+    """Return the obligation that one iteration of `read_consume`'s loop keeps the page correct.
+
+    The iteration reads in the consumer's range, or in an ancestor of that range.
+    """
 
     def stage(draw: Draw) -> Iterable[Taken]:
         stands_in = draw.pick("the page stands in", (1, 0) if is_child else (0,))
@@ -370,7 +379,10 @@ def turning(segments: int, *, is_child: bool) -> Obligation:
 
 
 def _turned(reader: Reader, sofar: SoFar) -> tuple[Page | Refusal, bool]:
-    """Run one turn of `read_consume`; return the page or error, and whether it is final."""
+    """Run one iteration of `read_consume`'s loop.
+
+    Return the page or the error, and whether that is the call's final result.
+    """
     try:
         with one_turn(sofar.page if sofar.has_begun else None):
             answer = machine.read_consume(
@@ -383,7 +395,7 @@ def _turned(reader: Reader, sofar: SoFar) -> tuple[Page | Refusal, bool]:
 
 @contextmanager
 def one_turn(page: Page | None) -> Iterator[None]:
-    """Within the block, make `read_consume` resume from `page` and stop after one turn."""
+    """Within the block, make `read_consume` resume from `page` and run one loop iteration."""
     names = vars(machine)
     own: dict[str, Callable[..., object]] = {
         name: names[name] for name in ("_consume", *ENDS_OF_A_TURN)
@@ -451,7 +463,10 @@ def _claims(
 def _drawn_sources(
     draw: Draw, segments: int, stands_in: int, *, is_child: bool
 ) -> tuple[Source, ...]:
-    """Draw the source that the page is in; with `is_child`, add an empty second source."""
+    """Return symbolic ranges for a page to read: the one that its cursor is in, with segments.
+
+    With `is_child` there is a second range, the ancestor or the child, which has no segments.
+    """
     if not is_child:
         return (drawn_source(draw, RANGE, segments, is_ancestor=False),)
     if stands_in:
@@ -462,7 +477,10 @@ def _drawn_sources(
 def _drawn_page(
     draw: Draw, reader: Reader, stands_in: int, place: Place | None, look: Look
 ) -> SoFar:
-    """Draw any partial page that satisfies the invariants, or one that has not begun."""
+    """Return an arbitrary partly filled page that satisfies the invariants.
+
+    It may also be a page that has not begun.
+    """
     start = Offset(draw.integer("at", 0))
     if not draw.pick("the page has begun", (False, True)):
         cursor = Cursor(stands_in, start)
@@ -483,7 +501,10 @@ def _drawn_page(
 
 
 def _any_skip(draw: Draw, reader: Reader, stands: Cursor) -> Skip:
-    """Draw the last skip of a partial page; the next skip must come after it."""
+    """Return an arbitrary last skip (a reported gap in the offsets) of a partly filled page.
+
+    The next skip must come after it.
+    """
     kinds = ("here", "before", "endless") if stands.source else ("here",)
     kind = draw.pick("its last skip is", kinds)
     if kind == "endless":
@@ -498,7 +519,11 @@ def _any_skip(draw: Draw, reader: Reader, stands: Cursor) -> Skip:
 def _at_a_place(
     draw: Draw, passed: Asked, place: Place, stands: Cursor
 ) -> tuple[tuple[Record, ...], tuple[Skip, ...]]:
-    """Draw what a partial page holds for a position: the stored record, or a skip over it."""
+    """Return the records and skips that a partly filled page holds for one position.
+
+    That is the record stored there, or a skip (a reported gap) that covers the position; or
+    nothing, if the page has not passed it.
+    """
     if not passed.is_between(place):
         return (), ()
     held = place.held

@@ -27,7 +27,10 @@ class ExcludedError(Exception):
 
 
 class Draw(ABC):
-    """The source of a function's integers and structural choices."""
+    """Supplies a function under proof with its integers, and with its choices among options.
+
+    Depending on the subclass, the values are symbolic, given or random.
+    """
 
     def __init__(self) -> None:
         self.made: dict[str, object] = {}
@@ -58,7 +61,7 @@ DRAWS: list[Draw] = []
 
 @contextmanager
 def drawing(draw: Draw) -> Iterator[None]:
-    """Use this `Draw` for all lazily drawn values within the block."""
+    """Within the block, let `draw` supply the values that are chosen only on first use."""
     DRAWS.append(draw)
     try:
         yield
@@ -67,7 +70,7 @@ def drawing(draw: Draw) -> Iterator[None]:
 
 
 def current() -> Draw:
-    """Return the `Draw` that currently supplies lazily drawn values."""
+    """Return the `Draw` that currently supplies the values that are chosen only on first use."""
     assert DRAWS, "what is drawn late is asked for while somebody draws"
     return DRAWS[-1]
 
@@ -126,7 +129,7 @@ class Path(Generic[Result]):
     picks: Mapping[str, int]
     """The index of the option picked for each named choice."""
     domain: Clause
-    """The constraints placed on the unknowns when they were drawn."""
+    """The constraints that the unknowns were created with, such as lower bounds."""
     assumed: tuple[tuple[Clause, ...], ...]
     """The assumptions made on the path; each is a disjunction of clauses."""
     condition: Clause

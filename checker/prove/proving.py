@@ -1,27 +1,27 @@
-"""One step of the world, from every state that fulfils the laws: whether it keeps them.
+"""Proves that each step of the model preserves the invariants, from any state where they hold.
 
-The argument. Let the laws be those of `spec.laws` and `spec.laws.supporting`. If they hold
-initially, and each step leads from any state that fulfils them all to one that does, they hold
-in every state of every run, however long. Each law speaks of a few parts: of the listing of the
-control plane, of one frontend beside it, of the copies of one segment, of one message, of two
-batches. A step writes a few parts and leaves all others as they are. So for each step it is
-enough to look at the parts it reads and writes, with the listing, and besides at
+The invariants are those of `spec.laws` and `spec.laws.supporting`. If they hold initially, and each
+step preserves them all, they hold in every state of every run, however long.
 
-- any one part that it does not touch where a law ties that part to one it writes: another batch
-  or fence beside copies that change (drawn as `beside`), and any frontend, message, read or view
-  beside a listing that changes. What ties those to the listing survives every change by which
-  the listing only grows; that each step lets it only grow is a law, and that such growth keeps
-  the ties is the obligation `growth` (see `obligations`);
-- nothing else: a law whose parts are all as they were holds as it did.
+Each invariant concerns only a few parts of the state: the control plane's list of segments, one
+frontend, the copies of one segment, one message, or two batches. A step writes a few parts, and an
+invariant whose parts are all unchanged still holds. So it is enough to look at the parts that a
+step reads and writes, at the list of segments, and at any one untouched part that an invariant
+relates to a written one.
 
-Nothing bounds how many frontends, batches and messages there are, and integers are unknown
-throughout. What is bounded is the number of segments of the range. A step that would list one
-more leaves the bound and is cut; so are the steps that the world does not have.
+If copies change, that untouched part is another batch or fence (see `beside`). If the list of
+segments changes, it is any frontend, message, read or view. One invariant says that each step only
+lets the list grow, and the obligation `growth` (see `obligations`) shows that growth keeps those
+parts consistent with it.
 
-A state is drawn as some shape with unknown integers (see `states`), and each step has to end in
-such a shape (see `closure`). The step is the world's own and runs the reference; each comparison
-forks. Where a path ends, each law is asked in turn: it runs on the same unknowns, and if it is
-false on any way through it, the solver has integers for it.
+The numbers of frontends, batches and messages are unbounded, and all integers are unknowns. Only
+the number of segments of the range is bounded. A step that would exceed this bound is not covered,
+and neither are steps that the model does not have.
+
+A start state has a concrete structure with unknown integers (see `states`), and each step must end
+in such a structure (see `closure`). The step is the model's own and runs the reference; each
+comparison forks the execution path. At the end of each path, each invariant runs on the same
+unknowns. If it can be false, the solver supplies integers for which it is.
 """
 
 import time
@@ -117,12 +117,16 @@ def claim(law: Judgement, *shown: object) -> Claim:
 
 
 def shape_claim(*changes: tuple[object, object]) -> Claim:
-    """Return the claim that each new value is one that can be drawn, as the old one was."""
+    """Return the claim that each changed state part still has the form assumed of start states."""
     return Claim(SHAPE, SHAPE_CLAUSE, lambda: all(can_be_drawn(*each) for each in changes))
 
 
 def claims_by_table(calls: Recorder, *invariants: Judgement) -> Iterator[Claim]:
-    """Yield a claim for each invariant about a frontend's calls, bound through the table."""
+    """Yield a claim for each of the given invariants about the calls that a frontend made.
+
+    The table in `invariants/table.py` says how each invariant gets its arguments from the calls'
+    events.
+    """
     for invariant in invariants:
         binding = bindings_of(invariant)[-1]
         holds = partial(binding.holds_in, calls.events, State())
@@ -139,7 +143,7 @@ def step_claims(
 
 
 def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> Iterator[Claim]:
-    """Yield the claims about the offsets, tallies and byte counts that a step passes on."""
+    """Yield the claims that a step passes on the right offsets and byte counts."""
     match step.rule_name:
         case "plan" | "open" if isinstance(sent := after[step.writes[1]], Sent):
             name = step.writes[0]
@@ -326,9 +330,15 @@ class Taken:
 
 
 Drawers = Callable[[Draw], StateDrawer]
-"""Creates a `StateDrawer`, which fixes the size of states and the invariants they satisfy."""
+"""Creates a `StateDrawer`, which generates the symbolic start states of proof steps.
+
+It fixes how many segments those states have, and which invariants they satisfy.
+"""
 Obligation = Callable[[Draw], Iterable[Taken]]
-"""A function that draws a state, takes a step and yields its outcomes; none if it is disabled."""
+"""A proof obligation: creates a symbolic state, takes a step and yields the step's outcomes.
+
+It yields nothing if the step is not enabled in that state.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -371,7 +381,7 @@ class Outcomes:
 
     @property
     def drawing(self) -> float:
-        """The seconds spent drawing states and taking the step, shared by all invariants."""
+        """The seconds spent creating start states and taking the step, not checking invariants."""
         return max(0.0, self.seconds - sum(law.seconds for law in self.laws.values()))
 
 
@@ -389,7 +399,7 @@ def bounds_for(segments: int) -> World:
 def model_for(rules: Rules, segments: int) -> Model:
     """Return the model whose steps are proved, run by the given rules.
 
-    Its frontends keep no journal: see `CUT` in `obligations`.
+    Its frontends keep no journal of the commands that they send: `CUT` in `obligations` says why.
     """
     model = model_of("prove", bounds_for(segments), rules)
     vacuous = refreshing.the_journal_takes_what_changed_the_view.__name__

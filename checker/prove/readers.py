@@ -1,12 +1,12 @@
-"""A symbolic reader: a frontend with its ranges, their segments and their stores.
+"""A symbolic frontend that serves reads, with its ranges, their segments and their stores.
 
 A store replies as `reference.store.read` does: the records from an offset on, each with its offset,
 and at most as many as were requested. Consecutive indistinguishable records are one `Run`. The last
-record of a reply is separate, so that it has its own offset. A claim that holds for a page at one
-arbitrary position of its stream holds at all positions.
+record of a reply is separate, so that it has its own offset.
 
-Unless stated otherwise, the frontend has recovered: it lists what the control plane lists, and its
-counter for a range is at or above the end of the listed segments.
+A claim about a page is proved at one arbitrary position, and so holds at all positions. Unless
+stated otherwise, the frontend lists what the control plane lists, and its offset counter for a
+range is at or above the end of the listed segments.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -49,12 +49,12 @@ from malachi_model.spec.vocabulary import (
 from malachi_model.spec.vocabulary import Sequence as SequenceOf
 
 INSIDE, OUTSIDE = b"in", b"out"
-"""The keys of records inside and outside the key slice of the reader's range."""
+"""The record keys that fall inside and outside the key interval of the range being read."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stretch:
-    """Consecutive records of one segment, either all in the reader's key slice or all outside."""
+    """Consecutive records of a segment. Either all or none have keys of the range being read."""
 
     first: int
     count: int
@@ -84,7 +84,7 @@ class StoredSegment:
         return sum(each.count for each in self.stretches)
 
     def in_store(self) -> Iterator[Stretch]:
-        """Yield the stretches that the store holds, including the one above the sealed end."""
+        """Yield the groups of consecutive records in the store, also those above the sealed end."""
         yield from self.stretches
         if self.segment.state is State.SEALED:
             yield Stretch(self.start + self.count, self.beyond, is_in_slice=True)
@@ -98,7 +98,10 @@ class StoredSegment:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A range that a reader reads from, with all segments that it ever had."""
+    """A range that a page is read from, with all segments that it ever had.
+
+    It is the consumer's own range or one of its ancestors.
+    """
 
     range_id: RangeId
     stored: tuple[StoredSegment, ...]
@@ -126,9 +129,10 @@ class Store:
     draw: Draw
     sources: Sequence[Source]
     trouble: tuple[str, int] | None = None
-    """The fault (`short`, `limits` or `fails`) and the number of the read that it hits.
+    """The store's fault and the number of the read that it hits; None for no fault.
 
-    With `limits`, the read's limit may be its own budget.
+    With `fails` that read returns an error. With `short` it is limited to fewer records than were
+    requested, and with `limits` to any number up to the requested one.
     """
     asked: list[tuple[Broker, SegmentId]] = field(default_factory=list)
     is_failed: bool = False
@@ -173,10 +177,11 @@ def in_a_row(
 
 
 def drawn_source(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool) -> Source:
-    """Draw a range with up to `most` segments, each sealed or expired.
+    """Return a symbolic range with up to `most` segments, each sealed or expired.
 
-    The last one may be open, unless the range is an ancestor. An ancestor's segment holds records
-    inside the reader's key slice, outside it, or one kind after the other.
+    The last one may be open, unless the range is an ancestor of the range being read. An ancestor's
+    segment holds records with keys inside the read range's key interval, outside it, or one kind
+    after the other.
     """
     name = f"r{range_id.seq}"
     count = draw.pick(f"{name} has segments", range(most + 1))
@@ -192,7 +197,10 @@ def drawn_source(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool)
 
 
 def drawn_loss(draw: Draw) -> Source:
-    """Draw a range with an expired and a sealed segment, all in the reader's key slice."""
+    """Return a symbolic range with an expired segment followed by a sealed one.
+
+    All its records have keys of the range being read.
+    """
     gone = _drawn_segment(draw, RANGE, 0, 0, "expired", is_ancestor=False)
     return Source(
         RANGE, (gone, _drawn_segment(draw, RANGE, 1, gone.count, "sealed", is_ancestor=False))
@@ -200,7 +208,7 @@ def drawn_loss(draw: Draw) -> Source:
 
 
 def drawn_head(draw: Draw, range_id: RangeId) -> Source:
-    """Draw a range that has a single open segment."""
+    """Return a symbolic range that has a single open segment."""
     return Source(range_id, (_drawn_segment(draw, range_id, 0, 0, "open", is_ancestor=False),))
 
 
@@ -231,7 +239,10 @@ def _drawn_segment(
 
 
 def _drawn_slices(draw: Draw, name: str, inside: Stretch) -> tuple[Stretch, ...]:
-    """Draw stretches in which all, none or only the last records are in the reader's slice."""
+    """Split a segment's records by whether their keys belong to the range being read.
+
+    The proof explores three cases: all of them do, none does, or only the last ones do.
+    """
     kind = draw.pick(f"{name} lies in the slice", ("whole", "not", "behind others"))
     if kind == "whole":
         return (inside,)
@@ -244,7 +255,10 @@ def _drawn_slices(draw: Draw, name: str, inside: Stretch) -> tuple[Stretch, ...]
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A position in a stream: an offset of a source, and its segment if it ever held a record."""
+    """A position that a consumer passes: an offset in its range or in an ancestor range.
+
+    `held` is the segment that stored a record there, if any ever did.
+    """
 
     source: int
     range_id: RangeId
@@ -261,9 +275,9 @@ class Place:
 def any_place(
     draw: Draw, sources: Sequence[Source], name: str = "x", within: int | None = None
 ) -> Place:
-    """Draw any offset of any source, or of the source `within`.
+    """Return an arbitrary offset in any of the ranges `sources`, or in the one at index `within`.
 
-    It lies in one of the segments, or above all of them.
+    The offset lies in one of that range's segments, or above all of them.
     """
     inside = draw.integer(f"{name}.place", 0)
     chosen = [at for at, _ in enumerate(sources) if within in {None, at}]
@@ -280,7 +294,7 @@ def any_place(
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A page that was read, with its request and the sources that it was read from."""
+    """A page that was read, with its request and the ranges that it was read from."""
 
     front: Frontend
     sources: tuple[Source, ...]
@@ -289,19 +303,19 @@ class Asked:
     page: Page
 
     def whole(self) -> Passage:
-        """Return the page as a `Passage` for the invariants, without any passed positions."""
+        """Return the page in the form that invariants take, without the positions it passed."""
         names = tuple(source.range_id for source in self.sources)
         return Passage(names, self.cursor, self.budget, self.page, ())
 
     def near(self, place: Place) -> Passage:
-        """Return the page as a `Passage` for the invariants, restricted to one position."""
+        """Return the page in the form that invariants take, reduced to what it has at `place`."""
         page = replace(self.page, records=tuple(records_at(self.page.records, place)))
         is_passed = place.is_a_record and self.is_between(place)
         passed = (self.passed(place),) if is_passed else ()
         return replace(self.whole(), page=page, passed=passed)
 
     def stretches(self) -> tuple[tuple[int, int, int], ...]:
-        """Return each stretch of records in the page as (source, first offset, length)."""
+        """Return each group of consecutive records as (range index, first offset, length)."""
         names = [f"r{source.range_id.seq}." for source in self.sources]
         return tuple(
             (source, piece.offset or 0, piece.count if isinstance(piece, Run) else 1)
@@ -316,7 +330,7 @@ class Asked:
         return bool(begun <= (place.source, place.offset) < ended)
 
     def passed(self, place: Place) -> Passed:
-        """Return a `Passed` that describes the record at a position, stored or not."""
+        """Describe a position for the invariants: its record, and whether that is still stored."""
         held = place.held
         record = Record(None, b"", offset=place.offset)
         if held is not None:
@@ -334,13 +348,16 @@ class Asked:
         return place.offset < self.front.offsets.get(place.range_id, Offset(0))
 
     def is_gone(self, place: Place) -> bool:
-        """Return whether the page passed a position below the counter that holds no record."""
+        """Return whether the page passed a position whose record is missing or has expired.
+
+        Only positions below the frontend's offset counter count.
+        """
         is_stored = place.held is not None and place.held.is_listed
         return not is_stored and self.is_known(place) and self.is_between(place)
 
 
 def at(cursor: ConsumeCursor | HistoryCursor, sources: Sequence[Source] = ()) -> tuple[int, int]:
-    """Convert a cursor to (source index, offset); `DONE` is past the last source."""
+    """Convert a cursor to (index of its range in `sources`, offset); `DONE` is past the last."""
     if cursor == DONE:
         return len(sources), 0
     return (cursor.source, cursor.offset) if isinstance(cursor, Cursor) else (0, 0)
@@ -384,10 +401,10 @@ class Reader:
     front: Frontend
     store: Store
     is_level: bool
-    """Whether the frontend's counter is not above the end of an open segment's records."""
+    """Whether the frontend's offset counter is not ahead of the open segment's stored records."""
 
     def asked(self, cursor: ConsumeCursor, budget: Count, page: Page) -> Asked:
-        """Combine a page with its request and this reader's sources."""
+        """Return an `Asked`: a page with its request and the ranges that it was read from."""
         return Asked(self.front, self.sources, cursor, budget, page)
 
     def shown(self, **others: Callable[[], str]) -> dict[str, InWords]:
@@ -404,7 +421,7 @@ class Reader:
 def drawn_reader(
     draw: Draw, segments: int, troubles: Sequence[Trouble], *, is_child: bool
 ) -> Reader:
-    """Draw a reader of one range, which has one ancestor if `is_child` is set."""
+    """Return a symbolic frontend that reads one range, with one ancestor range if `is_child`."""
     sources: tuple[Source, ...] = (drawn_source(draw, RANGE, segments, is_ancestor=is_child),)
     if is_child:
         sources = (*sources, drawn_head(draw, CHILD))
@@ -417,9 +434,10 @@ def reader_of(
     troubles: Sequence[Trouble],
     only: int | None = None,
 ) -> Reader:
-    """Draw a reader of these sources: the last is its range, the others are its ancestors.
+    """Return a symbolic frontend that reads the last of `sources`; the others are its ancestors.
 
-    Its frontend has a counter for each source, or just for the source `only`.
+    The frontend has an offset counter for each of these ranges, or just for the one that `only`
+    selects.
     """
     range_id = sources[-1].range_id
     view = _listing(sources, SPLIT if len(sources) > 1 else first_view())
@@ -439,9 +457,10 @@ def reader_of(
 
 
 def _drawn_counter(draw: Draw, source: Source) -> tuple[Offset | None, bool]:
-    """Draw a range's counter, at or above its end; None is possible only if nothing is listed.
+    """Return an arbitrary offset counter for a range, at or above the range's end.
 
-    Also return whether it is not above the records of an open segment.
+    The counter may be None only if the range lists no segment. The second value is False if the
+    counter is ahead of an open segment's records.
     """
     name = f"r{source.range_id.seq}"
     if not source.listed and not draw.pick(f"the end of {name} is known", (True, False)):
@@ -452,9 +471,10 @@ def _drawn_counter(draw: Draw, source: Source) -> tuple[Offset | None, bool]:
 
 
 def drawn_cursor(draw: Draw, sources: int, *, may_start: bool = True) -> ConsumeCursor:
-    """Draw any cursor into one of `sources` sources, or `START`.
+    """Return an arbitrary cursor into one of the ranges being read, or possibly `START`.
 
-    `START` acts like offset 0, except in how skips are reported.
+    `sources` is the number of those ranges. `START` acts like offset 0, except in how skips are
+    reported.
     """
     start = (None,) if may_start else ()
     source = draw.pick("the cursor is in", (*start, *range(sources)))
@@ -462,7 +482,7 @@ def drawn_cursor(draw: Draw, sources: int, *, may_start: bool = True) -> Consume
 
 
 def position_of(key: bytes | None, size: int) -> Position:
-    """Return the position of a key: `INSIDE` falls in the lower half, which the child owns."""
+    """Return a key's position in the keyspace: `INSIDE` is in the child range's (lower) half."""
     return Position(0) if key == INSIDE else Position(size - 1)
 
 

@@ -49,10 +49,10 @@ def rules_of(defect: str | None) -> Rules:
 
 
 def has_rules(defect: str) -> bool:
-    """Return whether a defect changes one of the rules that are proved.
+    """Return whether a defect changes one of the functions that the proof covers.
 
-    An action that a caller omits breaks no single step; it shows only in the whole runs of
-    `holding`.
+    A defect in which a caller omits an action does not count: it breaks no single step, and shows
+    only in whole runs.
     """
     fault = FAULTS[defect]
     world = world_named(fault.scope)
@@ -78,11 +78,14 @@ _DATA = tomllib.loads(
 REFUTED = {name: Refutation(*where) for name, where in _DATA["steps"].items()}
 REFUTED_OF_PAGES = {name: Refutation(*where) for name, where in _DATA["pages"].items()}
 KNOWN: Mapping[str, Refutation] = ChainMap(REFUTED, REFUTED_OF_PAGES)
-"""The recorded refutation of every defect that changes a proved rule."""
+"""For each defect in a function that is proved, the proof step and the invariant that fail."""
 
 
 def refuted(defect: str) -> Refutation | None:
-    """Rerun a defect's recorded refutation; return it if it still works, else None."""
+    """Rerun the proof step recorded as failing under a defect; return that record if it does.
+
+    Return None if the step no longer fails, or if none is recorded.
+    """
     known = KNOWN.get(defect)
     if known is None:
         return None
@@ -94,9 +97,9 @@ def refuted(defect: str) -> Refutation | None:
 MOST_STATES = 20_000
 """The most states that are searched in each model, for all invariants together."""
 MOST_SYMBOLIC = 2_000
-"""The most states that are searched in each model with symbolic integers."""
+"""The most states that are searched in each model whose batch sizes are symbolic integers."""
 OF_JOURNALS = frozenset({"a_refresh_replays_what_was_commanded_since_the_read"})
-"""The invariants whose search needs frontends that keep a journal."""
+"""The invariants that can be searched only if frontends keep a journal of their commands."""
 STEPS_ONLY = frozenset(
     {
         "a_batch_is_planned_below_the_counter",
@@ -106,7 +109,7 @@ STEPS_ONLY = frozenset(
         "a_recorded_seal_has_the_bytes_of_the_answer",
     }
 )
-"""The supporting invariants that concern a step and not a state."""
+"""The auxiliary invariants of the proof that concern a step, and not a state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,16 +180,19 @@ def reach(rules: Rules, laws: Collection[str], segments: int, most: int = MOST_S
 
 
 def bounds_by_name(segments: int) -> Iterator[tuple[str, World]]:
-    """Yield the names and settings to search: small scopes first, then the proved model."""
+    """Yield (name, settings) of the worlds in which to search for a run that breaks an invariant.
+
+    Some small scopes come first, and then the world whose steps are proved.
+    """
     names = ("faults", "roll", "race", "age")
     yield from ((name, worlds()[name]) for name in names)
     yield "prove", bounds_for(segments)
 
 
 def judged(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
-    """Return a model that checks only these invariants.
+    """Return the model of a world that checks only the invariants `laws`.
 
-    Its frontends keep no journal unless an invariant needs one.
+    Its frontends keep a journal of their commands only if one of these invariants needs it.
     """
     model = model_of(name, bounds, rules)
     parts = dict(model.initial)

@@ -16,15 +16,18 @@ NOWHERE = -1
 
 
 class Regions:
-    """The table of all regions that a search has encountered within a domain."""
+    """The table of the regions that a symbolic search has met, each identified by an integer.
+
+    A region is a set of values for the unknown integers, defined by constraints.
+    """
 
     def __init__(self, domain: Clause) -> None:
         self._solver = Solver()
         self._solver.push(domain)
         self.atoms: list[Clause] = []
-        """The constraints of each region, without redundant ones."""
+        """For each region (a set of values for the unknowns), its constraints, none redundant."""
         self.witnesses: list[Values] = []
-        """One concrete assignment in each region."""
+        """For each region (a set of values for the unknowns), one concrete assignment in it."""
         self._ids: dict[Clause, int] = {}
         self._narrowed: dict[tuple[int, Atom], int] = {}
         self._met: dict[tuple[int, int], int] = {}
@@ -149,7 +152,7 @@ class Ways:
         self.regions = regions
         self._turns: list[bool] = []
         self._regions: list[int] = []
-        """The region before each branch point, and the region after the last one."""
+        """The id of the unknowns' possible values before each branch point, and after the last."""
         self._place = 0
 
     def through(

@@ -1,8 +1,8 @@
-"""The obligations that tie the proof in the mode `authoritative` to three real copies.
+"""Proof obligations that justify the two-log model of replicas in the mode `authoritative`.
 
-Its world keeps two logs of a segment: the primary's, and one for what a majority holds. Here the
-reference's own quorum and its own failover run on three copies, and are judged by the same
-invariants, with the longer follower as the majority.
+That model keeps two logs of a segment: the primary's, and one for what a majority holds. Here the
+reference's own quorum and failover run on three real copies instead. The same invariants check
+them, with the longer follower's log in place of the majority's.
 """
 
 from collections.abc import Iterable
@@ -39,7 +39,7 @@ SEGMENT = segment_of(0)
 
 
 def _copies(draw: Draw, start: Offset) -> Map[Broker, Log]:
-    """Draw three copies, each fenced or not. No follower is ahead of the primary."""
+    """Return three symbolic copies of a segment, each fenced or not, none ahead of the primary."""
     logs, most = {}, draw.integer(f"{PRIMARY}.count", 0)
     for broker in BROKERS:
         count = most if broker == PRIMARY else draw.integer(f"{broker}.count", 0)
@@ -52,7 +52,10 @@ def _copies(draw: Draw, start: Offset) -> Map[Broker, Log]:
 
 
 def _as_two(copies: Map[Broker, Log]) -> Copies:
-    """Return the primary's log and the longer follower's, with their records counted."""
+    """Reduce three copies to the model's two logs: the primary's and the longer follower's.
+
+    Each log's records become one value that carries their count.
+    """
     longer = max((copies[each] for each in FOLLOWERS), key=lambda log: log.end)
     return Copies(
         *(replace(log, records=_counted(log.records)) for log in (copies[PRIMARY], longer))
@@ -65,7 +68,10 @@ def _counted(records: object) -> tuple[Any, ...]:
 
 
 def quorum(rules: Rules) -> Obligation:
-    """Return that what `append_with_quorum` acknowledges is at the primary and an open follower."""
+    """Return the obligation that a batch acknowledged by `append_with_quorum` is on a majority.
+
+    It must be stored at the primary and at an unfenced follower.
+    """
 
     def stage(draw: Draw) -> Iterable[Taken]:
         start = Offset(draw.integer("start", 0))
@@ -92,7 +98,7 @@ def quorum(rules: Rules) -> Obligation:
 
 
 def failover(rules: Rules) -> Obligation:
-    """Return that the fences and the plan of a failover seal above what a majority holds."""
+    """Return the obligation that a failover's seal covers all records that a majority holds."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         start, now = Offset(draw.integer("start", 0)), Millis(draw.integer("now"))

@@ -69,7 +69,7 @@ class Asked:
     scripts: str | None = None
     """The folder to which solver queries are written; None to write none."""
     repairs: tuple[str, ...] | None = None
-    """For the proof of durability, the repairs that the mode `raft` has; else None."""
+    """The repairs in force if this is the durability proof (mode `raft`); None otherwise."""
 
     def rules(self, defect: str | None) -> Rules:
         """Return the rules to prove, with a seeded defect or none."""
@@ -169,7 +169,7 @@ def in_lines(state: Mapping[str, object]) -> list[str]:
 
 
 def _counted(value: Hashable) -> Hashable:
-    """Return a segment's copies with their runs of records replaced by descriptions."""
+    """Return a segment's copies with their symbolic records replaced by short descriptions."""
     if not isinstance(value, Copies):
         return value
     logs = (value.primary, value.majority)

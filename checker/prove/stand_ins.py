@@ -1,9 +1,9 @@
 """Lazy and symbolic substitutes for the reference's values during symbolic execution.
 
-A part of a frontend is drawn when it is first read, so that no path forks on a part that nothing
-uses. A `Run` is one value that counts as any number of records. While paths are explored, the
-modules of the reference see a `len` that counts runs, and caching functions are evaluated again on
-each path.
+A field of a frontend gets its arbitrary value only when it is first read, so that no execution path
+forks on a field that nothing uses. A `Run` is one value that counts as any number of records. While
+paths are explored, the modules of the reference see a `len` that counts the records in a `Run`, and
+caching functions are evaluated again on each path.
 """
 
 import builtins
@@ -48,7 +48,7 @@ Value = TypeVar("Value")
 
 
 class LazyMap(Generic[Key, Value]):
-    """A map with at most one entry, which is drawn when the map is first read."""
+    """A map with at most one entry, whose symbolic value is chosen when the map is first read."""
 
     def __init__(self, name: str, key: Key, make: Callable[[Draw], Value | None]) -> None:
         self.name = name
@@ -84,7 +84,10 @@ class LazyMap(Generic[Key, Value]):
         return iter(self._map().values())
 
     def set(self, key: Key, value: Value) -> Map[Key, Value]:
-        """Return a map with a key set. Setting the only possible key needs no draw."""
+        """Return a map with a key set.
+
+        Setting the only possible key does not read the old entry.
+        """
         return Map({key: value}) if key == self.key else self._map().set(key, value)
 
     def delete(self, key: Key) -> Map[Key, Value]:
@@ -106,12 +109,12 @@ class LazyMap(Generic[Key, Value]):
 
 
 def late(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, Value]:
-    """Return a map whose only entry is drawn on first access."""
+    """Return a map with at most one entry, which `make` creates when the map is first read."""
     return cast("Map[Key, Value]", LazyMap(name, key, make))
 
 
 class LazyTuple(Generic[Value]):
-    """One of some tuples. Which one is picked when somebody first looks into it."""
+    """A tuple that is one of several options; the choice is made when it is first read."""
 
     def __init__(self, name: str, options: tuple[tuple[Value, ...], ...]) -> None:
         self.name = name
@@ -137,12 +140,12 @@ class LazyTuple(Generic[Value]):
 
 
 def one_of(name: str, options: tuple[tuple[Value, ...], ...]) -> tuple[Value, ...]:
-    """Return a tuple that is picked when it is read."""
+    """Return a tuple that is one of `options`; the choice is made when it is first read."""
     return cast("tuple[Value, ...]", LazyTuple(name, options))
 
 
 class LazyRoll(Roll):
-    """A roll whose `fence_sent_at` is drawn on first access."""
+    """A roll whose `fence_sent_at` gets its symbolic value only when it is first read."""
 
     __slots__ = ("make", "name")
 
@@ -169,7 +172,7 @@ class LazyRoll(Roll):
 
 
 def owed(roll: Roll, name: str, make: Callable[[Draw], Millis | None]) -> Roll:
-    """Return a copy of a roll whose `fence_sent_at` is drawn on first access."""
+    """Return a copy of a roll whose `fence_sent_at` is created by `make` when it is first read."""
     held = object.__new__(LazyRoll)
     for each in fields(Roll):
         if each.name != "fence_sent_at":
@@ -180,7 +183,7 @@ def owed(roll: Roll, name: str, make: Callable[[Draw], Millis | None]) -> Roll:
 
 
 class LazyRanges(frozenset):  # type: ignore[type-arg] # of range ids
-    """A set of at most one range, whose membership is drawn on first access."""
+    """A set that is empty or holds the only range; the choice is made when it is first read."""
 
     name: str
 
@@ -212,13 +215,18 @@ _SHOWN: Mapping[str, tuple[Callable[[Frontend], object], Callable[[Frontend], ob
     ),
     "is_guessed": (lambda front: front.guessed, lambda front: RANGE in front.guessed),
 }
-"""For each field of `Seen`: a function for its source in the frontend, and one for its value."""
+"""How `LazySeen` computes each field of `Seen`, the invariants' picture of a frontend.
+
+Each field has two functions: one returns the frontend's attribute that it comes from, the other its
+value.
+"""
 
 
 class LazySeen:
-    """A lazy substitute for `spec.truth.Seen`, which computes each field when it is read.
+    """A lazy `spec.truth.Seen`: what the invariants see of a frontend, computed field by field.
 
-    Two instances agree in a field if they share the frontend part that the field comes from.
+    Each field is computed when it is read. Two instances are equal in a field if they take it from
+    the same object of their frontends.
     """
 
     __class__ = Seen  # type: ignore[assignment] # what isinstance answers by
@@ -230,7 +238,7 @@ class LazySeen:
         self.changes = changes or {}
 
     def but(self, **changes: object) -> "LazySeen":
-        """Return a copy with some fields replaced, without drawing any field."""
+        """Return a copy with some fields replaced, without evaluating any lazy field."""
         return LazySeen(self.front, {**self.changes, **changes})
 
     def __getattr__(self, name: str) -> object:
@@ -249,7 +257,7 @@ class LazySeen:
         )
 
     def _shares(self, other: "LazySeen", name: str) -> bool:
-        """Return whether both objects take the named field from the same frontend part."""
+        """Return whether both objects compute the named field from the identical frontend value."""
         if name in self.changes or name in other.changes:
             return False
         where, _ = _SHOWN[name]
@@ -266,7 +274,7 @@ MEASURED = (
     "malachi_model.checker.world.",
     "malachi_model.checker.prove.",
 )
-"""The prefixes of the modules whose `len` is replaced by one that counts runs of records."""
+"""The prefixes of the modules whose `len` is patched to count a `Run` as many records."""
 UNMEASURED = frozenset(
     {
         "malachi_model.checker.prove.durability.formulas",
@@ -280,7 +288,10 @@ UNMEASURED = frozenset(
         "malachi_model.checker.prove.symbolic_search",
     }
 )
-"""The modules exempt from `MEASURED`: they hold no records, and their caches fit every path."""
+"""The modules that symbolic execution does not patch, although `MEASURED` matches them.
+
+They handle no records, and their cached results are valid on every execution path.
+"""
 KEEPING = (
     "malachi_model.checker.invariants.",
     "malachi_model.checker.world.",
@@ -288,7 +299,7 @@ KEEPING = (
 )
 """The prefixes of the modules whose functions cache results that depend on integers."""
 JUDGING = "malachi_model.spec.laws."
-"""The prefix of the invariants' modules, which copy a frontend's state with a field replaced."""
+"""The prefix of the invariants' modules, whose `replace` is patched to keep a `LazySeen` lazy."""
 
 
 ONE = Count(1)
@@ -372,16 +383,16 @@ def measured(some: object) -> int:
 
 @lru_cache(1)
 def _concerned(modules: tuple[str, ...]) -> list[str]:
-    """Return the names of the modules that `measuring` may patch.
+    """Return the names of the modules in which symbolic execution patches `len` and caches.
 
-    Thousands of modules are loaded, and `measuring` is entered for each case.
+    Thousands of modules are loaded, and `measuring` does this patching for each case.
     """
     return [name for name in modules if name.startswith((*MEASURED, JUDGING, *KEEPING))]
 
 
 @contextmanager
 def measuring() -> Iterator[None]:
-    """Within the block, make the reference's `len` count runs, and bypass its caches.
+    """Within the block, make the reference's `len` count a `Run` as many records; bypass caches.
 
     A nested block has no further effect.
     """

@@ -1,11 +1,11 @@
-"""Draws a symbolic start state for a step: any state that satisfies all invariants.
+"""Generates ("draws") a proof step's symbolic start state: any that satisfies the invariants.
 
-The structure is picked, and the integers are unknowns. If an invariant says that two integers are
-equal, one unknown is drawn for both: the start of a segment is the edge before it. So no state that
-satisfies the invariants is left out.
+The state's structure is chosen among finitely many cases, and its integers are unknowns. If an
+invariant says that two integers are equal, one unknown serves for both: a segment starts at the
+sealed end of the one before. So no state that satisfies the invariants is left out.
 
-The control plane's listing is drawn first, and every other part is drawn to fit it. Only the parts
-that the step needs are drawn.
+The control plane's list of segments is drawn first, and every other part is drawn to fit it. Only
+the parts that the step needs are drawn.
 """
 
 from collections.abc import Callable, Hashable, Mapping
@@ -79,9 +79,9 @@ TAKEN_OUT: tuple[Judgement, ...] = (
     supporting.no_segment_ends_before_it_begins,
     supporting.nobody_counts_before_the_first_segment,
 )
-"""The invariants that can be dropped from start states to see what depends on them.
+"""The invariants that the proof can be told not to assume, to see what depends on them.
 
-Some proof depends on each.
+Some step of the proof depends on each.
 """
 
 
@@ -97,7 +97,7 @@ def sealed_sets(seq: int) -> tuple[tuple[Broker, ...], ...]:
 
 
 def any_run(draw: Draw, name: str, at_least: int = 1) -> Run:
-    """Draw a `Run` of at least `at_least` records, of any byte size."""
+    """Return a symbolic `Run`: one value for `at_least` or more records, of any byte size."""
     count = draw.integer(f"{name}.count", at_least)
     # A record takes its overhead and what stands in it.
     size = RECORD_OVERHEAD * count + draw.integer(f"{name}.content", 0)
@@ -106,7 +106,7 @@ def any_run(draw: Draw, name: str, at_least: int = 1) -> Run:
 
 @dataclass(frozen=True, slots=True)
 class StateDrawer:
-    """Draws the parts of one state, each to fit the listing of its control plane."""
+    """Generates the symbolic parts of one start state, consistent with its control plane."""
 
     draw: Draw
     segments: int
@@ -123,7 +123,7 @@ class StateDrawer:
         return known if self.keeps(law) else Offset(current().integer(name))
 
     def control(self) -> View:
-        """Draw the control plane's view, in which all segments but the last are sealed."""
+        """Return an arbitrary control plane, in which all segments but the last are sealed."""
         shapes = [(0, False)]
         shapes += [(n, is_open) for n in range(1, self.segments + 1) for is_open in (True, False)]
         count, is_open = self.draw.pick("listing", shapes)
@@ -153,7 +153,7 @@ class StateDrawer:
         )
 
     def seen(self, name: str, entries: Entries) -> View:
-        """Draw a view that the control plane once had: a prefix of its segments.
+        """Return an arbitrary earlier view of the control plane: a prefix of its segments.
 
         The last of these may still be open.
         """
@@ -176,13 +176,16 @@ class StateDrawer:
         return replace(view, vnodes=late(f"{name}.view", DEFAULT_VNODE, make))
 
     def _as_seen(self, name: str, seq: int, entry: Segment) -> Segment:
-        """Return a listed segment for a view; its length is free if views may be wrong."""
+        """Return a segment of the control plane as a frontend's view lists it.
+
+        Its length is arbitrary if the proof does not assume that views list the truth.
+        """
         if entry.length is None or self.keeps(supporting.a_view_lists_what_the_control_plane_does):
             return entry
         return replace(entry, length=Count(current().integer(f"{name} lists s{seq}.length", 0)))
 
     def front(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
-        """Draw a frontend, whose state refers to listed segments at their true start offsets."""
+        """Return a symbolic frontend that refers only to listed segments, at their true starts."""
         view = self.seen(name, entries)
         front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
         limit = ByteSize(self.draw.integer("segment_max_bytes", 1))
@@ -204,7 +207,7 @@ class StateDrawer:
     def copies(
         self, name: str, start: Offset, forms: ManyOf[tuple[bool, bool] | None]
     ) -> Copies | None:
-        """Draw the replicas of a segment, each fenced or not; None if nothing was written."""
+        """Return symbolic replicas of a segment, each fenced or not; None if never written."""
         form = self.draw.pick(f"{name} is", forms)
         if form is None:
             return None
@@ -227,11 +230,11 @@ class StateDrawer:
         return replace(log, latch=Latch(end, size))
 
     def run(self, name: str, at_least: int = 1) -> Run:
-        """Draw a `Run` of at least `at_least` records, of any byte size."""
+        """Return a symbolic `Run`: one value for `at_least` or more records, of any byte size."""
         return any_run(self.draw, name, at_least)
 
     def dispatch(self, name: str, segment_id: SegmentId, entries: Entries) -> Dispatch:
-        """Draw a batch for a listed segment, planned at any offset."""
+        """Return a symbolic batch for a listed segment, planned at any offset."""
         batch = self.run(name)
         first = Offset(self.draw.integer(f"{name}.first", 0))
         return Dispatch(
@@ -247,12 +250,12 @@ class StateDrawer:
         )
 
     def sent(self, name: str, segment_id: SegmentId, entries: Entries) -> Sent:
-        """Draw a batch in flight; it represents both a first attempt and a retry."""
+        """Return a symbolic batch in flight; it represents both a first attempt and a retry."""
         dispatch = self.dispatch(name, segment_id, entries)
         return Sent(dispatch, is_again=False)
 
     def answered(self, name: str, segment_id: SegmentId, entries: Entries) -> Answered:
-        """Draw a batch with any reply from its store."""
+        """Return a symbolic batch with any reply from its store."""
         kind = self.draw.pick(f"{name} is", ("appended", "sealed", "short"))
         dispatch = self.dispatch(name, segment_id, entries)
         reply: ReplicateReply = NO_QUORUM
@@ -265,7 +268,7 @@ class StateDrawer:
         return Answered(dispatch, reply, is_again=False)
 
     def acknowledged(self, name: str, segment_id: SegmentId, start: Offset) -> Acknowledged:
-        """Draw an acknowledged batch at any offset of its segment."""
+        """Return a symbolic acknowledged batch at any offset of its segment."""
         first = Offset(start + self.draw.integer(f"{name}.place", 0))
         batch = self.run(name)
         return Acknowledged(segment_id, first, Offset(first + batch.count - 1), (batch,))
@@ -273,12 +276,12 @@ class StateDrawer:
     def fence(
         self, name: str, segment_id: SegmentId, entries: Entries, closed: Closed | None
     ) -> Fence:
-        """Draw a fence of a listed segment, with the reply `closed` if it has one."""
+        """Return a symbolic fence of a listed segment, with the reply `closed` if it has one."""
         start = self._named(f"{name}.fence.start", segment_id, entries)
         return Fence(Roll(RANGE, segment_id, placed(segment_id.seq)[0], start), closed)
 
     def closed(self, name: str, latch: Latch) -> Closed:
-        """Return the reply to a fence: the end and size that the primary's latch holds."""
+        """Return the reply to a fence: the end and size at which the primary was fenced."""
         law = supporting.an_answered_fence_tells_the_latch_of_its_primary
         return Closed(self.offset(f"{name}.answered", latch.end, law), latch.byte_size)
 
@@ -290,16 +293,19 @@ class StateDrawer:
 
 @dataclass(frozen=True, slots=True)
 class _Remembered:
-    """Draws the fields of one frontend's state, each on first access."""
+    """Generates the symbolic value of each field of one frontend, when the field is first read."""
 
     cast: StateDrawer
     name: str
     entries: Entries
     floors: bool
-    """Whether the next sequence is concrete, because it may become an id; else it is symbolic."""
+    """Whether the frontend's next segment number is a concrete integer, and not symbolic.
+
+    It must be concrete in a step that may use it in a segment id.
+    """
 
     def counter(self, draw: Draw) -> Offset | None:
-        """Draw the range's offset counter, or None; it is 0 while there is no segment."""
+        """Return an arbitrary offset counter of the range, or None; 0 while there is no segment."""
         if not draw.pick(f"{self.name} has a counter", (False, True)):
             return None
         if not self.entries and self.cast.keeps(supporting.nobody_counts_before_the_first_segment):
@@ -307,7 +313,7 @@ class _Remembered:
         return Offset(draw.integer(f"{self.name}.counter", 0))
 
     def sequence(self, draw: Draw) -> Sequence | None:
-        """Draw the next segment sequence, at most one past the last segment, or None."""
+        """Return the frontend's next segment number, at most one past the last segment, or None."""
         is_kept = self.cast.keeps(supporting.a_frontend_skips_no_sequence)
         if self.floors:
             most = len(self.entries) + (0 if is_kept else 1)
@@ -329,7 +335,7 @@ class _Remembered:
         return None if seq is None else segment_of(seq)
 
     def head(self, draw: Draw) -> Head | None:
-        """Draw the cached head, a listed segment with its start offset, or None."""
+        """Return the frontend's cached segment: any listed one, with its start offset; or None."""
         found = self._one_of(draw, "caches")
         if found is None:
             return None
@@ -337,7 +343,7 @@ class _Remembered:
         return Head(found, self._start("head", found.seq), tally, placed(found.seq))
 
     def owed(self, draw: Draw) -> Roll | None:
-        """Draw the owed roll, of a listed segment with its start offset, or None."""
+        """Return the roll that the frontend owes: of any listed segment, or None."""
         found = self._one_of(draw, "owes")
         if found is None:
             return None
@@ -345,13 +351,13 @@ class _Remembered:
         return owed(roll, f"{self.name}.owed.sent_at", self.sent_at)
 
     def sent_at(self, draw: Draw) -> Millis | None:
-        """Draw the time at which the owed roll's fence was sent, or None."""
+        """Return an arbitrary time at which the owed roll's fence was sent, or None if unsent."""
         if not draw.pick(f"{self.name} has sent its fence", (False, True)):
             return None
         return Millis(draw.integer(f"{self.name}.owed.sent_at"))
 
     def awaited(self, draw: Draw) -> Fencing | None:
-        """Draw the awaited fence, of a listed segment and sent at any time, or None."""
+        """Return the fence that the frontend awaits: of any listed segment and time, or None."""
         found = self._one_of(draw, "awaits")
         if found is None:
             return None
@@ -391,11 +397,11 @@ def place_of(step: Step) -> int | None:
 
 
 class NotTakenError(Exception):
-    """The step is not enabled in the state that was drawn."""
+    """Raised if the step is not enabled in the symbolic start state that was generated."""
 
 
 class StepState:
-    """Draws the state before one step."""
+    """Builds the symbolic start state of one proof step, part by part."""
 
     def __init__(self, drawer: StateDrawer, step: Step) -> None:
         self.draw = drawer.draw
@@ -414,7 +420,7 @@ class StepState:
         return "f1"
 
     def front(self, *, floors: bool = False) -> None:
-        """Draw the frontend and add it to the state."""
+        """Add a symbolic frontend to the start state."""
         self.parts[self.name] = self.cast.front(self.name, self.entries, floors=floors)
 
     def place(self) -> int:
@@ -438,7 +444,7 @@ class StepState:
         self.parts[f"f1/s{place}"] = self.cast.fence("f1", segment_of(place), self.entries, closed)
 
     def copies(self, place: int, forms: object = FORMS) -> Copies | None:
-        """Draw the replicas of a listed segment, add them to the state and return them."""
+        """Add symbolic replicas of the segment numbered `place` to the state, and return them."""
         known = cast("tuple[tuple[bool, bool] | None, ...]", forms)
         entry, name = self.entries[place], f"s{place}"
         law = rolling.a_sealed_length_is_what_closing_answered
@@ -453,7 +459,10 @@ class StepState:
         return copies
 
     def beside(self, place: int, copies: Copies | None) -> None:
-        """Add an unrelated message about the same segment, which the step must not invalidate."""
+        """Add to the state another frontend's batch or fence for the same segment, or nothing.
+
+        The proof then checks that the step leaves that message valid.
+        """
         kinds = ["none"]
         if copies is not None:
             kinds.append("batch")
@@ -480,9 +489,10 @@ class StepState:
 
 
 def _planning(state: StepState) -> None:
-    """Draw the state before a new batch is planned.
+    """Build the symbolic state before a new batch is planned.
 
-    This also covers a held batch, which is planned by the same call from fewer states.
+    This also covers the retry of a batch that waited for a seal: the same call plans it, from a
+    subset of these states.
     """
     state.front(floors=True)
     state.parts["f1.1"] = None
@@ -532,7 +542,7 @@ def _sweeping(state: StepState) -> None:
 
 
 def _failing_over(state: StepState) -> None:
-    """Draw the state before a failover, in which the control plane seals at the followers' end.
+    """Build the symbolic state before a failover, which seals a segment at its followers' end.
 
     The offsets that a batch was given must be below that end.
     """
@@ -584,7 +594,7 @@ STATES_BEFORE: Mapping[str, Callable[[StepState], None]] = {
     "recover": _recovering,
     "recover mute": _recovering,
 }
-"""For each rule of the model, the function that draws the state before it."""
+"""For each rule of the model, the function that builds the symbolic state before its step."""
 IDLE: Mapping[str, str] = {
     "hold": "a batch that is held fails: no law of numbers looks at either",
     "lose fence": "a message is gone, and what is true of any one is true of those that are left",

@@ -45,15 +45,15 @@ SPELLING = Spelling()
 
 
 class Change(NamedTuple):
-    """One outcome of a step, and the region in which that outcome occurs."""
+    """One outcome of a step, and the region (the values of the unknowns) in which it occurs."""
 
     region: int
     ids: Row
-    """The ids of the values that the outcome writes."""
+    """The ids, in the table of interned values, of the state parts' values after the outcome."""
 
 
 class Breach(NamedTuple):
-    """A region in which an outcome of a step breaks a step invariant."""
+    """An outcome that breaks a step invariant, and the values of the unknowns for which it does."""
 
     region: int
     step: int
@@ -74,9 +74,10 @@ Entries = list[Entry | None]
 
 
 class Tables(tables.Tables):
-    """The interned values of a model, and the cached results of its functions by region.
+    """A symbolic search's tables: the interned values of a model, and its cached step results.
 
-    Two values are the same if their sums are written identically.
+    Each result comes with the region (the values of the unknowns) in which it holds. Two values
+    count as the same if their symbolic integers are written identically.
     """
 
     def __init__(self, model: Model, regions: Regions) -> None:
@@ -112,7 +113,7 @@ class Tables(tables.Tables):
         return Entry(index, tuple(changes), tuple(breaches), tuple(raised))
 
     def said(self, run: Callable[[], bool], region: int = EVERYWHERE, *, answer: bool) -> list[int]:
-        """Return the subregions of `region` in which `run` returns `answer`."""
+        """Return the subsets of `region` (values of the unknowns) where `run` returns `answer`."""
         found: list[int] = []
         for way in self.ways.through(run, region):
             if isinstance(way.outcome, Raised):
@@ -141,7 +142,10 @@ class Tables(tables.Tables):
 
 
 class Question:
-    """An invariant, a goal or a limit, with its cached results for the values it has seen."""
+    """A predicate that the symbolic search tests on states, with its cached results.
+
+    It is an invariant, a coverage goal, or a test of whether a bound is hit.
+    """
 
     def __init__(
         self, asked: Tables, reads: Sequence[str], holds: Callable[..., bool], *, wanted: bool
@@ -154,7 +158,11 @@ class Question:
         self._said: dict[Key, list[int]] = {}
 
     def first(self, rows: Sequence[Row], regions: Sequence[int]) -> tuple[int, int] | None:
-        """Return the index and region of the first state that gives the wanted result, or None."""
+        """Find the first of these states in which the predicate gives the result searched for.
+
+        Return its index and the region (values of the unknowns) in which it does; None if there is
+        no such state.
+        """
         said, getter = self._said, self.getter
         for place, row in enumerate(rows):
             key = getter(row)
@@ -173,7 +181,7 @@ class Question:
 
 
 class Found(NamedTuple):
-    """A violation of an invariant, with the state and the region in which it occurs."""
+    """A violation of an invariant: its state, and the region (values of the unknowns) for it."""
 
     ordinal: int
     """The index of the violating state, or of the state before the violating step."""
@@ -187,13 +195,17 @@ ALL: Regioned = (EVERYWHERE,)
 
 
 class Judges(judging.Judges):
-    """Tracks the goals that are reached and the bounds that are hit, in any region."""
+    """Tracks which coverage goals a symbolic search has reached, and which bounds it has hit."""
 
     counts_states = False
 
 
 class Search(breadth_first.Search):
-    """A running breadth-first search over shapes and regions."""
+    """A running breadth-first search over symbolic states.
+
+    Each state is a shape (its values, in terms of unknown integers) and a region (the constraints
+    on those integers).
+    """
 
     engine = "symbolic"
 
@@ -202,11 +214,11 @@ class Search(breadth_first.Search):
         learned = Tables(model, regions)
         super().__init__(model, limits, Judges(learned))
         self.inside = array("q", [EVERYWHERE])
-        """The region of each state."""
+        """For each state, the id of its region: the constraints on its unknown integers."""
         self.known: dict[Row, Regioned] = {learned.initial: ALL}
-        """For each shape, the regions in which it has been visited."""
+        """For each state's symbolic values, the regions (constraints) it has been visited with."""
         self.covered = 0
-        """The number of states dropped because known regions of their shape covered them."""
+        """The number of symbolic states dropped because visited states covered all their values."""
         self.found: Found | None = None
         self._laws = [Question(learned, law.reads, law.holds, wanted=False) for law in model.laws]
         self._goals = [
@@ -222,7 +234,7 @@ class Search(breadth_first.Search):
         self.known.clear()
 
     def is_broken(self) -> bool:
-        """Check the last layer; return whether an invariant breaks in some region."""
+        """Check the newest depth of states; return whether some integers break an invariant."""
         start = self.layers[-1]
         layer, inside = self.rows[start:], self.inside[start:]
         broken = [
@@ -268,7 +280,11 @@ class Search(breadth_first.Search):
                 self._origins.append((entries, step))
 
     def _is_added(self, shape: Row, region: int, held: Regioned) -> bool:
-        """Add a region to a known shape unless it is covered; return whether it was added."""
+        """Record a visit of known symbolic values (`shape`) under new constraints (`region`).
+
+        Return False, and record nothing, if the regions `held` from earlier visits already cover
+        it.
+        """
         if self.regions.is_covered(region, held):
             self.covered += 1
             return False
@@ -360,11 +376,11 @@ class Result:
 
     report: Report
     shapes: int
-    """The number of distinct states when regions are ignored."""
+    """The number of distinct states if the constraints on their unknowns are ignored."""
     covered: int
     """The number of states dropped because earlier states covered them."""
     regions: int
-    """The number of distinct regions."""
+    """The number of distinct regions: sets of constraints on the unknown integers."""
     questions: int
     """The number of calls to the solver."""
     numbers: Mapping[str, int] = field(default_factory=dict)

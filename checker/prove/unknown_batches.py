@@ -107,7 +107,7 @@ class Unknowns:
         return tuple(each for each in found if isinstance(each, Atom))
 
     def records(self) -> Mapping[str, tuple[Record, ...]]:
-        """The records of each batch as a single `Run`, by batch name."""
+        """The records of each batch as one value (a `Run`) of unknown size, by batch name."""
         return {slot: counted_records(slot, count_of(slot), size_of(slot)) for slot in self.slots}
 
 
@@ -234,7 +234,7 @@ def _step(step: Step, batches: Batches) -> Step:
 
 
 def _in_whole_batches(rule: Function) -> Function:
-    """Return a rule that raises an error if it would truncate a copy within a batch."""
+    """Wrap a rule to raise an error if it would truncate a copy in the middle of a batch."""
     owner: Any = owner_of(rule)
     rules: Any = getattr(owner, "rules", None)
     if not hasattr(rules, "cut"):
@@ -258,7 +258,10 @@ def _limit(limit: Limit, batches: Batches) -> Limit:
 
 
 def _with(function: Function, batches: Batches) -> Function:
-    """Rebind a batch's method to its new records; return any other function unchanged."""
+    """Rebind a method of a batch's `Producing` steps to the batch's records in `batches`.
+
+    Any other function is returned unchanged.
+    """
     owner: Any = owner_of(function)
     if not _is_batch(owner):
         return function
@@ -272,7 +275,11 @@ def _is_batch(owner: object) -> bool:
 
 @contextmanager
 def on_unknowns() -> Iterator[None]:
-    """Within the block, count runs, bypass caches, and keep records in sliceable `Row`s."""
+    """Within the block, patch the reference to run on batches of unknown size.
+
+    `len` counts a `Run` as many records, caches are bypassed, and a log's records can be sliced at
+    symbolic indexes.
+    """
     called, longer = Remembering.__call__, store.append_past_latch
     with measuring():
         shown = projection.copy_of

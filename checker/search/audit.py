@@ -40,22 +40,22 @@ Kind = Literal[
 
 
 class Complaint(NamedTuple):
-    """One violation of the search's contract that the audit found in a model."""
+    """One error that the audit found in a model, such as a rule that reads undeclared state."""
 
     kind: Kind
     who: str
-    """The element of the model that has to be fixed: `step f1 plans`, `the invariant tile`."""
+    """The name of the step or invariant that has to be fixed, such as `step f1 plans`."""
     text: str
 
 
 class Complaints:
-    """The audit's complaints: at most one of each kind for each element of the model."""
+    """The errors that the audit found in a model: one of each kind per step or invariant."""
 
     def __init__(self) -> None:
         self._found: dict[tuple[Kind, str], Complaint] = {}
 
     def add(self, kind: Kind, who: str, text: str) -> None:
-        """Record a complaint, unless `who` already has a complaint of this kind."""
+        """Record an error in the step or invariant `who`, unless it has one of this kind."""
         self._found.setdefault((kind, who), Complaint(kind, who, text))
 
     def all(self) -> tuple[Complaint, ...]:
@@ -103,7 +103,10 @@ class Asked(NamedTuple):
 
 
 class Questions:
-    """Calls each model function twice and caches the result, and can repeat all calls later."""
+    """Calls a model's rules and predicates, and checks that they are deterministic.
+
+    Each call is made twice and cached, and all calls can be repeated later in another order.
+    """
 
     def __init__(self, complaints: Complaints) -> None:
         self._complaints = complaints
@@ -117,7 +120,12 @@ class Questions:
         names: Sequence[str],
         arguments: tuple[Hashable, ...],
     ) -> Answer | None:
-        """Call `ask` on the values of the named parts, cached by key; return None if it fails."""
+        """Call the rule or predicate `ask` on `arguments`, and return its result; None on error.
+
+        The call is repeated on copies, to check that it changes no argument and gives the same
+        result. `names` are the state parts that the arguments come from. Results are cached by
+        `who` and `key`.
+        """
         asked = who, key
         if asked not in self._asked:
             self._asked[asked] = None
@@ -280,9 +288,10 @@ Numbers = tuple[int, ...]
 
 
 def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple[Complaint, ...]:
-    """Return the contract violations that show in the first states of a model, without raising.
+    """Check that a model's rules are pure and read and write only what they declare.
 
-    The seed chooses the order in which all calls are repeated.
+    Returns the errors that show in the first `max_states` states, and raises none. The seed chooses
+    the order in which all calls are repeated.
     """
     complaints = Complaints()
     for who, text in faults_of(model):
@@ -420,7 +429,7 @@ class _Walk:
         )
 
     def _numbered(self, who: str, names: Sequence[str], values: State) -> Numbers | None:
-        """Return the numbers of the given values, or None if any cannot be part of a state."""
+        """Intern the values of the named parts, and return their ids; None if one is unhashable."""
         numbers = [
             self._number_told(who, name, value) for name, value in zip(names, values, strict=True)
         ]
@@ -435,7 +444,10 @@ class _Walk:
             return None
 
     def _number(self, who: str, part: str, value: Hashable) -> int | None:
-        """Return a value's number; complain if it is mutable or equals a value of another type."""
+        """Intern a part's value, and return its id, or None if it is unhashable.
+
+        Records an error if the value is mutable, or equals an earlier value of another type.
+        """
         why = why_mutable(value)
         if why is not None:
             self._complaints.add("not constant", who, f"{who}: the value of {part}: {why}")

@@ -45,13 +45,17 @@ class Search:
         self.stopped_by: str | None = None
         self.successors = self.tables.successors()
         self._origins = [self.successors.nothing]
-        """For each state of the last layer: its parent's step entries, and the step taken."""
+        """For each state of the last layer: all steps' outcomes in its parent, and the step taken.
+
+        Outcomes that this step cannot have changed are reused.
+        """
 
     def run(self, most: int | None = None) -> bool:
         """Search layer by layer until an invariant fails, a limit is hit or no state is left.
 
-        Return whether the search is over. It is not over if it paused because a layer ended with
-        more than `most` states; the next layer has not been checked then.
+        Returns True if the search is over. Returns False if it paused after a layer because it
+        knows more than `most` states; the invariants have then not been checked on the newest
+        layer.
         """
         try:
             return self._run(most)
@@ -187,7 +191,7 @@ def search(
     max_seconds: float | None = None,
     progress: ProgressFun | None = None,
 ) -> Report:
-    """Search every reachable state of a model, as `explore.search` does for small ones."""
+    """Search every reachable state of a model in plain Python, and return the report."""
     run = Search(model, Limits(max_states, max_seconds, progress))
     with collector_paused():
         run.run()

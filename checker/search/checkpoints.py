@@ -28,7 +28,10 @@ from malachi_model.checker.search.report import CheckpointError
 DEEPEST = 6
 """The maximum depth to which the model's hash follows the values captured by functions."""
 Known = dict[tuple[int, int], tuple[str, object]]
-"""By id and depth, the hash of a value, and the value itself, which keeps its id unique."""
+"""A cache of hashes, keyed by an object's `id` and its nesting depth.
+
+It also holds each object, so that the id is not reused.
+"""
 
 
 def rules_hash(model: Model) -> str:
@@ -57,7 +60,10 @@ def rules_hash(model: Model) -> str:
 
 
 def told_of(value: object, depth: int = 0, known: Known | None = None) -> str:
-    """Return a hash that identifies a value. `known` saves the work for values that are shared."""
+    """Return a hash of a value, including the code of functions and the values they capture.
+
+    `known` caches the hashes of objects that occur more than once.
+    """
     known = {} if known is None else known
     if (id(value), depth) not in known:
         described = _described(value, depth, known).encode(errors="replace")
@@ -101,15 +107,15 @@ STATE, CALLS = "state.json", "calls"
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """The position of a search between two rounds, as a checkpoint stores it."""
+    """How far a compiled search has come, as a checkpoint stores it."""
 
     layout: Layout
     bounds: tuple[tuple[int, ...], ...]
-    """For each layer, the index of its first row in each partition."""
+    """For each layer, the index of its first state in each half of the visited set."""
     firsts: tuple[int, ...]
-    """For each partition, the index of the next row to expand."""
+    """For each half of the visited set, the index of the next state to expand."""
     ends: tuple[int, ...]
-    """For each partition, the index at which the layer being expanded ends."""
+    """For each half of the visited set, the index at which the current layer ends."""
     counts: tuple[int, ...]
     transitions: int
     answer_sum: int
@@ -128,7 +134,7 @@ class State(Place):
     plain_states: int
     """The maximum number of states that were searched in plain Python before compiling."""
     generation: int
-    """A number in the names of the row files; it changes with each new row layout."""
+    """A number in the names of the files of states; it rises when their bit layout changes."""
     calls: int
     """The number of integers in the file of rule calls."""
     row_sums: tuple[int, ...]
@@ -137,7 +143,10 @@ class State(Place):
 
 
 RowBytes = Callable[[int, int, int], memoryview]
-"""Takes a partition, a start index and an end index; returns the bytes of those rows."""
+"""A function that returns stored states as bytes.
+
+It takes the number of a partition of the visited set, a start index and an end index.
+"""
 
 
 class Keeper:
@@ -159,7 +168,7 @@ class Keeper:
         return time.monotonic() - self._last >= self.seconds
 
     def went_on_from(self, state: State) -> None:
-        """Adopt the checkpoint that the search resumed from, so as to append to its files."""
+        """Note the checkpoint that the search resumed from, so that later ones extend its files."""
         self._state = state
 
     def keep(self, place: Place, rows: RowBytes, calls: "array[int]") -> None:

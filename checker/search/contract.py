@@ -27,10 +27,10 @@ KINDS = get_args(get_type_hints(ProgressGoal)["kind"])
 
 
 class Fault(NamedTuple):
-    """One way in which a model breaks its contract."""
+    """One error in a model's declarations, such as an unknown or duplicate name."""
 
     who: str
-    """The element that has to be fixed: `the step invariant tile`, or the model."""
+    """The name of what has to be fixed: a step, an invariant, or the model itself."""
     text: str
 
 
@@ -160,7 +160,8 @@ class Disordered(frozenset[object]):
 def why_mutable(value: object, constant: set[int] | None = None) -> str | None:
     """Return why a value is mutable or cannot be compared by content, or None if it is fine.
 
-    `constant` collects the identities of values that passed. The caller keeps those values alive.
+    `constant` caches the `id` of each object that passed, so the caller must keep those objects
+    alive.
     """
     constant = set() if constant is None else constant
     kind: type = type(value)
@@ -274,7 +275,7 @@ def _inside(value: object) -> Iterable[object]:
 
 
 FIRST_VALUES = 16
-"""The number of a part's first values that are all checked; later values are only sampled."""
+"""How many of each part's first values are checked for immutability; later ones are sampled."""
 
 
 class Asked(NamedTuple):
@@ -303,12 +304,19 @@ class Rechecks:
             self._asked.append(Asked(step, tuple(arguments), tuple(outcomes)))
 
     def is_to_be_tried(self, step: Step) -> bool:
-        """Return whether to run a step's rule to verify its false guard; true ever more rarely."""
+        """Return whether to run a step's rule although its guard is false, to verify the guard.
+
+        This is true the first, second, fourth, eighth time, and so on.
+        """
         count = self._shut[step.name] = self._shut.get(step.name, 0) + 1
         return is_power_of_two(count)
 
     def interned(self, part: str, value: Hashable, count: int, origin: str) -> None:
-        """Check that a part's `count`th new value is immutable; later values are only sampled."""
+        """Raise ModelError if a part's new value is mutable.
+
+        `count` says how many values the part has had. After the first few, only a sample is
+        checked.
+        """
         if count > FIRST_VALUES and not is_power_of_two(count):
             return
         why = call(f"{origin}: the value of {part}", why_mutable, value, self._constant)

@@ -40,14 +40,14 @@ PLAIN_STATES = 5_000
 FIRST_STATES = 400
 """The number of states searched in plain Python first, if the model is expected to be large."""
 PATIENCE = 500
-"""Has no effect. Programs written against a release may import it."""
+"""Unused; kept because programs written against an earlier release may import it."""
 
 Engine = Literal["auto", "plain", "compiled"]
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The settings of a search. None of them changes what is found."""
+    """The settings of a search, such as engine and memory. None of them changes the verdict."""
 
     engine: Engine = "auto"
     workers: int = 2
@@ -127,7 +127,10 @@ def _searched(model: Model, limits: Limits, options: Options) -> Report:
 
 
 def with_reduction(model: Model, limits: Limits, warn: Callable[[str], None] | None) -> Report:
-    """Search the whole model. Programs written against a release may call this."""
+    """Search all states of a model; despite the name, there is no reduction.
+
+    It is kept for programs that were written against an earlier release.
+    """
     with collector_paused():
         return _searched(model, limits, Options(warn=warn))
 
@@ -135,8 +138,8 @@ def with_reduction(model: Model, limits: Limits, warn: Callable[[str], None] | N
 def _most_in_python(options: Options, begun: Search) -> int | None:
     """Return how many states to search in plain Python before compiling, or None for all.
 
-    With symmetry reduction each state is renamed by every permutation, and counts as that many
-    states.
+    Symmetry reduction renames each state by every permutation, so the number is divided by the
+    count of permutations.
     """
     if options.engine == "plain":
         return None

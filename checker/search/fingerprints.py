@@ -64,7 +64,7 @@ IMPURE_BUILTINS = frozenset(
     {"__import__", "breakpoint", "eval", "exec", "globals", "hash", "id", "input", "open"}
 )
 REFLECTION = frozenset({"__globals__", "__subclasses__", "f_back", "f_globals"})
-"""Attributes that lead to objects which the code does not name."""
+"""Attributes through which code can reach arbitrary objects; it then cannot be fingerprinted."""
 BOOKKEEPING = frozenset(
     {
         *("__builtins__", "__cached__", "__file__", "__loader__", "__path__", "__spec__"),
@@ -79,7 +79,7 @@ ATOMS = frozenset({NoneType, bool, int, float, str, bytes, type(...)})
 SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 IMPORT_NAME, LOAD_GLOBAL = dis.opmap["IMPORT_NAME"], dis.opmap["LOAD_GLOBAL"]
 SHORT = 200
-"""A description shorter than this is used unhashed: most are short, and hashing takes longer."""
+"""A value's description is hashed only from this length on, since hashing takes time."""
 FEW_NAMES = 128
 """With more names than this, the argument of `LOAD_GLOBAL` takes more than a byte."""
 
@@ -96,10 +96,11 @@ def digest(text: str) -> str:
 
 
 class Fingerprints:
-    """Computes the fingerprint of a root value, and of further values combined with the root.
+    """Computes fingerprints: hashes of a value and of all code and data that it can reach.
 
-    The bodies of the functions in the `watched` packages are fingerprinted one by one: a result
-    depends on `rest`, and on those bodies that ran. Raises UnknownValueError.
+    It covers a root value, and further values combined with the root. Each function in the
+    `watched` packages gets its own fingerprint in `bodies`, and all else goes into `rest`. A cached
+    result thus depends only on `rest` and on the functions that ran. Raises UnknownValueError.
     """
 
     def __init__(self, root: object, watched: tuple[str, ...] = ()) -> None:
@@ -111,17 +112,23 @@ class Fingerprints:
         """Fingerprints by object id. Each value is kept, so that its id is not reused."""
         self._globals: dict[tuple[int, str], None] = {}
         self._beside: dict[tuple[int, str], str] = {}
-        """The fingerprints of globals that the root does not reach."""
+        """The fingerprints of globals that later values reach, but the root value does not."""
         self._waiting: list[tuple[Namespace, str]] = []
         self._held: dict[int, tuple[str, Any, Any]] = {}
-        """Each mutable object, with the global that leads to it and a snapshot of its contents."""
+        """A snapshot of each mutable object found, to detect changes.
+
+        Each is stored with the object and the name of the global that leads to it.
+        """
         self._place, self._depth = "the model", 0
         with self._refusing():
             self.rest = self._closure(root)
         self._watched = ()
 
     def of(self, value: object) -> str:
-        """Return the fingerprint of the root plus a value, independent of earlier calls."""
+        """Return a hash of `value`, the root value, and all that they can reach.
+
+        It does not depend on earlier calls.
+        """
         with self._aside():
             texts, needed = [self.rest, self._of(value)], [*self._waiting]
         for namespace, name in needed:
@@ -135,7 +142,10 @@ class Fingerprints:
 
     @contextmanager
     def _aside(self) -> Iterator[None]:
-        """Forget on exit the objects visited in the block, so that the next value visits them."""
+        """Undo, at the end of the block, the marking of objects as visited.
+
+        The fingerprint of the next value then covers them again.
+        """
         known, followed, self._place = len(self._known), len(self._globals), "the model"
         try:
             with self._refusing():
@@ -149,7 +159,7 @@ class Fingerprints:
 
     @contextmanager
     def _refusing(self) -> Iterator[None]:
-        """Treat a value that raises when it is inspected as one without a fingerprint."""
+        """Turn any exception raised while a value is inspected into UnknownValueError."""
         try:
             yield
         except UnknownValueError:

@@ -45,7 +45,10 @@ def classes(seen: Sequence[Hashable], arrows: Sequence[Arrow]) -> list[int]:
 
 
 def _groups(nodes: int, silent: Sequence[Arrow]) -> Sequence[int]:
-    """Return for each node its strongly connected component in the graph of silent arrows."""
+    """Return each node's strongly connected component, using only the `silent` edges.
+
+    These are the edges that change nothing visible.
+    """
     leaving: list[list[int]] = [[] for _ in range(nodes)]
     for arrow in silent:
         leaving[arrow.source].append(arrow.target)
@@ -57,9 +60,10 @@ def _groups(nodes: int, silent: Sequence[Arrow]) -> Sequence[int]:
 
 
 class _Refiner:
-    """Refines a partition of node groups by the visible transitions that they can take.
+    """Refines a partition of a graph's nodes until it is a branching bisimulation.
 
-    A silent arrow between groups leads to the group with the lower number.
+    It works on groups: nodes that reach each other by silent edges, which change nothing visible. A
+    silent edge between groups leads to the group with the lower number.
     """
 
     def __init__(
@@ -80,7 +84,7 @@ class _Refiner:
         looks: dict[int, Hashable] = dict(zip(group, seen, strict=True))
         numbers: dict[Hashable, int] = {}
         self.blocks = [numbers.setdefault(looks[each], len(numbers)) for each in range(count)]
-        """The class of each group. At first, groups that look the same share a class."""
+        """The equivalence class of each group of nodes; at first, by their visible values alone."""
 
     def refine(self, blocks: Sequence[int]) -> list[int]:
         """Split each class whose members can take different transitions; return the new classes."""
@@ -102,7 +106,7 @@ class _Refiner:
 
 
 UNSEEN = "(unseen)"
-"""The label of an edge that changes no visible part, but changes the visible future."""
+"""The label of an edge that changes no shown part, but changes what can happen next."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,31 +28,35 @@ from malachi_model.checker.search.tables import (
 )
 
 MOST_ASKED = 1 << 9
-"""The number of value combinations for which a reached goal is still evaluated, to count states.
+"""A limit on the work of counting the states that reach a goal.
 
-After that the current layer is finished, and the states of later layers are not counted.
+Once a goal has been evaluated on more than this many combinations of values, the states of later
+layers are not counted.
 """
 
 
 @dataclass(slots=True)
 class Question:
-    """An invariant, goal or limit as a predicate, with the keys on which it was evaluated."""
+    """An invariant, goal or limit as a predicate, with the values on which it was evaluated."""
 
     parts: tuple[int, ...]
     """The positions, in a row, of the parts that the predicate reads."""
     ask: Callable[[Row], bool]
     asked: set[Key] = field(default_factory=set)
     met: set[Key] = field(default_factory=set)
-    """The keys for which a goal or a limit was true."""
+    """The combinations of value ids for which a goal or a limit was true."""
     kinds: int = 0
-    """The number of distinct keys evaluated, by either engine."""
+    """The number of distinct combinations of values on which the predicate was evaluated."""
     getter: Callable[[Row], Key] = field(init=False)
 
     def __post_init__(self) -> None:
         self.getter = key_getter(self.parts)
 
     def answer(self, layer: Sequence[Row]) -> list[tuple[Row, bool]]:
-        """Evaluate the predicate on each new key in a layer, and return (ids, result) pairs."""
+        """Evaluate the predicate on each combination of values in a layer that it has not seen.
+
+        Returns pairs of the value ids and the result.
+        """
         fresh = set(map(self.getter, layer)) - self.asked
         self.asked |= fresh
         self.kinds += len(fresh)
@@ -71,7 +75,10 @@ class Question:
 
 
 def _asked_as(law: Law) -> list[Law]:
-    """Split an invariant with `is_of_each` into one per part; return any other unchanged."""
+    """Split an invariant that applies to each part separately into one invariant per part.
+
+    Any other invariant is returned as a list of one.
+    """
     return [replace(law, reads=(part,)) for part in law.reads] if law.is_of_each else [law]
 
 
@@ -103,7 +110,10 @@ class Judges:
         self.law_places = [place for place, _ in asked]
         """For each invariant predicate, the index of its invariant in the model."""
         self.goal_places = list(range(len(self.goals)))
-        """For each goal or limit predicate, its index. Limits are numbered after goals."""
+        """For each predicate in `goals`, which of the model's goals or limits it evaluates.
+
+        Limits are numbered after goals.
+        """
         self.counts = [0] * len(model.goals)
         """For each goal, the number of states found to reach it."""
         self.is_counted = [True] * len(model.goals)
@@ -118,7 +128,11 @@ class Judges:
         ]
 
     def reach(self, question: int) -> None:
-        """Mark a goal as reached, or a limit as hit together with all limits of the same bound."""
+        """Record that a state satisfies the goal or limit predicate with this index.
+
+        A limit detects that a bound of the model was hit, so all other limits of that bound are
+        marked too.
+        """
         place = self.goal_places[question]
         number = place - self._first_limit
         self.reached |= {place} if number < 0 else self._beside[number]
@@ -140,7 +154,10 @@ class Judges:
         return self.counts_states and question < self._first_limit and self.is_counted[question]
 
     def count(self, tallied: Callable[[int], int]) -> None:
-        """Add `tallied(goal)` to the state count of each goal that is still being counted."""
+        """Add newly found states to each goal's count of the states that reach it.
+
+        `tallied(goal)` returns how many there are. Goals that are no longer counted are skipped.
+        """
         for goal in range(len(self.counts)):
             self.counts[goal] += tallied(goal) if self.is_counted[goal] else 0
 
@@ -149,13 +166,13 @@ class Judges:
         return self.counts[goal] if self.counts_states else None, self.is_counted[goal]
 
     def cases(self, law: int) -> int | None:
-        """Return on how many distinct cases an invariant was evaluated, or None if not counted."""
+        """Return on how many combinations of values an invariant was evaluated; None if unknown."""
         pairs = zip(self.law_places, self.laws, strict=True)
         kinds = sum(question.kinds for place, question in pairs if place == law)
         return kinds if self.counts_states else None
 
     def is_hit(self, bound: str) -> bool:
-        """Return whether some state hits a bound."""
+        """Return whether the named bound of the model prevented a step in some state."""
         limits = self.tables.model.limits
         return any(
             limit.bound == bound and self._first_limit + place in self.reached

@@ -39,7 +39,10 @@ Rule = Callable[..., Sequence[Outcome]]
 
 @dataclass(frozen=True, slots=True)
 class Guard:
-    """A necessary condition for a step to be enabled, computed from a few small parts."""
+    """A cheap test that can rule a step out without running its rule.
+
+    It reads only a few small parts of the state.
+    """
 
     reads: tuple[str, ...]
     """Some of the parts that the step reads."""
@@ -57,13 +60,19 @@ class Step:
     name: str
     """The step's name, unique in its model: `f1 plans a batch`."""
     rule_name: str
-    """The rule it is an instance of: `plan`. A rule whose steps never fire is dead."""
+    """The name of the rule that the step applies, such as `plan`.
+
+    Several steps may share it. A rule is reported as dead if none of its steps is ever enabled.
+    """
     reads: tuple[str, ...]
     writes: tuple[str, ...]
     rule: Rule
     guard: Guard | None = None
-    """Lets the search skip calls of the rule that would have no outcome. The search, the audit and
-    the plain count of a model check that guard and rule agree."""
+    """A cheap test that lets the search skip the rule where it would have no outcome.
+
+    The search, the audit and the plain count of a model's states all check that guard and rule
+    agree.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +97,7 @@ class Law:
     The predicate takes the same values as `holds`. The report names the violations that occur.
     """
     is_of_each: bool = False
-    """Whether the invariant holds for all parts read exactly if it holds for each part alone.
+    """Whether the invariant is about each of its parts separately, such as each frontend.
 
     Its functions then take any number of values, and the search evaluates single values, not
     combinations.
@@ -118,16 +127,21 @@ class StepLaw:
     rule_names: frozenset[str]
     """The rules whose steps the invariant checks; empty means all rules."""
     holds: Callable[[Step, Parts, Parts], bool]
-    """Takes the step, its read parts before, and its read and written parts after."""
+    """Returns whether the invariant holds for one outcome of a step.
+
+    Takes the step, the parts that it read, and the parts that it read or wrote as they are
+    afterwards.
+    """
     speaks: Callable[[Step, Parts, Parts], bool] | None = None
     """The invariant's precondition, on the same arguments as `holds`; None if none is declared."""
     but_for: tuple[tuple[str, Callable[[Step, Parts, Parts], bool]], ...] = ()
-    """Known violations that `holds` tolerates, as in `Law`."""
+    """Known violations that `holds` tolerates: each a name, and a predicate that detects it."""
     together: Callable[[Step, Sequence[Hashable]], Sequence[Verdicts]] | None = None
-    """Evaluates all invariants that share this function at once, for each outcome of a step.
+    """An optional function that evaluates several invariants at once, for speed.
 
-    Takes the step and the values that it reads. A search calls it in place of `holds` and `speaks`,
-    which must agree with it.
+    It takes the step and the values that it reads, and returns for each outcome the verdicts of all
+    invariants that share this function. A search calls it in place of `holds` and `speaks`, which
+    must agree with it.
     """
 
 
@@ -142,17 +156,23 @@ class Goal:
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """Detects the states in which a bound of the model prevents a further step."""
+    """Detects the states in which a size bound of the model blocks a step.
+
+    An example of such a bound is a maximum number of segments.
+    """
 
     bound: str
-    """The bound's name in `Model.bounds`.
+    """The name, in `Model.bounds`, of the size bound that this limit detects.
 
-    A bound may have several limits, and is hit if any of them is. A bound without a limit always
-    applies, such as the number of participants or the absence of restarts.
+    A bound may have several limits, and is hit if any of them is. A bound with no limit is built
+    into the model, such as the number of participants or the absence of restarts.
     """
     reads: tuple[str, ...]
     is_hit: Callable[..., bool]
-    """Takes the values of the parts read, in order; evaluated until some state hits the bound."""
+    """Takes the values of the parts read, in order; returns whether the bound blocks a step.
+
+    It is no longer evaluated once some state has hit the bound.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,10 +197,10 @@ class ProgressGoal:
     Takes the same values as `reached`.
     """
     but_for: tuple[tuple[str, Callable[..., bool]], ...] = ()
-    """Known traps (states that block the goal): each a name, and a predicate that detects it.
+    """Known kinds of states from which the goal is missed, each as a name and a predicate.
 
     The predicate takes the same values as `reached`. If the goal fails, it is checked again with
-    these states counted as reached, and the report names the traps used.
+    these states counted as reaching it, and the report names the kinds that occurred.
     """
 
 
@@ -206,15 +226,16 @@ class Symmetry:
     steps: Mapping[str, str]
     """Maps each step to its counterpart under the permutation. Unlisted steps map to themselves."""
     renamed: Callable[[str, Hashable], Hashable]
-    """Takes a part and its value; returns the value with the names in it permuted.
+    """Takes a part's name and value, and returns the value with the participants renamed.
 
-    If two sequences of symmetries act alike on parts, steps and names, they must act alike on
-    values.
+    Two sequences of symmetries that permute parts, steps and names in the same way must also give
+    the same values.
     """
     names: Mapping[str, str] = field(default_factory=dict)
-    """Maps the names that occur only inside values, such as a batch or a colour.
+    """The renaming of things that are no part or step, such as batches or colours.
 
-    Unlisted names stay. This distinguishes permutations that move the same parts and steps.
+    Such names occur only inside values, and unlisted ones stay. This distinguishes permutations
+    that move the same parts and steps.
     """
 
 
@@ -232,7 +253,7 @@ class Model:
     bounds: Mapping[str, str] = field(default_factory=dict)
     """A description of each bound that makes the model finite, by the bound's name."""
     limits: tuple[Limit, ...] = ()
-    """The predicates that detect when a state hits one of the `bounds`."""
+    """The predicates that detect when one of the model's size `bounds` blocks a step."""
     expected_dead: frozenset[str] = frozenset()
     """The names of the rules that are expected never to fire in this model."""
     progress: tuple[ProgressGoal, ...] = ()

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 Numbers = npt.NDArray[np.int64]
 Marks = npt.NDArray[np.bool_]
 MOST_ROUNDS = 200
-"""The maximum number of rounds that trim states on no cycle, before the rest is traversed."""
+"""The most passes that remove states on no cycle, before Tarjan's algorithm does the rest."""
 BEGINS, NEVER = -1, -2
 """Markers used in place of an edge number: the start of a path, and an unreached state."""
 
@@ -47,7 +47,10 @@ class Ways(NamedTuple):
 
     distance: Numbers
     edge: Numbers
-    """For each state, the last edge of its shortest path, or BEGINS or NEVER."""
+    """For each state, the number of the last edge of its shortest path.
+
+    It is BEGINS for a start state, and NEVER for a state that no path reaches.
+    """
 
     def region(self) -> bytearray:
         """Return a flag (0 or 1) for each state: whether any of the paths reaches it."""
@@ -78,9 +81,10 @@ class Arrays:
         return bytearray(reach.tobytes())
 
     def ways(self, avoiding: bytearray, owed: bytearray, layers: Sequence[int]) -> Ways:
-        """Return the shortest paths inside `avoiding` from its states in which the goal is due.
+        """Return the shortest paths that begin where a goal is required and never reach it.
 
-        A path's distance starts at the depth of its first state, plus one.
+        `avoiding` flags the states that do not satisfy the goal, and `owed` those from which it
+        must be reached. A path's distance starts at the depth of its first state, plus one.
         """
         inside = _marks(avoiding)
         begins = np.flatnonzero(inside & _marks(owed))
@@ -131,9 +135,10 @@ class Arrays:
         return core
 
     def fair(self, component: Numbers, steps: "array[int]", fair_steps: frozenset[int]) -> Marks:
-        """Return for each component whether every fair step is taken or disabled in it.
+        """Return for each strongly connected component whether a fair run can stay in it.
 
-        It is enough that the step is disabled in one state of the component.
+        It can if each weakly fair step is taken inside the component, or is disabled in one of its
+        states.
         """
         count = int(component.max(initial=-1)) + 1
         size = np.bincount(component[component >= 0], minlength=count)
@@ -152,7 +157,10 @@ class Arrays:
 
 
 def first_fair(component: Numbers, fair: Marks, ways: Ways | None) -> int | None:
-    """Return the nearest state in a fair component (the first, on a tie), or None."""
+    """Return the nearest state of a strongly connected component where a fair run can stay.
+
+    On a tie the lowest state wins. Returns None if there is no such component.
+    """
     states = np.flatnonzero(component >= 0)
     states = states[fair[component[states]]]
     if not states.size:
@@ -197,9 +205,11 @@ class FairRuns:
         )
 
     def lasso(self, avoiding: bytearray, owed: bytearray | None) -> Lasso | None:
-        """Return a fair run that enters the region `avoiding` and never leaves it, or None.
+        """Return a fair run that from some point on never reaches a goal, or None.
 
-        With `owed`, the goal must be due in the state where the run enters the region for good.
+        `avoiding` flags the states that do not satisfy the goal. If `owed` is given, it flags the
+        states from which the goal is required, and the run must avoid the goal from one of those
+        on.
         """
         graph = self._graph
         edges = Arrays(graph.starts, graph.targets)
@@ -222,7 +232,10 @@ class FairRuns:
         return {edge.step for _, edge in self._moves(state)} & self._fair
 
     def _stem(self, entry: int, ways: Ways | None) -> list[int]:
-        """Return the edges from the initial state to `entry`, ending along `ways` if given."""
+        """Return the edges of a path from the initial state to `entry`, where a cycle begins.
+
+        If `ways` is given, the path ends with its shortest path to `entry`, which avoids the goal.
+        """
         within: list[int] = []
         while ways is not None and ways.edge[entry] >= 0:
             within.append(int(ways.edge[entry]))
@@ -306,7 +319,10 @@ def _finding(graph: Recorded, name: str, goal: ProgressGoal | Accepting) -> Find
 
 
 def _but_for_traps(graph: Recorded, name: str, goal: ProgressGoal) -> Finding:
-    """Check a failed goal again, counting the states in its known traps as reached."""
+    """Check a failed liveness goal again, excusing the states that are known to miss it.
+
+    These are the states that match `goal.but_for`; they count as reaching the goal.
+    """
     traps = {
         trap: is_in for trap, is_in in goal.but_for if any(graph.where(trap, is_in, goal.reads))
     }

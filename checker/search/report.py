@@ -28,9 +28,10 @@ class LawReport:
     A case is the values of the parts that it reads, or a step with the values that the step reads.
     """
     met: int | None = None
-    """The number of cases that meet the precondition; for a goal, of states where it is due.
+    """On how many distinct inputs the invariant's precondition was met.
 
-    None if they are not counted, or if an invariant is broken.
+    For a liveness goal, this is the number of states from which it must be reached. None if not
+    counted, or if an invariant is broken.
     """
     is_all: bool = True
     """Whether `met` is exact. Otherwise it is a lower bound."""
@@ -127,7 +128,7 @@ class Report:
     is_cached: bool = False
     """Whether this report was read from the cache of an earlier search."""
     known: tuple[tuple[str, int], ...] = ()
-    """For each known hole, how many steps broke an invariant of harm and were attributed to it."""
+    """For each known hole of the protocol, in how many steps it broke an invariant of harm."""
 
     @property
     def but_for(self) -> tuple[str, ...]:

@@ -36,7 +36,7 @@ def report_on(broken: Broken) -> LawReport:
 
 
 def is_dead(row: Row, entries: Entries) -> bool:
-    """Return whether no outcome leads out of a state."""
+    """Return whether no step can change a state. `entries` has each step's outcomes there."""
     return all(
         row[position] == value
         for entry in filter(None, entries)
@@ -51,7 +51,7 @@ def moved(row: Row, entries: Entries, choice: Choice) -> Row:
 
 
 def outcomes(entries: Entries, step: int) -> tuple[Change, ...]:
-    """Return the outcomes of a step, given the entries of all steps in a state."""
+    """Return one step's outcomes from `entries`, which has those of all steps in a state."""
     entry = entries[step]
     return () if entry is None else entry[1]
 
@@ -113,7 +113,7 @@ class Monitor:
 
 
 MOST_MOVES = 1_000_000
-"""The shrinker's budget of moves, after which it returns the shortest run so far."""
+"""The most moves replayed to shorten a counterexample; then the shortest so far is used."""
 
 
 class Shrinker:

@@ -38,9 +38,9 @@ class Recorded:
         self.layers = [0]
         """For each depth, the number of the first state in that layer."""
         self.starts = array("q", [0])
-        """For each state, the number of its first edge; a final entry ends the last state.
+        """For each state, the number of its first outgoing edge; last, the total number of edges.
 
-        In a truncated graph, a state that was not expanded has no entry.
+        A state that was not expanded has no edges.
         """
         self.steps = array("l")
         self.outcomes = array("l")
@@ -112,7 +112,10 @@ class _Recorder:
         self.graph = Recorded(tables)
         self._successors = successors
         self.frontier: list[tuple[Entries, int]] = [self._successors.nothing]
-        """For each state of the last layer: its parent's step entries, and the step taken."""
+        """For each state of the last layer: all steps' outcomes in its parent, and the step taken.
+
+        Outcomes that this step cannot have changed are reused.
+        """
         self._index = {tables.initial: 0}
 
     def expand_layer(self) -> None:

@@ -27,8 +27,10 @@ Ids = tuple[int, ...]
 Places = tuple[int, ...]
 """A permutation: for each part, step or name, the index that it is mapped to."""
 Carrying = tuple[tuple[int, list[int]], ...]
-"""For each part of the result: the place of its id in the input, and a table from old to new
-ids."""
+"""Instructions for renaming a tuple of value ids by a symmetry.
+
+For each id of the result they give its position in the input, and a table from old ids to new ones.
+"""
 
 
 @dataclass(slots=True)
@@ -51,7 +53,10 @@ class Exchange:
         self._whole = self.carrying(everything, everything)
 
     def carrying(self, parts: Sequence[int], to: Sequence[int]) -> Carrying:
-        """Return the mapping that renames the ids of `parts` into the ids of the parts `to`."""
+        """Return instructions for applying this permutation to the value ids of some parts.
+
+        The input has the ids of `parts`, and the result those of the parts `to`.
+        """
         places = {part: place for place, part in enumerate(parts)}
         sources = (self.sources[part] for part in to)
         return tuple((places[source], self.known[source]) for source in sources)
@@ -62,7 +67,7 @@ class Exchange:
 
 
 def carried(carrying: Carrying, ids: Ids) -> Ids:
-    """Rename a tuple of ids by a mapping from `Exchange.carrying`."""
+    """Apply a symmetry to a tuple of value ids, by instructions from `Exchange.carrying`."""
     return tuple([known[ids[place]] for place, known in carrying])
 
 
@@ -73,10 +78,10 @@ class Declared:
     symmetry: Symmetry
     exchange: Exchange
     reads: tuple[Carrying, ...]
-    """For each step, the mapping from the ids it reads to the ids its counterpart reads."""
+    """For each step, how to rename the value ids it reads to those of its symmetric step."""
     writes: tuple[Carrying, ...]
     names: Places
-    """For each name that occurs only inside values, the name that it is mapped to."""
+    """The permutation of names that occur only inside values, such as batches, as indices."""
 
 
 class Group(NamedTuple):
@@ -84,7 +89,7 @@ class Group(NamedTuple):
 
     exchanges: tuple[Exchange, ...]
     made_of: tuple[tuple[int, int], ...]
-    """For each permutation, the earlier permutation and the generator that compose to give it."""
+    """For each permutation, how it was built: an earlier permutation, then one generator."""
     products: tuple[tuple[int, ...], ...]
     """`products[i][d]` is the index of permutation `i` followed by generator `d`."""
 
@@ -134,8 +139,10 @@ class ClosedTables(Tables):
         declared = tuple(_declared(self, symmetry, names) for symmetry in model.symmetries)
         self.group: Group = group_of(model, declared)
         self._ahead: list[dict[Row, tuple[Change, ...]]] = [{} for _ in model.steps]
-        """For each step: outcomes that a check of the symmetry computed, until the search needs
-        them."""
+        """For each step, outcomes that were computed early, to verify a symmetry.
+
+        They are kept until the search asks for them.
+        """
         self._declared = tuple(
             (each, self.group.is_undone_by_itself(number)) for number, each in enumerate(declared)
         )
@@ -159,7 +166,7 @@ class ClosedTables(Tables):
         return min(self.images(row))
 
     def readings(self, step: int, read_ids: Row) -> Iterator[Reading]:
-        """Yield the image of a step and the ids that it reads under each permutation."""
+        """Yield for each permutation the symmetric step and the renamed ids of the values read."""
         reads = self.step_reads[step]
         for each in self.group.exchanges:
             other = each.steps[step]
@@ -188,7 +195,10 @@ class ClosedTables(Tables):
         return super().intern(by.exchange.parts[part], value, who)
 
     def _put_together(self, part: int, own: int) -> None:
-        """Record an id's image under each permutation; raise if the symmetries are inconsistent."""
+        """Compute what a new value is renamed to by each permutation of the symmetry group.
+
+        Raises ModelError if two ways to compose the same permutation disagree.
+        """
         exchanges, made_of, products = self.group
         exchanges[0].known[part].append(own)
 
@@ -341,7 +351,10 @@ class JudgesOfImages(Judges):
 def _of_images(
     tables: ClosedTables, questions: Sequence[Question], combined: Combined
 ) -> tuple[list[Question], list[int]]:
-    """Return predicates that cover all renamed states, and the index of each one's original."""
+    """Extend predicates so that they check a state and all its symmetric states.
+
+    Returns the new predicates, and for each the index of the original in `questions`.
+    """
     pairs = [
         (about, place)
         for place, question in enumerate(questions)
@@ -351,7 +364,11 @@ def _of_images(
 
 
 def _images_of(tables: ClosedTables, question: Question, combined: Combined) -> Iterator[Question]:
-    """Yield one predicate for each set of permutations under which it reads the same parts."""
+    """Yield predicates that together evaluate `question` on every renaming of a state.
+
+    Renamings that depend on the same parts of the state share one predicate, whose result is
+    `combined` (all or any) over them.
+    """
     ways: dict[Row, list[Carrying]] = {}
     for exchange in tables.group.exchanges:
         parts = tuple(sorted(exchange.sources[part] for part in question.parts))

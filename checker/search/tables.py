@@ -33,11 +33,11 @@ Row = tuple[int, ...]
 MOST_MET = 1 << 9
 """An invariant's precondition is no longer evaluated once it has been met this many times."""
 Key = Hashable
-"""A table key: the id itself if one part is read, otherwise a tuple of ids."""
+"""A key in a cache of results: the id of the one value read, or else a tuple of ids."""
 
 
 class Change(NamedTuple):
-    """One outcome as ids: which positions of a row take which values."""
+    """One outcome of a step: the positions in a state that it writes, and the new value ids."""
 
     positions: tuple[int, ...]
     ids: tuple[int, ...]
@@ -46,7 +46,7 @@ class Change(NamedTuple):
 Entry = tuple[int, tuple[Change, ...]]
 """A step's index, with its outcomes for one combination of values read."""
 Entries = list[Entry | None]
-"""For each step, its entry in one state, or None if the step is not enabled."""
+"""For each step, its index and outcomes in one state, or None if it is not enabled there."""
 Choice = tuple[int, int]
 """A step and the number of one of its outcomes."""
 
@@ -78,19 +78,19 @@ class Breach:
 
 
 def key_getter(positions: Sequence[int]) -> Callable[[Row], Key]:
-    """Return the function that reads a key out of a row."""
+    """Return a function that extracts the value ids at `positions` from a state, as a cache key."""
     if not positions:
         return lambda _row: ()
     return cast("Callable[[Row], Key]", itemgetter(*positions))
 
 
 def ids_of(key: Key, reads: int) -> Row:
-    """Convert a table key over `reads` parts to a tuple of ids."""
+    """Convert a cache key back to a tuple of value ids. `reads` is the number of ids in it."""
     return cast("Row", (key,) if reads == 1 else key)
 
 
 def key_of(ids: Row) -> Key:
-    """Convert a tuple of ids to a table key: a single id is its own key."""
+    """Convert a tuple of value ids to a cache key; a single id is used without a tuple."""
     return ids[0] if len(ids) == 1 else ids
 
 
@@ -106,8 +106,8 @@ class Look(NamedTuple, Generic[Answer]):
 class Successors(Generic[Answer]):
     """Computes the outcomes of all steps in a state, cached by the values that each step reads.
 
-    A state inherits the entries of its parent. Only the steps that read a part written by the step
-    from the parent are looked up again.
+    A state reuses its parent's outcomes, except for the steps that read a part which was written on
+    the way from the parent.
     """
 
     def __init__(
@@ -126,12 +126,18 @@ class Successors(Generic[Answer]):
         ]
         self._affected.append(self.looks)
         self.nothing: tuple[list[Answer | None], int] = [None] * len(reads), len(reads)
-        """The arguments of `entries` for a state with no parent: every step is looked up."""
+        """The values of `before` and `moved` to pass to `entries` for a state with no parent.
+
+        With them, every step is looked up.
+        """
         self.lookups = 0
         """The number of table look-ups so far."""
 
     def entries(self, row: Row, before: list[Answer | None], moved: int) -> list[Answer | None]:
-        """Return each step's entry in a state, given the parent's entries and the step taken."""
+        """Return each step's outcomes in the state `row`, or None for a disabled step.
+
+        `before` is that list for the parent state, and `moved` the step that led from there.
+        """
         entries, looks = before.copy(), self._affected[moved]
         self.lookups += len(looks)
         for step, reads, getter, table in looks:
@@ -145,18 +151,21 @@ class Successors(Generic[Answer]):
 
 @dataclass(slots=True)
 class Together:
-    """The invariants of one step that share their function `together`."""
+    """A group of step invariants that one shared function evaluates all at once."""
 
     judge: Callable[[Step, Sequence[Hashable]], Sequence[Verdicts]]
     places: dict[str, int]
     """Maps each invariant's name to its index among the model's step invariants."""
     outcomes: int = 0
     saturated: set[frozenset[str]] = field(default_factory=set)
-    """Sets of invariants whose preconditions have all been counted often enough."""
+    """Sets of invariants whose preconditions were met so often that counting has stopped."""
 
     @classmethod
     def of(cls, judging: Iterable[tuple[int, StepLaw]]) -> list["Together"]:
-        """Group the invariants of a step by the `together` function that they share."""
+        """Group a step's invariants by the shared function that evaluates them all at once.
+
+        Invariants without such a function (`StepLaw.together`) are left out.
+        """
         groups: dict[object, Together] = {}
         for place, law in judging:
             if law.together is not None:
@@ -194,7 +203,10 @@ class Tables:
         self._together = [Together.of(each) for each in judging]
         self.together = frozenset(law.name for law in model.step_laws if law.together)
         self.known: Counter[str] = Counter()
-        """For each known violation's name, in how many outcomes `together` reported it."""
+        """For each known violation, by name, the number of step outcomes that showed it.
+
+        Only invariants with a `together` function are counted.
+        """
         self.step_reads = [self.positions_of(step.reads) for step in model.steps]
         self._guards = [_guard_of(step) for step in model.steps]
         self.step_writes = [self.positions_of(step.writes) for step in model.steps]
@@ -260,7 +272,10 @@ class Tables:
         return row
 
     def readings(self, step: int, read_ids: Row) -> Iterable[tuple[int, Row]]:
-        """Return the symmetric images of a step and its ids: without symmetry, only that pair."""
+        """Return all (step, value ids read) pairs that are symmetric to the given pair.
+
+        Without symmetry, that is only the pair itself.
+        """
         return ((step, read_ids),)
 
     def is_shut(self, index: int, read_ids: Row) -> bool:
@@ -359,7 +374,7 @@ class Tables:
         return self.ask(f"the goal {goal.name}", goal.reached, goal.reads, read_ids)
 
     def hits(self, limit: Limit, read_ids: Row) -> bool:
-        """Evaluate a limit on the given ids, and return whether its bound is hit."""
+        """Return whether a size bound of the model blocks a step, given the value ids read."""
         return self.ask(f"the limit of {limit.bound}", limit.is_hit, limit.reads, read_ids)
 
     def dead_rules(self) -> tuple[str, ...]:
@@ -456,7 +471,10 @@ class Tables:
         return _laws_of(self.model.steps[index], self.model.step_laws)
 
     def count(self, index: int, verdicts: Verdicts, times: int) -> None:
-        """Add `times` outcomes of a step, checked by the model's own search, to the statistics."""
+        """Record in the statistics that a step had `times` outcomes with these verdicts.
+
+        A model's specialised search calls this, since it checks the invariants itself.
+        """
         self.fired[index] = True
         for place, law in self.step_laws_of(index):
             self._judged[place] += times

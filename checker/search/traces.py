@@ -151,7 +151,10 @@ class Marks:
     breaches: Sequence[Breach]
     """The outcomes from the second-to-last layer that break a step invariant."""
     blind: set[tuple[int, Row]] = field(default_factory=set)
-    """The (layer, row) pairs from which only a renamed row leads to the violation."""
+    """The (layer, state) pairs found to be dead ends while the trace is rebuilt.
+
+    Under symmetry reduction, only a renaming of such a state leads to the violation.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,7 +219,11 @@ def confirm_dead_end(model: Model, trace: Trace, accepting: Accepting) -> None:
 
 
 def confirm_lost(model: Model, trace: Trace, goal: ProgressGoal) -> None:
-    """Raise InternalError if the goal is not due, or is reachable, at the end of the trace."""
+    """Verify a counterexample which claims that a liveness goal can no longer be reached.
+
+    Raises InternalError if the goal is not required in the trace's last state, or can be reached
+    from there.
+    """
     end = confirm_moves(model, trace)[-1]
     if not _is_owed(goal, end):
         raise InternalError(f"{model.name}: the trace ends where {goal.name} is not owed")
@@ -358,7 +365,10 @@ def _edges_towards(graph: Recorded, depth: int, last: dict[int, list[int]]) -> W
 
 
 def _walk(graph: Recorded, ways: Ways, depth: int) -> Iterator[list[int]]:
-    """Yield each path of `depth` edges along `ways`, in the order of the edges."""
+    """Yield each path of `depth` edges from the initial state, in the order of the edges.
+
+    `ways` has, for each state, the outgoing edges that may be used.
+    """
     stack: list[tuple[int, list[int]]] = [(0, [])]
     while stack:
         state, way = stack.pop()

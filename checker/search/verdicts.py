@@ -1,11 +1,10 @@
-"""Results of searches and proofs on disk, under a key that covers all that they depend on.
+"""Caches the results of searches and proofs on disk, keyed by all that they depend on.
 
-The key is made of the fingerprint of the model, the source text of the checker, and the versions
-of Python and of the installed packages. A result is stored with the fingerprints of the watched
-functions that ran, and is valid while these are unchanged.
-
-A file holds the last few results of one key, so that undoing a change costs nothing. It begins
-with a hash of its name and content; a file that does not match it is ignored.
+The key is made of a hash of the model's code and data, the source text of the checker, and the
+versions of Python and of the installed packages. Functions of the watched packages are hashed one
+by one: a result is stored with the hashes of those that ran, and is valid while these are
+unchanged. A file holds the last few results of one key, so that undoing a change costs nothing. It
+begins with a hash of its name and content; a file that does not match it is ignored.
 """
 
 import os
@@ -37,7 +36,10 @@ MOST_FILES = 4_000
 
 
 class Verdicts:
-    """The disk cache of the results computed from one root value. Raises UnknownValueError."""
+    """A disk cache of results that depend on `root` and on all the code that it can reach.
+
+    Raises UnknownValueError if that code cannot be hashed.
+    """
 
     def __init__(self, root: object, watched: tuple[str, ...] = ()) -> None:
         self._found = Fingerprints(root, watched)
@@ -48,7 +50,10 @@ class Verdicts:
         self._doubt: str | None = None
 
     def key(self, value: object) -> str:
-        """Return the key of one computation. Raises UnknownValueError."""
+        """Return the cache key for the computation that `value` describes.
+
+        Raises UnknownValueError if the value cannot be hashed.
+        """
         return digest(self._tools + self._found.of(value))
 
     def read(self, key: str) -> Any:  # noqa: ANN401 - whatever was written
@@ -68,16 +73,21 @@ class Verdicts:
         return None
 
     def doubt(self) -> str | None:
-        """Return a reason why results may depend on this process's earlier work, or None."""
+        """Return why results must not be cached, or None if they may be.
+
+        The reason is a global that has changed since it was hashed, so that results may depend on
+        earlier work in this process.
+        """
         if self._doubt is None and (place := self._found.changed()) is not None:
             self._doubt = f"{place} changes while rules run (use functools.cache for a memo)"
         return self._doubt
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """Record which watched functions run inside the block; only their first call is slower.
+        """Record which functions of the `watched` packages run inside the block.
 
-        Memos are emptied first, since a memoised result would hide the functions that computed it.
+        A cached result depends only on those. Only a function's first call is slower. Memoised
+        results are cleared first, since they would hide the functions that computed them.
         """
         for memo in self._found.memos:
             memo.cache_clear()
@@ -120,10 +130,11 @@ def _stand_in(*values: object, **named: object) -> object:
 
 
 def watch(function: FunctionType, body: str, ran: set[str]) -> Callable[[], None]:
-    """Give a function code that notes its first call and puts its own back; return how to undo it.
+    """Patch a function to add `body`, its hash, to `ran` when it is first called.
 
-    The function stays the same object, so that this works whoever holds it. Python 3.11 has no
-    other way but a profiler, which doubles the time of a search.
+    That call also restores the original code. Returns a function that undoes the patch. The
+    function stays the same object, so every reference to it sees the patch. The only other way in
+    Python 3.11 is a profiler, which doubles the time of a search.
     """
     code, stand_in = function.__code__, _stand_in.__code__
 
@@ -150,7 +161,11 @@ def _versions(key: str) -> list[tuple[frozenset[str], bytes]]:
 
 
 def read_verdict(key: str, bodies: frozenset[str]) -> Any:  # noqa: ANN401 - whatever was written
-    """Return a cached result for which all functions that ran are in `bodies`, or None."""
+    """Return a cached result that is still valid, or None.
+
+    It is valid if each function that ran to compute it is unchanged, that is, has its hash in
+    `bodies`.
+    """
     for ran, result in _versions(key):
         if ran <= bodies:
             with suppress(OSError):

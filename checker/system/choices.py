@@ -1,4 +1,8 @@
-"""Lists the acts that may begin in a state of the open search, and the acts of its final audit."""
+"""Lists the acts that may begin in a state of the open search, and those of its final audit.
+
+An act is something that a client, an operator or a timer starts. The open search tries the acts in
+every order. The audit then ends all faults and checks that clients are served.
+"""
 
 from collections.abc import Iterator
 from functools import cached_property
@@ -23,7 +27,10 @@ from malachi_model.spec.vocabulary import (
 
 Lines = Iterator[str]
 LETTERS = ("abcde", "ijklm", "rstuv")
-"""The names of the records that each frontend produces. Starts use n to q, the audit w to z."""
+"""For each frontend, the letters that name the records it produces.
+
+The fixed acts before the open search use n to q, and its final audit w to z.
+"""
 
 
 class Used(NamedTuple):
@@ -35,7 +42,10 @@ class Used(NamedTuple):
 
 
 class Situation:
-    """Lists the acts possible in a cluster state. Each public method yields one kind, as lines."""
+    """Lists the acts, such as `f1 restarts`, that may begin in one state of the cluster.
+
+    Each public method yields the script lines for one kind of act.
+    """
 
     def __init__(
         self, setup: Setup, control: View, disks: Disks, down: frozenset[Broker], used: Used
@@ -126,7 +136,10 @@ class Situation:
             yield from self._at_each(f"{primary} stops and F fails over") if self._heads else ()
 
     def failover(self) -> Lines:
-        """Yield the acts that fail over from a primary, dead or not, or seal a fenced head."""
+        """Yield the acts that fail over from a primary, whether it is dead or only suspected.
+
+        Also yield the acts that seal an active segment which has a fenced copy.
+        """
         for primary in dict.fromkeys(one.replica_set[:1] for _, one in self._heads):
             if primary and self.setup.options.replication_factor > 1:
                 yield from self._at_each(f"F fails over from {primary[0]}")
@@ -145,7 +158,10 @@ class Situation:
             yield from self._at_each("F cuts overruns")
 
     def move(self) -> Lines:
-        """Move a replica of a segment to a broker that has none. Today nobody moves a head."""
+        """Yield the acts that move a segment's replica to a broker that has none.
+
+        With the callers of today's Malachi, an active segment is never moved.
+        """
         for each, one in (*self._sealed[-1:], *self._heads):
             spare = [broker for broker in self._live if broker not in one.replica_set]
             if spare and one.length:
@@ -180,7 +196,7 @@ class Situation:
             yield "t moves to a new vnode"
 
     def audit(self) -> Lines:
-        """Yield the acts of the final audit: all faults end, and then every frontend must serve."""
+        """Yield the acts that end a run: all faults stop, then each frontend must serve clients."""
         names = self.setup.frontends
         first, last = names[0], names[-1]
         keys = [block.key_start for _, block in self._active] or [Position(0)]

@@ -1,4 +1,8 @@
-"""The mutable cluster that a task works on, and the decorators that declare acts and messages."""
+"""The mutable cluster that one step works on, and the decorators that declare acts and messages.
+
+An act is something that a client, an operator or a timer starts, and a message is a later step of
+an act. A task is either of the two.
+"""
 
 import re
 from collections import Counter
@@ -46,7 +50,7 @@ Function = TypeVar("Function", bound=Callable[..., None])
 
 TIMEOUT = Failed("timeout")
 TASKS: dict[str, Callable[..., None]] = {}
-"""The function of every act and message, by its name."""
+"""The function of every act (such as a produce) and of each of its later steps, by name."""
 PHRASES: dict[str, str] = {}
 """For each act, the regular expression of the script lines that name it."""
 ARRIVING: set[str] = set()
@@ -82,7 +86,7 @@ def arrival(function: Function) -> Function:
 
 
 class Cluster:
-    """A mutable copy of the cluster's state, which one task reads and changes."""
+    """A mutable copy of the cluster's state, on which one act or message is run."""
 
     def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
         self.setup, self.rules = setup, rules
@@ -95,7 +99,7 @@ class Cluster:
         self.is_stale = False
         """Whether the task's frontend has restarted since it sent this message."""
         self.fault_at: int | None = None
-        """The number of the fault point at which a fault is injected, counted from 1."""
+        """Which of the task's opportunities for a fault gets one, counted from 1; or None."""
         self.scripted: list[str] = []
         """The faults that the script requests and that have not happened yet."""
         self.chances = 0
@@ -135,7 +139,7 @@ class Cluster:
 
     @property
     def front(self) -> Frontend:
-        """The frontend that acts."""
+        """The frontend that runs the current step."""
         front: Frontend = self.parts[self._own]
         return front
 
@@ -169,7 +173,7 @@ class Cluster:
 
     @property
     def callers(self) -> Callers:
-        """The state kept outside the frontends: held produces, reads under way and cursors."""
+        """The state kept outside the frontends: waiting produces, pending reads and cursors."""
         callers: Callers = self.parts[CALLERS]
         return callers
 
@@ -236,7 +240,7 @@ class Cluster:
         return True
 
     def chooses(self, _kind: str) -> bool:
-        """Count a fault point, and return whether it is the one chosen for a fault."""
+        """Count one more place where a fault could happen; return whether one is injected here."""
         self.chances += 1
         return self.chances == self.fault_at
 
@@ -245,7 +249,7 @@ class Cluster:
         self.facts.append(fact)
 
     def happen(self, happening: Happening) -> None:
-        """Report to the observer each known protocol hole that an internal happening triggers."""
+        """Check whether an internal event triggers known holes, and report them to the observer."""
         for hole in opened_in(self, happening):
             self.report(facts.HoleOpened(hole))
 
@@ -258,7 +262,10 @@ class Cluster:
         self.report(phrase)
 
     def detail(self, phrase: str) -> None:
-        """Add a phrase about a message to the trace, unless the whole act is one step."""
+        """Add a phrase about a single message to the trace.
+
+        It is left out if the act and all its messages run as one atomic step.
+        """
         if not self.is_whole:
             self.say(phrase)
 
@@ -280,7 +287,10 @@ class Cluster:
         return view
 
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
-        """Send a command to the control plane: the `command_fun` of the acting frontend."""
+        """Send a command to the control plane, and return the frontend's new view and the reply.
+
+        The reference calls this as its `command_fun`. A fault may hit the command or the reply.
+        """
         tag, failure = command.tag, None
         if self.goes_wrong("commands", f"{tag} is lost"):
             failure = Failed("lost")
@@ -436,7 +446,10 @@ class Cluster:
 
 @arrival
 def command_lands(cluster: Cluster, command: Command) -> None:
-    """Apply a late command that nobody waits for; an operator's command counts as a new request."""
+    """Apply a delayed command whose sender no longer waits for the reply.
+
+    If an operator sent it, the observer treats it as a new, unconfirmed request.
+    """
     reply = cluster.apply(command)
     cluster.disturb()
     cluster.say(f"a late {command.tag} is {'refused' if error_of(reply) else 'applied'}")

@@ -43,7 +43,10 @@ Paging = Callable[[RangeId, ConsumeCursor], Answers]
 def consume(
     cluster: Cluster, consumer: str, is_once: str | None, budget: str | None, topic: str | None
 ) -> None:
-    """Let a consumer read on from its cursors; it reads a new child range from the start."""
+    """Let a consumer continue reading from its cursors.
+
+    A range that a split or merge has newly created is read from its start.
+    """
     most = Count(int(budget or 1))
     asked = facts.Consuming(consumer, TopicName(topic or TOPIC), (), most, is_once=bool(is_once))
     _read(cluster, asked, partial(_pages, cluster, most))
@@ -59,7 +62,7 @@ def consume_anew(cluster: Cluster, topic: str | None, budget: str | None) -> Non
 
 @act(r"the history(?: of (\w))? is read through F")
 def page_history(cluster: Cluster, topic: str | None) -> None:
-    """Page through the history of every range."""
+    """Read every range and its ancestors page by page, from the start."""
 
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         cursor: HistoryCursor = START
@@ -76,7 +79,7 @@ def page_history(cluster: Cluster, topic: str | None) -> None:
 
 @act("the whole history is read through F")
 def read_history(cluster: Cluster) -> None:
-    """Read the whole history of every range, with one call for each range."""
+    """Read all records of every range and its ancestors, with one call for each range."""
 
     def pages(range_id: RangeId, _: ConsumeCursor) -> Answers:
         reads = iter(range(cluster.setup.most_pages))
@@ -167,7 +170,10 @@ def read_copy(
 
 
 def _read(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
-    """Read through the frontend. Today's consumers go on to each node that it redirects to."""
+    """Let a consumer read a topic through the acting frontend.
+
+    In today's Malachi a node may redirect the consumer, which then reads at the other nodes too.
+    """
     asking = [cluster.name]
     for name in asking:
         if name != cluster.name:
@@ -178,9 +184,10 @@ def _read(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
 
 
 def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[str]:
-    """Read each range that the frontend serves, move the cursors, and report the pages.
+    """Read each range that the acting frontend serves, and report the pages.
 
-    Returns the frontends that it redirects to.
+    The consumer's cursors advance. Returns the frontends to which it is redirected for the other
+    ranges.
     """
     found, most, leaders = [], cluster.setup.most_pages, set[str]()
     for range_id in ranges.active_range_ids(cluster.front, asked.topic):

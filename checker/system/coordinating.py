@@ -154,7 +154,10 @@ def seal_orphans(cluster: Cluster) -> None:
 
 
 def _fence_if_shut(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
-    """Fence a head segment's primary if `rules.is_shut` finds a reason in its followers' copies."""
+    """Fence the primary of an active segment whose followers' copies call for closing it.
+
+    `rules.is_shut` decides that from the copies on the brokers that are up.
+    """
     live = Map(pair for pair in cluster.copies(segment_id).items() if cluster.is_up(pair[0]))
     if cluster.rules.is_shut(segment.replica_set, live):
         cluster.close(COORDINATOR, segment_id, segment.replica_set[0], segment.start_offset)

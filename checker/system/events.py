@@ -1,6 +1,7 @@
 """`Traced`: a cluster that records an event for everything that happens in it.
 
-The events of a run are checked by the invariants of the table, and can be saved as a case.
+The events of a run are checked against the invariants of `invariants/table.py`, and can be saved as
+a test case.
 """
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
@@ -35,7 +36,7 @@ class Happened(NamedTuple):
     event: AnyEvent
     after: Moment
     also: Sequence[AnyEvent] = ()
-    """The decisions of a coordinator that the event carries out."""
+    """Events for the coordinator's decisions, such as a failover, that `event` carries out."""
 
 
 class Traced(Cluster):
@@ -43,7 +44,7 @@ class Traced(Cluster):
 
     def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
         self.plain = rules
-        """The rules that make the calls, unless `make` is overridden."""
+        """The functions of the reference, without recording. `make` calls them by default."""
         changes = {
             "install": self._install,
             "restart": self._restart,
@@ -61,7 +62,7 @@ class Traced(Cluster):
         """The changes that stores made to their copies during the current call."""
         self._decided: list[tuple[str, Arguments]] = []
         self._append: OuterEvent | None = None
-        """An append whose followers may still be copying."""
+        """The event of the latest append, held back while followers may still copy the batch."""
         self._delivered: dict[int, Dispatch] = {}
         self._who = self._task = ""
 
@@ -172,7 +173,10 @@ class Traced(Cluster):
         return plan
 
     def _carried_out(self, event: Event) -> Iterator[OuterEvent]:
-        """Yield an event for each coordinator decision whose commands a call has sent."""
+        """Yield an event for each pending decision of the coordinator, such as a failover.
+
+        `event` is the call that has just sent the commands for these decisions.
+        """
         decided, self._decided = self._decided, []
         reply = next((it for _, it in heard_in(event) if is_unanswered(it)), OK)
         return (OuterEvent(call, args, reply) for call, args in decided)

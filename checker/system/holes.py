@@ -1,7 +1,8 @@
 """Detects the moment at which a run triggers a hole: a known flaw of the documented protocol.
 
-Each function here looks at one kind of happening, and returns whether it is what a repair forbids.
-A violation is attributed to a hole only after that moment, and only while that repair is left out.
+Each function here looks at one kind of internal event, and returns whether it does what a repair
+forbids. A violation is attributed to a hole only after that moment, and only while that repair is
+not in use.
 """
 
 from collections.abc import Callable, Hashable, Iterator
@@ -36,7 +37,7 @@ RESHAPES = (commands.SplitRange, commands.MergeRanges)
 
 
 class Cluster(Protocol):
-    """The parts of `cluster.Cluster` that are looked at here."""
+    """The members of `cluster.Cluster` that the detectors of holes read."""
 
     name: str
     setup: Setup
@@ -44,7 +45,7 @@ class Cluster(Protocol):
 
     @property
     def front(self) -> Frontend:
-        """The frontend that acts."""
+        """The frontend that runs the current step."""
 
     @property
     def control(self) -> View:
@@ -71,7 +72,7 @@ class Opening(NamedTuple):
 
 
 OPENINGS: list[tuple[type, Opening]] = []
-"""All triggers of holes, each with the class of happening that it inspects."""
+"""All detectors of known holes, each with the class of internal event that it inspects."""
 
 
 def opens(hole: str, repair: str) -> Callable[[Notices], Notices]:
@@ -95,7 +96,7 @@ def _openings(repairs: frozenset[str], holes: frozenset[str] | None) -> dict[typ
 
 
 def opened_in(cluster: Cluster, happening: object) -> Iterator[str]:
-    """Yield the names of the known holes that a happening triggers."""
+    """Yield the names of the known holes that an internal event of the cluster triggers."""
     for opening in _openings(cluster.rules.repairs, cluster.setup.holes).get(type(happening), ()):
         if opening.notices(happening, cluster):
             yield opening.hole
@@ -106,9 +107,9 @@ def opened_in(cluster: Cluster, happening: object) -> Iterator[str]:
 
 @opens("refused-command", "fetch-topic")
 def refusal_is_believed(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a refused command left the caller's view different from the control plane.
+    """Return whether a caller applied a refused command to its view, which is now wrong.
 
-    It counts only if the command changed that view.
+    That is, the command changed the view, and the view differs from the control plane.
     """
     is_applied = isinstance(it.reply, Refusal) and it.came != it.held
     return is_applied and not _is_like(it.came, cluster.control, vnodes.topic_of(it.command))
@@ -122,7 +123,10 @@ def children_are_misnamed(it: Replied, cluster: Cluster) -> bool:
 
 @opens("stale-end", "fetch-topic")
 def parent_lacks_segments(it: Replied, cluster: Cluster) -> bool:
-    """Return whether the caller's view applied a split or merge but lacks a parent's segments."""
+    """Return whether a split or merge left the caller with wrong segments for a parent range.
+
+    The caller's view applied the command, but lists other segments than the control plane does.
+    """
     if not isinstance(it.command, RESHAPES) or it.came == it.held:
         return False
     listed = vnodes.merged(it.came).ranges
@@ -148,7 +152,11 @@ def view_lacks_the_parent(it: Replied, _cluster: Cluster) -> bool:
 
 @opens("stale-replay", "no-replay")
 def replay_invents(it: Installed, cluster: Cluster) -> bool:
-    """Return whether a replay left a topic matching neither the read nor the control plane."""
+    """Return whether a refresh gave a topic a state that came from nowhere.
+
+    After the frontend's own commands were replayed on the read, the topic matches neither the read
+    nor the control plane.
+    """
     topics = {vnodes.topic_of(each) for each in it.replayed}
     return any(
         not _is_like(it.view, it.read, each) and not _is_like(it.view, cluster.control, each)
@@ -158,14 +166,20 @@ def replay_invents(it: Installed, cluster: Cluster) -> bool:
 
 @opens("stale-replay", "no-replay")
 def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
-    """While a read is under way, a new binding leaves the caller's view as it was."""
+    """Return whether a policy was bound during a refresh without changing the caller's view.
+
+    Such a command is not journaled, so the refresh does not replay it.
+    """
     is_silent = isinstance(it.command, commands.BindTopicPolicy) and it.came == it.held
     return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes
 
 
 @opens("older-read", "no-replay")
 def read_takes_back(it: Installed, cluster: Cluster) -> bool:
-    """Return whether a refresh replaced a topic that a reply had updated by an older version."""
+    """Return whether a refresh replaced a topic's up-to-date metadata by an older version.
+
+    Only topics to which the frontend sent a command during the refresh count.
+    """
     return any(
         _is_like(it.before, cluster.control, each) and not _is_like(it.view, it.before, each)
         for each in {vnodes.topic_of(each) for each in it.replayed}
@@ -191,7 +205,11 @@ def refusal_is_forgotten(it: TurnedAway, cluster: Cluster) -> bool:
 
 @opens("counter-off-edge", "open-at-edge")
 def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
-    """Return whether a refused registration's start or id contradicts the caller's own view."""
+    """Return whether a refused segment registration contradicts the caller's own view.
+
+    Either the new segment does not start where the last listed one was sealed, or its id is not
+    higher.
+    """
     if not isinstance(it.command, commands.RegisterSegment) or not isinstance(it.reply, Refusal):
         return False
     listed = segments_of(metadata_of(it.held, it.command.range_id.topic), it.command.range_id)
@@ -230,9 +248,10 @@ def head_moves_alone(it: Turned, cluster: Cluster) -> bool:
 
 @opens("stale-end", "known-ends")
 def end_is_not_known(it: Paged, cluster: Cluster) -> bool:
-    """Return whether a range is read while its end, or an ancestor's, is not known correctly.
+    """Return whether a range is served while the frontend does not know where it ends.
 
-    The range or an ancestor is unrecovered, or an ancestor's counter is not at its sealed end.
+    Either the end of the range or of an ancestor has not been recovered, or the offset counter of
+    an ancestor differs from its sealed end.
     """
     front = cluster.front
     metadata = metadata_of(front.view, it.range_id.topic)
@@ -345,7 +364,7 @@ def deleted_copy_is_begun_again(it: Copied, cluster: Cluster) -> bool:
 
 @opens("returning-primary", "fence-primary")
 def fenced_follower_is_overlooked(it: Passed, cluster: Cluster) -> bool:
-    """Return whether a coordinator pass leaves a head unsealed despite a fenced follower."""
+    """Return whether the coordinator leaves a segment open although a follower is fenced."""
     return any(
         broker in copies and copies[broker].fenced
         for segment_id, segment in _heads(it.view)
@@ -356,7 +375,7 @@ def fenced_follower_is_overlooked(it: Passed, cluster: Cluster) -> bool:
 
 @opens("no-majority", "enough-fences")
 def half_is_down(it: Passed, cluster: Cluster) -> bool:
-    """Return whether a coordinator pass leaves a head unsealed with half of its replicas down."""
+    """Return whether the coordinator leaves a segment open with half of its replicas down."""
     return any(
         2 * sum(map(cluster.is_up, segment.replica_set)) == len(segment.replica_set)
         for _, segment in _heads(it.view)

@@ -1,4 +1,4 @@
-"""Builds a searchable `Model` from a cluster's `Space`, checked by the invariants of harm."""
+"""Builds a searchable `Model` from the cluster's state space and the invariants of harm."""
 
 from collections import Counter
 from collections.abc import Hashable, Mapping, Sequence
@@ -32,19 +32,25 @@ class Tolerance(NamedTuple):
     """Each hole, with the invariants that it is known to break."""
 
     def hole_of(self, invariant: str, opened: frozenset[str]) -> str | None:
-        """Return the first hole in `opened` that is known to break an invariant, or None."""
+        """Return the first hole that the run has triggered and that can break `invariant`.
+
+        `opened` has the triggered holes. Returns None if none of them is known to break it.
+        """
         return next((it for it, breaks in self.holes if it in opened and invariant in breaks), None)
 
 
 class Way(NamedTuple):
-    """An outcome of a step, with the `Move` of the cluster that produced it."""
+    """One outcome of a step, both as the general search sees it and as the cluster's `Move`."""
 
     outcome: Outcome
     move: Move
 
 
 class JudgedRule:
-    """A step's rule that also keeps its last moves, since no state holds the answers to clients."""
+    """The function that computes a step's outcomes, and remembers the latest ones.
+
+    The invariants need the answers that clients got in each outcome, and no state holds those.
+    """
 
     def __init__(self, space: Space, step: int) -> None:
         self.space, self.step = space, step
@@ -52,13 +58,18 @@ class JudgedRule:
         self._values: Sequence[Hashable] = ()
 
     def __reduce__(self) -> tuple[object, ...]:
-        """Pickle the rule without its memos, which change no result. The audit compares pickles."""
+        """Pickle the rule without its caches, which change no result.
+
+        `search/audit.py` compares pickles to see whether a rule has changed, and must not see the
+        caches.
+        """
         return tuple, ((self.space.stepper.setup, self.space.stepper.rules, self.step),)
 
     def __call__(self, *values: Hashable) -> list[Outcome]:
-        """Return the step's outcomes.
+        """Return the outcomes of the step in the state that has the given values.
 
-        Equal labels are numbered, since a case names one by label.
+        Outcomes with the same label get a number, since a saved case selects an outcome by its
+        label.
         """
         space, seen, ways = self.space, Counter[str](), []
         state = space.state_of(values)
@@ -83,7 +94,10 @@ class JudgedRule:
         ]
 
     def ways_from(self, values: Sequence[Hashable]) -> Sequence[Way]:
-        """Return the outcomes and moves for a state, reusing the last result if it is the same."""
+        """Return the step's outcomes in the state that has these values, each with its `Move`.
+
+        The previous result is reused if the state is the same.
+        """
         if not self._values or not all(map(is_, values, self._values)):
             self(*values)
         return self._last
@@ -136,7 +150,10 @@ def model_of(
     bounds: Mapping[str, str],
     tolerance: Tolerance,
 ) -> Model:
-    """Return the `Model` of a `Space`. Each of `steps` is a name, a rule name and a guard."""
+    """Return a searchable `Model` of the cluster's state space, with the invariants of harm.
+
+    Each of `steps` is a name, a rule name and a guard.
+    """
     parts = space.names
     rules = {step: JudgedRule(space, at) for at, (step, _, _) in enumerate(steps)}
     made = tuple(Step(step, rule, parts, parts, rules[step], guard) for step, rule, guard in steps)

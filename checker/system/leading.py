@@ -1,7 +1,8 @@
-"""Which node a client reaches with today's callers: the one that leads the head by its own view.
+"""Routes a client's request as today's Malachi does: to the leader of the active segment.
 
-The frontend `f1` and the broker `b1` are one node, and so on. They still fail apart.
-`checker/protocol/today.py` has the rules that these callers run.
+A node takes a request if its own view makes it the primary, and otherwise redirects the client. The
+frontend `f1` and the broker `b1` are one node, and so on, but they can fail separately.
+`checker/protocol/today.py` has the rules that these nodes run.
 """
 
 from malachi_model.checker.system.cluster import Cluster
@@ -15,7 +16,11 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, ByteSize, ConsumeCursor, Cursor, RangeId
 
 NOT_PRIMARY = Failed("not_primary")
-"""The nodes redirect to each other until they refresh, or to one that the script leaves out."""
+"""The error for a produce that no node takes.
+
+Either stale nodes redirect to each other in a circle, or the leader is a node that has no frontend
+in the script.
+"""
 INVALID_POSITION = Failed("invalid_position")
 
 
@@ -25,16 +30,20 @@ def frontend_of(broker: Broker) -> str:
 
 
 def leader_of(front: Frontend, range_id: RangeId) -> str | None:
-    """Return the frontend that leads a range's head by this view; None if it shows no head."""
+    """Return the frontend on the node that is primary of a range's active segment.
+
+    The answer is what `front` believes. It is None if `front` knows no active segment.
+    """
     listed = active_segment(metadata_of(front.view, range_id.topic), range_id)
     head = front.heads.get(range_id) or (listed and listed[1])
     return frontend_of(head.replica_set[0]) if head and head.replica_set else None
 
 
 def reach_the_leader(cluster: Cluster, request: Request) -> Refusal | None:
-    """Follow redirects for records of one key, and let the node that takes them act.
+    """Follow redirects to the node that accepts a produce, and make it the acting frontend.
 
-    Each node that is asked adopts or opens the head. Returns the refusal if none takes them.
+    All records of the request have one key. Each node that is asked opens an active segment if it
+    knows none. Returns None on success, and the refusal if no node accepts.
     """
     for _ in cluster.setup.frontends:
         primary = _open_head(cluster, request)
@@ -51,7 +60,11 @@ def reach_the_leader(cluster: Cluster, request: Request) -> Refusal | None:
 
 
 def _open_head(cluster: Cluster, request: Request) -> Broker | Refusal:
-    """Do what `stream_segment` does: a plan whose reservation is taken back. Return the primary."""
+    """Ensure that the request's range has an active segment, and return its primary.
+
+    This imitates Malachi's `stream_segment`: it plans the produce, and then takes back the reserved
+    offsets. Returns the refusal if the plan fails.
+    """
     before = cluster.front
     front, reply = cluster.rules.produce_plan(
         before, request.topic, request.records, cluster.tell, POLICIES.get
@@ -72,7 +85,10 @@ def _open_head(cluster: Cluster, request: Request) -> Broker | Refusal:
 
 
 def is_beyond_the_end(front: Frontend, range_id: RangeId, cursor: ConsumeCursor) -> bool:
-    """Whether `consume_start` refuses a cursor, as it lies above the end that the node knows."""
+    """Return whether a cursor is beyond the end of a range, as far as a frontend knows it.
+
+    Malachi's `consume_start` refuses such a cursor.
+    """
     metadata = metadata_of(front.view, range_id.topic)
     if not isinstance(cursor, Cursor) or range_id in front.unrecovered:
         return False

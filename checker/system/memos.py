@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 Result = TypeVar("Result")
 Changes = tuple[tuple[int, int], ...]
-"""The position and the new number of each value of a state that changed."""
+"""The changes to a state, as pairs of a position and the interned number of its new value."""
 Tree = dict[int | None, Any]
 """A decision tree of memoised results. Its root, a result or a branch, is under the key None.
 
@@ -38,7 +38,10 @@ class Values(list[Any]):
 
 
 def recalled(tree: Tree, numbers: Sequence[int]) -> Any:  # noqa: ANN401 - any result
-    """Return the memoised result for a state, or None if the function has to be run."""
+    """Look a state up in a tree of memoised results; return the result, or None on a miss.
+
+    `numbers` are the interned numbers of the state's values.
+    """
     branch = tree.get(None)
     while type(branch) is list:
         branch = branch[1].get(numbers[branch[0]])
@@ -69,12 +72,16 @@ class Reads:
         return value
 
     def changes(self, touched: Iterable[tuple[int, Hashable]]) -> Changes:
-        """Return the changes among (position, final value) pairs, omitting values left as read."""
+        """Return the values that the call changed, as (position, interned number) pairs.
+
+        `touched` has the final value at each position that was read or set. A value that is still
+        the one that was read is left out.
+        """
         seen, number = self.seen, self.values.number
         return tuple([(at, number(last)) for at, last in touched if seen.get(at, seen) is not last])
 
     def remember(self, tree: Tree, result: Result) -> Result:
-        """Store this call's result in a tree, under the values that were read, and return it."""
+        """Memoise this call's result in `tree`, keyed by the values that it read, and return it."""
         children, edge = tree, None
         for place in self.seen:
             branch = children.get(edge) or children.setdefault(edge, [place, {}])
@@ -84,7 +91,10 @@ class Reads:
 
 
 class Fields:
-    """A proxy for an object that records reads field by field. Fields are set through `vars`."""
+    """A proxy for an object that records which of its fields are read.
+
+    To set a field, write to `vars(proxy)`.
+    """
 
     __slots__ = ("__dict__", "_places", "_reads")
 

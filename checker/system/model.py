@@ -1,4 +1,4 @@
-"""Builds a searchable model from a script of acts."""
+"""Builds a searchable model from a script: a list of acts such as `f1 produces a0`."""
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -29,20 +29,24 @@ def scripted(
 
 
 class ScriptSpace(Space):
-    """The state space of a script.
+    """The state space of a script, whose actors (lists of acts) run concurrently.
 
-    Its agenda is each actor's remaining tasks, and the faults left.
+    Besides the cluster, a state holds each actor's remaining tasks and the number of faults left.
     """
 
     def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
         actors = actors_of(script)
         super().__init__(stepper, {**actors, **({"faults": faults} if faults else {})})
         self._doers: list[tuple[int, bool]] = []
-        """For each step, the index of its actor, and whether the step injects a fault."""
+        """For each step of the model, which list of acts it advances, and whether with a fault."""
         self.steps = tuple(self._steps(tuple(actors), faults))
 
     def _steps(self, actors: tuple[str, ...], faults: int) -> Iterator[tuple[str, str, Guard]]:
-        """Yield for each actor a step that runs its next task, and a step that adds a fault."""
+        """Yield the model's steps as (name, rule name, guard).
+
+        Each actor, a list of acts in the script, has a step that runs its next task. If faults are
+        allowed, each concurrent actor has a second step that runs the task with a fault.
+        """
         for place, name in enumerate(actors):
             earlier = actors[:place] if name == "last" else tuple({"first"} & {*actors[:place]})
             self._doers.append((place, False))
@@ -53,7 +57,7 @@ class ScriptSpace(Space):
                 yield f"{name} meets a fault", "act with a fault", guard
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return an option for the next task of each actor that can proceed."""
+        """Return the tasks that may run next: the first of each list of acts that can proceed."""
         named = dict(zip(self.names, parts, strict=False))
         return [
             Option(
@@ -76,7 +80,11 @@ def _may_go_wrong(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ...]) 
 
 
 def _after(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
-    """Return the agenda after an actor's task. Late messages go after the actor's last act."""
+    """Return the remaining tasks and faults after one actor (list of acts) has run a task.
+
+    The messages that the task sent come next for that actor. Those that nobody waits for go after
+    its last act.
+    """
     after: list[Any] = [sent.outdated(each) if isinstance(each, tuple) else each for each in parts]
     after[actor] = sent.following + after[actor][1:] + sent.late
     if is_faulty:
@@ -100,7 +108,10 @@ def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Ha
 
 
 def unmet_faults(script: Script, faults: int, rules: Rules) -> dict[Task, set[str]]:
-    """Return the acts `..., but FAULT` whose fault never happens, each with its possible faults."""
+    """Find the script lines that ask for a fault (`..., but FAULT`) which can never happen.
+
+    Returns the task of each such line, with the faults that could happen there instead.
+    """
     space = ScriptSpace(script, faults, Stepper(script.setup, rules))
     unmet = {task: set[str]() for each in actors_of(script).values() for task in each if task.fault}
     stack, seen = [space.first], {space.first}

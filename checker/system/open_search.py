@@ -1,7 +1,7 @@
-"""The open search: after a fixed start, any act may begin at any time, within a budget.
+"""The open search: after some fixed acts, any act may begin at any time, up to a given number.
 
-Whenever no message is under way, a final audit lets the cluster settle and checks that it serves
-clients.
+An act is something that a client, an operator or a timer starts. Whenever no message is under way,
+a final audit lets the cluster settle and checks that it serves clients.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
@@ -32,11 +32,14 @@ Tasks = tuple[Task, ...]
 AUDIT, MESSAGE, ACT, START = range(4)
 """The indices of the model's four steps."""
 _seen = itemgetter(PLANE, COPIES, DOWN)
-"""Extracts the values of a node that decide which acts are possible."""
+"""Extracts the control plane, the disks and the stopped brokers from an encoded state.
+
+These decide which acts are possible.
+"""
 
 
 class Budget(NamedTuple):
-    """The acts and faults that an open search has left, and the names that it has used."""
+    """How many acts and faults an open search may still use, and the record names it has used."""
 
     acts: int
     faults: int
@@ -44,11 +47,17 @@ class Budget(NamedTuple):
     start: Tasks = ()
     """The acts of the fixed start that have not happened yet."""
     begun: tuple[str, ...] = ()
-    """In a part of a search: the acts so far, sorted, until they decide which part has the run."""
+    """The acts begun so far, sorted, if the search is split among machines.
+
+    They are kept only until there are enough to decide which machine searches the run.
+    """
 
 
 class Audit(NamedTuple):
-    """The remaining tasks of a final audit, as a linked list with cached results."""
+    """The remaining tasks of the audit, which ends a run by checking that clients are served.
+
+    It is a linked list, and each link caches its results.
+    """
 
     work: Work
     rest: "Audit | None"
@@ -76,9 +85,10 @@ def _has_acts(_messages: Tasks, budget: Budget | None) -> bool:
 
 
 class OpenSpace(Space):
-    """The state space of the open search. Its agenda is the messages under way, and the budget.
+    """The state space of the open search, in which any act may begin at any time.
 
-    The budget is None once an invariant is broken.
+    Besides the cluster, a state holds the messages under way and the number of acts and faults left
+    (`Budget`). The budget is None once an invariant is broken.
     """
 
     def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
@@ -105,13 +115,20 @@ class OpenSpace(Space):
         self._is_own: Callable[[tuple[str, ...]], bool] = bool
 
     def narrow(self, acts: int, is_own: Callable[[tuple[str, ...]], bool]) -> None:
-        """Before a search, leave out the runs whose first so many acts, sorted, are not its own."""
+        """Restrict the search to one share of the runs; call this before the search begins.
+
+        A run is kept if `is_own` accepts the sorted script lines of its first `acts` acts.
+        """
         self._deciding, self._is_own = acts, is_own
 
     # Acts and messages
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return an option for the next act of the fixed start, or else for each message."""
+        """Return the tasks that may run next, apart from new acts.
+
+        While the script's fixed first acts last, that is the next of them. Afterwards it is each
+        message under way.
+        """
         messages, budget = parts
         if _is_starting(*parts):
             left = partial(self._after, messages, budget._replace(start=budget.start[1:]))
@@ -124,7 +141,7 @@ class OpenSpace(Space):
         ]
 
     def options(self, agenda: Agenda, node: Node) -> Sequence[Option]:
-        """Return an option for each pending message, and each act that may begin in this state."""
+        """Return all tasks that may run next: each pending message, and each possible new act."""
         fixed = super().options(agenda, node) if agenda.options is None else agenda.options
         messages, budget = agenda.parts
         if budget is None or not budget.acts or budget.start:
@@ -160,16 +177,19 @@ class OpenSpace(Space):
         return self._ways(ACT, task, messages, after)
 
     def _ways(self, step: int, task: Task, messages: Tasks, budget: Budget) -> Iterator[Option]:
-        """Yield the options to run a task without a fault and, if the budget allows, with one.
+        """Yield the ways to run a task: without a fault and, if a fault is left, with one.
 
-        An act that changes nothing uses no budget.
+        An act that changes nothing does not count against the allowed number of acts.
         """
         for is_faulty in (False, True)[: 1 + bool(budget.faults)]:
             left = partial(self._after, messages, budget._replace(faults=budget.faults - is_faulty))
             yield Option(step, self.stepper.work(task, is_faulty=is_faulty), left, step == ACT)
 
     def _after(self, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
-        """Return the agenda after a task. Its messages are sorted, as their order is irrelevant."""
+        """Return the messages under way after a task, and the acts and faults that are left.
+
+        The messages are sorted, as their order is irrelevant.
+        """
         under_way = sent.outdated(messages) + sent.following + sent.late
         return tuple(sorted(under_way, key=self._rank)) if under_way[1:] else under_way, budget
 
@@ -179,7 +199,11 @@ class OpenSpace(Space):
     # The audit
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
-        """Return every move out of a state. An audit that finds no violation is a self-loop."""
+        """Return every transition out of a state, or those of one step.
+
+        If no message is under way, one of them is the final audit of the cluster, which leads back
+        to the same state unless it finds a violation.
+        """
         agenda, node, notes = state
         found = super().moves(state, step)
         if not agenda.parts[0] and _is_quiet(*agenda.parts) and step in {None, AUDIT}:
@@ -202,7 +226,11 @@ class OpenSpace(Space):
         return self._audits[lines]
 
     def _audited(self, audit: Audit, node: Node, notes: Notes) -> tuple[Node, Notes, Verdict]:
-        """Run the remaining tasks of an audit, with caching: different states soon converge."""
+        """Run the rest of the final audit; return the cluster, the observer's state and a verdict.
+
+        Results are cached after every task, since audits from different states soon reach the same
+        one.
+        """
         found = audit.found.get((node, notes))
         if found is None:
             ((after, done),) = self.stepper.effects(node, audit.work)
@@ -236,7 +264,10 @@ class OpenSpace(Space):
         return "the audit: " + " / ".join([*(each for each in earlier if ": " in each), last])
 
     def doings(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the tasks that a move runs, in order, each with its fault point."""
+        """Return the tasks that a transition runs, in order, each with where a fault hits it.
+
+        That place is a number counted from 1, or None for no fault.
+        """
         if move[0] != AUDIT:
             return super().doings(state, move)
         return [(task, None) for task, _ in self._steps_of_audit(state)] if move[2].broken else []

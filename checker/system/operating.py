@@ -213,14 +213,17 @@ def _command(cluster: Cluster, command: commands.Command) -> CommandReply:
 
 
 def _set(cluster: Cluster, reply: CommandReply, values: Mapping[Setting, Hashable]) -> None:
-    """Report a request's reply, and also the new settings unless it certainly failed."""
+    """Report to the observer the reply to a request that sets keyspaces, policies or positions.
+
+    The new `values` are reported too, unless the request certainly failed.
+    """
     is_confirmed = cluster.respond(reply)
     if not (isinstance(reply, Refusal) and reply.is_definite):
         cluster.report(facts.Set(tuple(values.items()), is_confirmed))
 
 
 def _settings(cluster: Cluster) -> Iterator[tuple[Setting, Hashable]]:
-    """Yield each setting with the value that the acting frontend reports for it."""
+    """Yield each keyspace, policy and group position, as the acting frontend reports it."""
     rules, front = cluster.rules, cluster.front
     blocks = ranges.metadata(front).ranges
     for topic in (TOPIC, OTHER):

@@ -83,7 +83,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
 def plan(cluster: Cluster, request: Request) -> None:
     """Call `produce_plan` to reserve offsets for a request, and send the planned batches.
 
-    Records that a successful plan sends nowhere are acknowledged at once.
+    If a successful plan leaves records out of every batch, they are acknowledged at once.
     """
     cluster.front, reply = cluster.rules.produce_plan(
         cluster.front, request.topic, request.records, cluster.tell, POLICIES.get
@@ -104,7 +104,10 @@ def plan(cluster: Cluster, request: Request) -> None:
 
 @message
 def plan_at_the_leader(cluster: Cluster, request: Request) -> None:
-    """Plan a held produce again. Another node may lead the next head."""
+    """Retry a produce that waited for a fence, at the node that now leads its range.
+
+    The next segment may have another primary than the sealed one.
+    """
     if _is_taken(cluster, request):
         plan(cluster, request)
 
@@ -170,7 +173,7 @@ def _hold(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
 
 @message
 def release(cluster: Cluster) -> None:
-    """[ROL-42] Retry or fail each held produce that no longer has to wait for a fence."""
+    """[ROL-42] Retry or fail each produce that was waiting for a fence and need wait no more."""
     rules = cluster.rules
     for held in cluster.callers.held:
         name, segment_id, request = held
@@ -191,7 +194,11 @@ def release(cluster: Cluster) -> None:
 
 
 def _requests(cluster: Cluster, names: str, topic: str | None) -> Iterator[Request]:
-    """Yield a request while its frontend acts. Today's clients send each key to its leader."""
+    """Yield the produce requests for the named records, for the caller to run one by one.
+
+    Normally there is one. Clients of today's Malachi send one for each key, to the node that leads
+    the key's range; that node is the acting frontend when the request is yielded.
+    """
     request = Request(TopicName(topic or TOPIC), tuple(map(record_named, names.split())))
     if not cluster.setup.is_today:
         cluster.report(facts.Requested(request.topic, request.records))
@@ -206,7 +213,10 @@ def _requests(cluster: Cluster, names: str, topic: str | None) -> Iterator[Reque
 
 
 def _is_taken(cluster: Cluster, request: Request) -> bool:
-    """Bring a request to the node that leads its head, or else fail it."""
+    """Route a produce to the node that leads its range; return whether that node accepts it.
+
+    If no node does, the produce is failed.
+    """
     refusal = reach_the_leader(cluster, request)
     cluster.report(facts.Requested(request.topic, request.records))
     if refusal is not None:

@@ -23,16 +23,20 @@ AT_ONCE = -1
 
 @act("F refreshes")
 def refresh(cluster: Cluster) -> None:
-    """Read the control plane; later install the read and recover, with nothing between.
+    """Begin a refresh: read the control plane now, and install the result in a later step.
 
-    With today's callers the recovery is a task of its own, and pages are served before it.
+    That step also recovers the ends of the ranges from their primaries. In today's Malachi the
+    recovery is a further step, and pages may be served before it.
     """
     if not _is_reading(cluster):
         cluster.then(install, begin_read(cluster), True)
 
 
 def refresh_quietly(cluster: Cluster) -> None:
-    """Refresh within this step, as a pass of a coordinator begins. Only a fault is told."""
+    """Refresh the frontend's view within this step, as the coordinator does before a pass.
+
+    The trace mentions the refresh only if a fault hit it.
+    """
     earlier = len(cluster.facts)
     install(cluster, begin_read(cluster), is_recovering=not cluster.setup.is_today)
     if not cluster.has_failed:
@@ -50,7 +54,10 @@ def refresh_view(cluster: Cluster) -> None:
 
 
 def _is_reading(cluster: Cluster) -> bool:
-    """Whether today's server begins no read, as one of its own is under way."""
+    """Return whether a new control plane read is skipped because one is already under way.
+
+    Only today's Malachi skips it.
+    """
     return cluster.setup.is_today and cluster.name in cluster.callers.refreshes
 
 
@@ -108,7 +115,10 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
 
 
 def _with_journal(refresh: Refresh, journal: tuple[Command, ...]) -> PendingRead:
-    """Return a read with the commands that were journaled since it began."""
+    """Return a pending control plane read, with the commands sent since it began added.
+
+    They come from the frontend's journal, and are replayed when the read is installed.
+    """
     assert refresh.read is not None, "it may still be installed"
     return replace(refresh.read, since=refresh.read.since + journal[refresh.journaled :])
 
@@ -131,7 +141,11 @@ def recover(cluster: Cluster) -> None:
 
 @message
 def probes_are_answered(cluster: Cluster, number: int, ends: Ends, marks: Ends) -> None:
-    """Take the answers of a recovery as today's callers do. A range without segments is left."""
+    """Finish a recovery as today's Malachi does: apply the brokers' answers on where ranges end.
+
+    `marks` are the offsets up to which a majority holds each active segment. A range without
+    segments is left unchanged.
+    """
     cluster.detail(f"{cluster.name} hears where its ranges ended")
     cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
     _seed(cluster, number, ends)
@@ -195,7 +209,10 @@ def _recover_at_once(cluster: Cluster) -> None:
 
 
 def _marks(cluster: Cluster) -> Ends:
-    """Return what a majority holds of each head that the node leads, and has no durable mark of."""
+    """Return the offset up to which a majority holds each active segment that this node leads.
+
+    Ranges for which the frontend already knows such an offset (its durable mark) are left out.
+    """
     found = []
     for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
         is_led = leader_of(cluster.front, segment_id.range_id) == cluster.name
@@ -208,7 +225,10 @@ def _marks(cluster: Cluster) -> Ends:
 
 
 def _mark(cluster: Cluster, marks: Ends) -> None:
-    """Raise the durable marks. A range whose mark stays unknown is not served."""
+    """Raise each range's durable mark: the offset up to which a majority holds its records.
+
+    If that offset is unknown, the range becomes unrecovered and is not served.
+    """
     for (range_id, _), end in marks:
         front = cluster.front
         if end is None:
@@ -219,7 +239,11 @@ def _mark(cluster: Cluster, marks: Ends) -> None:
 
 
 def _ends(cluster: Cluster) -> Ends:
-    """[RFR-29] Return where each range ends: at its last listed edge, or as its primary says."""
+    """[RFR-29] Return where each range's last segment ends, for a recovery.
+
+    A sealed segment ends as the view lists it. For an active one the primary is asked, and the end
+    is None if it does not answer.
+    """
     found = []
     for segment_id, segment in calling.last_segments(ranges.metadata(cluster.front)):
         end, asked = edge_of(segment), list(filter(cluster.is_up, segment.replica_set))

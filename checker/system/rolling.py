@@ -87,16 +87,19 @@ def sweep_and_fence(cluster: Cluster) -> None:
 
 @act(f"F (?:splits(?!.* and )|merges(?=.* and )) {RANGE}(?: and {RANGE})?")
 def reshape(cluster: Cluster, *names: str | None) -> None:
-    """[ROL-40] Close the head of each parent, and then send the split or the merge.
+    """[ROL-40] Split or merge ranges: seal their active segments, then send the command.
 
-    Today's callers do all of that in one callback.
+    Today's Malachi does all of that in one callback.
     """
     next_parent(cluster, tuple(range_named(each) for each in names if each), (), False)
 
 
 @message
 def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited: bool) -> None:
-    """Fence the next parent's head segment, or send the split or merge once all are sealed."""
+    """Continue a split or merge: fence the active segment of the next range involved.
+
+    Once all these segments are sealed, send the command instead.
+    """
     if cluster.rules.is_due(parents, ready):
         names = " and ".join(f"r{each.seq}" for each in parents)
         cluster.detail(f"{cluster.name} asks to retire {names}")
@@ -123,7 +126,10 @@ def next_parent(cluster: Cluster, parents: RangeIds, ready: RangeIds, has_waited
 def parent_is_closed(
     cluster: Cluster, parents: RangeIds, ready: RangeIds, roll: Roll, end: Offset, size: ByteSize
 ) -> None:
-    """[ROL-48] Record the seal of a parent's head. If that fails, so does the split or merge."""
+    """[ROL-48] Record the seal of a segment that was fenced for a split or merge.
+
+    If recording fails, so does the split or merge.
+    """
     cluster.detail(f"{cluster.name} records that {place(roll.segment_id)} ends at {end}")
     record = cluster.rules.record_seal
     cluster.front, reply = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
@@ -138,7 +144,7 @@ def parent_is_closed(
 
 @act("time passes")
 def pass_time(cluster: Cluster) -> None:
-    """Advance the clock by the fence timeout, and release the produces that were held."""
+    """Advance the clock by the fence timeout, and resume the produces that waited for a fence."""
     cluster.surround(now=cluster.surroundings.now + cluster.setup.window)
     cluster.report(facts.WindowPassed())
     for name in sorted({name for name, _, _ in cluster.callers.held}):

@@ -75,7 +75,10 @@ def _spelled_out(line: str, script: Script) -> tuple[str, ...]:
 
 
 def actors_of(script: Script) -> Mapping[str, Tasks]:
-    """Return the tasks of each actor of a script, by the name of the state part that holds them."""
+    """Return the tasks of each actor of a script, by the actor's name.
+
+    An actor is a list of acts that run in order: `first`, each list in `together`, and `last`.
+    """
     together = {f"actor {number}": lines for number, lines in enumerate(script.together, 1)}
     return {
         name: tuple(

@@ -26,10 +26,17 @@ from malachi_model.checker.system.space import Move, Space, State
 from malachi_model.checker.system.stepping import PLANE, Verdict
 
 WATCHED = "control"
-"""The only state part that invariants other than those of harm may read."""
+"""The name of the control plane's part of a state.
+
+In this search, only the invariants of harm may depend on anything else.
+"""
 
 Case = tuple[int, Verdict, int, int]
-"""A step, its verdict, and the numbers of the control plane before and after it."""
+"""A class of transitions that are judged alike.
+
+It has the step's index, the verdict of the invariants of harm, and the interned numbers of the
+control plane before and after.
+"""
 
 
 def search_of(
@@ -77,7 +84,11 @@ class ClusterSearch:
         return self._report()
 
     def _is_broken(self) -> bool:
-        """Check each new control plane value in the last layer; return whether any check failed."""
+        """Return whether an invariant has been broken so far.
+
+        First checks the state invariants on each value of the control plane that is new in the
+        latest layer of the search.
+        """
         start = len(self._planes)
         for state in self.layer if self.model.laws else ():
             if state[1].numbers[PLANE] not in self._rows:
@@ -129,7 +140,11 @@ class ClusterSearch:
             self._breach = next(pair for pair in moves if self._said[_case_of(*pair)].broken)
 
     def _verdicts(self, case: Case) -> Verdicts:
-        """Return the verdicts of the model's step invariants for one kind of move."""
+        """Return the verdicts of all step invariants for one class of transitions.
+
+        `case` has all that they depend on: the step, its verdict of harm, and the control plane
+        before and after.
+        """
         step, verdict, before, after = case
         key = self.model.steps[step].rule_name, before, after
         if key not in self._of_changes:

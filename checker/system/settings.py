@@ -20,9 +20,9 @@ UNRELIABLE = (
 )
 """The kinds of faults that can hit a message."""
 IN_OPEN = tuple(each for each in UNRELIABLE if each != "stray answers")
-"""The kinds of faults in the widest open search.
+"""The kinds of faults in the open search that allows the most.
 
-Stray answers are left out, since no caller of Malachi gives them to the coordinator.
+It leaves out `stray answers`, since no caller in Malachi passes such answers to the coordinator.
 """
 KINDS_OF_ACTS = (
     *("produce", "roll", "reshape", "refresh", "recover", "restart", "wait", "read", "expire"),
@@ -30,7 +30,7 @@ KINDS_OF_ACTS = (
 )
 """The kinds of acts that an open script may allow. Each is a method of `choices.Situation`."""
 CHOICES = {"callers": ("documented", "today"), "leaders": ("first", "alternating")}
-"""The settings that are a word, each with its words."""
+"""The settings of a script that take one of a few words, each with the allowed words."""
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
 """The hash ring. The topic `u` is on v1; `t` hashes above both tokens, and wraps round to v2."""
 
@@ -56,14 +56,17 @@ class Script:
     """Whether a segment is refused if its replicas cannot have different racks."""
     frontends: int = 2
     acts: int = 0
-    """If not 0, the script is open: after `first`, any acts up to this number may happen.
+    """If not 0, up to this many arbitrary acts may follow those in `first`.
 
-    They may begin at any time.
+    They may begin at any time. Such a script is called open.
     """
     anytime: tuple[str, ...] = ()
-    """The kinds of acts that an open script allows; empty for all of `KINDS_OF_ACTS`."""
+    """The kinds of arbitrary acts that `acts` allows; empty for all of `KINDS_OF_ACTS`."""
     callers: str = "documented"
-    """`today` for the callers and the fixes of today's Malachi: see `leading`."""
+    """Which code calls the frontends: the `documented` protocol, or `today` for Malachi's.
+
+    `today` includes Malachi's fixes and its redirects to the leader: see `leading`.
+    """
     leaders: str = "first"
     """Which broker leads a new segment: the first, or with `alternating` b1 and b2 in turns."""
 
@@ -91,7 +94,7 @@ class Script:
         return Setup(names, options, ring, unreliable, is_today=self.callers == "today")
 
     def in_words(self, faults: int) -> Mapping[str, str]:
-        """Return a description of each of the script's bounds, for the report."""
+        """Describe the script's settings and limits, such as its faults, for the search report."""
         size = f"at {self.roll_at} record{'' if self.roll_at == 1 else 's'}"
         written = {
             "together": " | ".join(map("; ".join, self.together)) or "none",

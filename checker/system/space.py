@@ -25,15 +25,15 @@ from malachi_model.checker.system.stepping import (
 
 @dataclass(slots=True, eq=False)
 class Option:
-    """A task that an agenda allows next, with the model step that runs it."""
+    """A task (an act or a message) that may run next, with the model's step that runs it."""
 
     step: int
     """The index of the model's step that runs the task."""
     work: Work
     leaves: Callable[[Sent], Parts]
-    """Takes the messages that the task sent, and returns the parts of the next agenda."""
+    """Computes the work that remains after the task, from the messages that the task sent."""
     is_free: bool = False
-    """Whether the agenda stays unchanged if the task changes nothing."""
+    """Whether the task uses up none of the allowed acts if it changes nothing."""
     agendas: dict[Sent, "Agenda"] = field(default_factory=dict)
 
 
@@ -47,16 +47,27 @@ class Agenda:
 
 State = tuple[Agenda, Node, Notes]
 Move = tuple[int, State, Verdict, Option | None, Done | None]
-"""A transition: the step's index, the next state, the verdict, the option and its result."""
+"""A transition of the cluster.
+
+It has the step's index, the next state, the invariants' verdict, the task that was chosen, and that
+task's result.
+"""
 Doing = tuple[Task, int | None]
-"""A task, and the number of the fault point at which it gets a fault, from 1, or None."""
+"""A task, and which of its opportunities for a fault gets one (from 1), or None."""
 
 
 class Space(ABC):
-    """The state space of the cluster: all states that are reachable from an initial agenda."""
+    """The state space of the cluster.
+
+    A state is the cluster, the observer's history, and an `Agenda`: the acts, messages and faults
+    that may still happen.
+    """
 
     ended: Agenda | None = None
-    """The agenda that ends a run after a broken invariant; None if runs go on."""
+    """The empty agenda that a run gets once it breaks an invariant, so that it stops.
+
+    None if such runs go on.
+    """
 
     def __init__(self, stepper: Stepper, agenda: dict[str, Any]) -> None:
         self.stepper = stepper
@@ -67,10 +78,13 @@ class Space(ABC):
 
     @abstractmethod
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return the options that an agenda allows in every state, in the order of the steps."""
+        """Return the tasks that may run next whatever the cluster's state, in step order.
+
+        `parts` are the acts, messages and faults that remain.
+        """
 
     def options(self, agenda: Agenda, _node: Node) -> Sequence[Option]:
-        """Return the options that an agenda allows in one state of the cluster."""
+        """Return the tasks that may run next, given the remaining work and the cluster's state."""
         if agenda.options is None:
             agenda.options = tuple(self.options_of(agenda.parts))
         return agenda.options
@@ -98,7 +112,7 @@ class Space(ABC):
         return option.agendas.setdefault(sent, self.agenda(option.leaves(sent)))
 
     def agenda(self, parts: Parts) -> Agenda:
-        """Return the interned agenda that has these parts."""
+        """Return the one shared `Agenda` object for these remaining acts, messages and faults."""
         return self._agendas.setdefault(parts, Agenda(parts))
 
     def state_of(self, values: Sequence[Hashable]) -> State:
@@ -120,7 +134,10 @@ class Space(ABC):
         return self.stepper.label(option.work.task, state[2], done)
 
     def doings(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the tasks that a move runs, in order, each with its fault point."""
+        """Return the tasks that a transition runs, in order, each with where a fault hits it.
+
+        That place is a number counted from 1, or None for no fault.
+        """
         _, _, _, option, done = move
         assert option is not None, "it is the move of an option"
         dones = [each for _, each in self.stepper.effects(state[1], option.work)]

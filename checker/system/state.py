@@ -38,7 +38,7 @@ POLICIES = Map(
 RECORD_SIZE = 52
 """The encoded size in bytes of a record such as `a0` (PRD-1)."""
 STALE = -1
-"""The `incarnation` that marks a message whose frontend has restarted since sending it."""
+"""The value of `Task.incarnation` for a message whose sender has restarted since."""
 SHARED = ("control", "disks", "surroundings", "callers")
 """The names of the state parts after the frontends. The observer's `history` comes last."""
 
@@ -134,7 +134,7 @@ class Refresh(NamedTuple):
     read: PendingRead | None
     """The result of the read; None once a later read was installed."""
     journaled: int = 0
-    """How many commands of the journal are older than the read."""
+    """The length of the frontend's journal of commands when the read began."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +155,7 @@ class Surroundings:
 
 @dataclass(frozen=True, slots=True)
 class Callers:
-    """The state kept outside the frontends, by their servers and by the consumers."""
+    """The state kept outside the frontends: waiting produces, pending reads and cursors."""
 
     held: tuple[tuple[str, SegmentId, Request], ...] = ()
     """Produces that wait for their frontend's own fence."""
@@ -184,7 +184,10 @@ class Setup:
     holes: frozenset[str] | None = None
     """The known holes whose triggers are reported; None for all."""
     is_today: bool = False
-    """Whether the callers are those of today's Malachi. Their rules are `today.as_today`."""
+    """Whether frontends are called as in today's Malachi, and not as documented.
+
+    The rules for that are `today.as_today`.
+    """
 
     @property
     def names(self) -> tuple[str, ...]:

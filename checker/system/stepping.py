@@ -79,7 +79,11 @@ class Told:
     facts: tuple[Fact, ...]
     is_wrong: bool
     tree: Tree = field(default_factory=dict)
-    """The observer's memoised results for these facts: changes, and the names for a `Verdict`."""
+    """The observer's memoised results for these facts.
+
+    Each has the changes to the history, and the names of the invariants that are broken or have
+    their precondition met.
+    """
 
 
 @dataclass(slots=True, eq=False)
@@ -125,7 +129,7 @@ class Done:
 
 @dataclass(slots=True, eq=False)
 class Work:
-    """A task, to be done either without a fault or with each fault that it can meet."""
+    """An act or a message to run, either without a fault or once with each possible fault."""
 
     task: Task
     is_faulty: bool
@@ -136,7 +140,11 @@ class Node:
     """One state of the cluster, without the observer's history."""
 
     numbers: tuple[int, ...]
-    """The interned numbers of its values: `OF_SURROUNDINGS`, `OF_CALLERS`, then the other parts."""
+    """The state's values as interned numbers.
+
+    The fields of `Surroundings` come first, then those of `Callers`, then the frontends, the
+    control plane and the disks.
+    """
     effects: dict[Work, tuple[tuple["Node", Done], ...]] = field(default_factory=dict)
 
 
@@ -161,7 +169,7 @@ class Notes:
 
 
 class _Call(NamedTuple):
-    """A task, with the faults to inject into it."""
+    """An act or a message to run, with the faults to inject into it."""
 
     task: Task
     is_whole: bool
@@ -208,7 +216,10 @@ class _Parts(dict[int, Any]):
 
 
 class _Watched(Cluster):
-    """A cluster that records what a task reads; `surroundings` and `callers` field by field."""
+    """A cluster that records which parts of the state a task reads, for memoisation.
+
+    Reads of `surroundings` and `callers` are recorded field by field.
+    """
 
     restarted: tuple[str, ...] = ()
 
@@ -252,7 +263,7 @@ class Stepper:
         self._trees: dict[_Call, Tree] = {}
         self._calls: dict[Hashable, tuple[_Call, Tree]] = {}
         self._made: dict[Node | Notes, Any] = {}
-        """A cache of the decoded values of nodes and notes, filled on demand."""
+        """A cache of the plain values that each interned `Node` or `Notes` encodes."""
         self._wholes: dict[tuple[Done, ...], Done] = {}
         self._phrases: dict[tuple[Notes, Done], str] = {}
         STEPPERS.add(self)
@@ -267,13 +278,13 @@ class Stepper:
     # One object for each value
 
     def node_of(self, parts: Sequence[Any]) -> Node:
-        """Return the interned node for the values of all parts except the history."""
+        """Encode a cluster state, without the observer's history, as a shared `Node`."""
         around = [getattr(parts[SURROUNDINGS], name) for name in OF_SURROUNDINGS]
         callers = [getattr(parts[CALLERS], name) for name in OF_CALLERS]
         return self._node(self.values.numbers((*around, *callers, *parts[:SURROUNDINGS])))
 
     def parts_of(self, node: Node) -> Parts:
-        """Return the values of a node's parts."""
+        """Decode a `Node` into the cluster's parts: frontends, control plane and so on."""
         if node not in self._made:
             held, split = [self.values[each] for each in node.numbers], len(OF_SURROUNDINGS)
             around, callers = Surroundings(*held[:split]), Callers(*held[split:FIELDS])
@@ -302,7 +313,11 @@ class Stepper:
         return self._one(Work, task, is_faulty)  # type: ignore[no-any-return]
 
     def verdict(self, broken: frozenset[str], met: frozenset[str], notes: Notes) -> Verdict:
-        """Return the interned `Verdict` of a step; its holes come from the notes after the step."""
+        """Return the shared `Verdict` for these broken invariants and met preconditions.
+
+        If an invariant is broken, it includes the triggered holes from `notes`, the observer's
+        history after the step.
+        """
         holes = self.values[notes.numbers[HOLES]] if broken else frozenset()
         return self._one(Verdict, broken, met, holes)  # type: ignore[no-any-return]
 
@@ -313,7 +328,10 @@ class Stepper:
     # The cluster
 
     def effects(self, node: Node, work: Work) -> tuple[tuple[Node, Done], ...]:
-        """Return each possible result of a task in a state: the next node, and what was done."""
+        """Run a task in the state `node`, and return each possible (next state, result) pair.
+
+        There is one pair without a fault, or one for each place where a fault can hit.
+        """
         found = node.effects.get(work)
         if found is None:
             if work.is_faulty:
@@ -329,7 +347,11 @@ class Stepper:
         return self._kept.get(key) or self._kept.setdefault(key, self.work(work.task))  # type: ignore[no-any-return]
 
     def _step(self, node: Node, work: Work, fault_at: int | None) -> tuple[Node, Done]:
-        """Run a task, with all its messages if it is atomic. `fault_at` picks a fault, from 1."""
+        """Run one task in the state `node`, and return the next state and the result.
+
+        An atomic act runs with all its messages. `fault_at` says which opportunity for a fault gets
+        one, counted from 1.
+        """
         task, now = work.task, list(node.numbers)
         scripted = tuple(task.fault.split(" and ")) if task.fault else ()
         if not task.is_whole:
@@ -383,9 +405,10 @@ class Stepper:
     def _tree(
         self, source: Work | Sent, place: int, fault_at: int | None, scripted: tuple[str, ...]
     ) -> tuple[_Call, Tree]:
-        """Return the `_Call` for a task, and its tree of memoised results.
+        """Return a task with its faults (`_Call`), and the decision tree of its memoised results.
 
-        The task belongs to a `Work`, or is a message that an earlier task sent.
+        If `source` is a `Work`, the task is that work's. Otherwise it is message number `place`
+        among those that an earlier task sent.
         """
         key = (source, place, fault_at, scripted)
         found = self._calls.get(key)
@@ -433,7 +456,7 @@ class Stepper:
     # The observer
 
     def judged(self, notes: Notes, told: Told) -> tuple[Notes, Verdict]:
-        """Apply a step's facts to the observer's notes; return the new notes and the verdict."""
+        """Let the observer process a step's facts; return its new history and the verdict."""
         found = notes.after.get(told)
         if found is None:
             changes, broken, met, plain = recalled(told.tree, notes.numbers) or self._observe(

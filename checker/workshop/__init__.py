@@ -1,1 +1,1 @@
-"""What only maintainers use: mutants, the traceability of clauses, and the benchmark model."""
+"""Tools for maintainers: mutation testing, clause traceability, and the need for each invariant."""

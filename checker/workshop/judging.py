@@ -110,19 +110,22 @@ def imports(name: str, code: CodeType) -> bool:
 
 BODIES = ("body", "orelse", "finalbody")
 HITS = "_hits"
-"""The name of the global array in which a module's probes record their hits."""
+"""The name of the global array in which an instrumented module marks the statements it ran."""
 
 Probe = tuple[str, int]
-"""Identifies a statement by its module's name and its line."""
+"""Identifies a statement of the reference for coverage: its module's name and its line."""
 
 
 def probes(page: Page) -> tuple[Probe, ...]:
-    """Return one probe for each statement in a module's functions, in source order."""
+    """Return (module name, line) of each statement in a module's functions, in source order."""
     return tuple((page.name, node.lineno) for node in _statements(page.tree))
 
 
 def probe_of(mutant: Mutant) -> Probe | None:
-    """Return the probe of the innermost statement that a mutant changes; None outside functions."""
+    """Return (module name, line) of the innermost statement that a mutant changes.
+
+    Return None for a change outside any function.
+    """
     if mutant.name.split(":")[1] == OUTSIDE:
         return None
     page, edit = mutant.page, mutant.edit
@@ -135,7 +138,10 @@ def probe_of(mutant: Mutant) -> Probe | None:
 
 
 class Probing:
-    """Adds a probe to each statement of the reference. It cannot be undone, so use it in a fork."""
+    """Instruments each statement of the reference to record whether it runs.
+
+    That cannot be undone, so use it in a forked process.
+    """
 
     def __init__(self, pages: Sequence[Page]) -> None:
         self.known = [probe for page in pages for probe in probes(page)]
@@ -147,12 +153,12 @@ class Probing:
             first += len(probes(page))
 
     def start(self) -> None:
-        """Reset the probes' hits, and clear all function caches."""
+        """Reset the record of which statements ran, and clear all function caches."""
         self.hits[:] = bytes(len(self.hits))
         clear_caches()
 
     def reached(self) -> list[Probe]:
-        """Return the probes that were hit since `start`."""
+        """Return (module name, line) of each statement that has run since `start`."""
         return [probe for probe, hit in zip(self.known, self.hits, strict=True) if hit]
 
 
@@ -177,7 +183,10 @@ def _bodies(node: ast.stmt) -> Iterator[list[ast.stmt]]:
 
 
 def _with_probes(page: Page, first: int) -> ast.Module:
-    """Return a module's syntax tree with probes inserted, numbered from `first`."""
+    """Return a module's syntax tree with a coverage marker added for each statement.
+
+    The markers are numbered from `first`.
+    """
     tree = ast.parse(page.source)
     numbers = {id(node): first + place for place, node in enumerate(_statements(tree))}
     for _, function in functions(tree):
@@ -198,9 +207,12 @@ How = Literal["assertion", "law", "size", "goal", "exception", "time"]
 """How a mutant was noticed. An exception or a timeout does not show that its result is wrong."""
 JUDGEMENTS = {"assertion", "law", "size", "goal"}
 BASE = ("reference", "checker", "spec")
-"""The folders whose failed assertions count as exceptions, not as a test killing the mutant."""
+"""The folders of the project's own code, as opposed to its tests.
+
+An `assert` that fails there counts as an exception, not as a test that kills the mutant.
+"""
 SLOWER = 6
-"""The factor by which a mutant may be slower than the reference."""
+"""The factor by which a test may run slower with a mutant before it times out."""
 PATIENCE = 2
 """The number of timed-out tests after which no further test is started for a mutant."""
 
@@ -220,7 +232,7 @@ class Notice:
 
 
 class Overtime(BaseException):
-    """A test runs longer than a mutant may take. No `except Exception` stops it."""
+    """Raised when a test exceeds its time limit with a mutant; `except Exception` misses it."""
 
 
 class Failures:
@@ -254,7 +266,7 @@ class Failures:
 def by_tests(
     items: Sequence[pytest.Item], limits: Sequence[float], failures: Failures
 ) -> Iterator[Notice]:
-    """Run tests in order, each with its time limit, and yield a notice for each failure."""
+    """Run tests in order, each with its time limit, and yield which ones failed and how."""
     late = 0
     for place, item in enumerate(items):
         following = items[place + 1] if place + 1 < len(items) else None
@@ -304,7 +316,10 @@ def _pinned(scope: Scope) -> tuple[int, int, int]:
 
 
 def first_judgement(notices: Iterator[Notice]) -> Notice | None:
-    """Return the first notice that shows a wrong result, or else the first notice, or None."""
+    """Return the first test or scope failure that shows a mutant's result to be wrong.
+
+    If there are only exceptions and timeouts, return the first of those; if nothing failed, None.
+    """
     first: Notice | None = None
     for notice in notices:
         if notice.is_judgement:
@@ -365,7 +380,7 @@ class Server:
         return True
 
     def say(self, answer: Answer) -> None:
-        """Write one answer."""
+        """Write one answer to the parent process, as a line of JSON."""
         self.answers.write(json.dumps(answer) + "\n")
         self.answers.flush()
 

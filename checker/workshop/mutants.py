@@ -38,7 +38,7 @@ OUTSIDE = "constants"
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One small wrong change of one module."""
+    """A mutant: one small, deliberately wrong edit of one module of the reference."""
 
     name: str
     page: Page
@@ -48,17 +48,17 @@ class Mutant:
 
     @property
     def source(self) -> str:
-        """The module with the change in it."""
+        """The source of the module with the mutation applied."""
         return self.edit.applied(self.page.source)
 
     @property
     def line(self) -> int:
-        """The line of the change."""
+        """The number of the line at which the mutation begins."""
         return self.page.line_of(self.edit.start)
 
     @property
     def change(self) -> str:
-        """The lines that change, before and after, each on one line."""
+        """The mutated source lines as one string: `before => after`."""
         source, edit = self.page.source, self.edit
         first = source.rfind("\n", 0, edit.start) + 1
         last = source.find("\n", edit.end)
@@ -154,7 +154,10 @@ class Survivor:
 
     name: str
     change: str
-    """The changed lines, before and after, to detect when the name means a different mutant."""
+    """The mutated source, as `before => after`.
+
+    It reveals when the mutant's name has come to mean another change after an edit.
+    """
     reason: str
 
 
@@ -178,7 +181,7 @@ COMPLAINT = re.compile(r"(.+?):(\d+): error: ")
 
 
 class NoTypesError(CommandError):
-    """The type checker is not there, or does not work."""
+    """Raised if mypy, which filters out ill-typed mutants, is missing or does not work."""
 
 
 def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
@@ -206,7 +209,10 @@ def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
 
 
 def _write_copies(copy: Path, page: Page, mutants: Iterable[Mutant]) -> dict[int, str]:
-    """Write a module with each mutated definition appended, and map each line to its mutant."""
+    """Write a copy of a module with every mutant's changed definition appended, for mypy.
+
+    Return the name of the mutant that each appended line belongs to, by line number.
+    """
     lines = page.source.splitlines()
     owners: dict[int, str] = {}
     for number, mutant in enumerate(mutants):

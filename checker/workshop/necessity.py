@@ -1,8 +1,10 @@
 """Shows that each invariant is needed, and that each can fail.
 
-For each invariant that judges a scope, `necessity.toml` lists a defect that only this invariant
-catches, or says why the invariant stays without one. Each invariant must also fail when it is
-negated: where its precondition holds, its conclusion is denied.
+For each invariant that a scope checks, `necessity.toml` lists a defect that only this invariant
+catches, or says why the invariant is kept without such a defect.
+
+The negation of each invariant must also fail in some state that meets the precondition. That shows
+that the invariant is really evaluated.
 """
 
 import json
@@ -34,7 +36,7 @@ HEAD = """\
 MOST_STATES = 2_000_000
 """The limit of each search. A scope with more states proves nothing about an invariant."""
 UNCOUNTED = -1
-"""The placeholder for the number of states of an entry that is not yet in the file."""
+"""The value of `Entry.states` for an invariant that `necessity.toml` does not list yet."""
 
 
 # A fault that one law alone notices
@@ -50,16 +52,16 @@ class Entry:
     scope: str = ""
     """The scope that the defect is seeded into."""
     states: int = 0
-    """The scope's number of states with the defect and without the invariant, if counted."""
+    """The number of states of the scope with the defect seeded and this invariant left out."""
     stays: str = ""
-    """Why the invariant is kept although no such defect is known."""
+    """Why the invariant is kept although no defect is known that only it catches."""
 
 
 @cache
 def entries() -> Mapping[str, Entry]:
-    """Return the entries of `necessity.toml`, by invariant.
+    """Return, by invariant, the defect that only it catches, as `necessity.toml` lists it.
 
-    An unlisted invariant gets the first defect that was seeded for it.
+    An invariant that is not listed gets the first defect that was seeded for it.
     """
     content = shipped_toml("malachi_model.checker.workshop", PAGE.name)
     found = [Entry(**each) for each in content.get("law", [])]
@@ -73,8 +75,9 @@ def entries() -> Mapping[str, Entry]:
 def to_list() -> tuple[KnownLaw, ...]:
     """Return the invariants that `necessity.toml` must list, in the order of their clauses.
 
-    These are all that judge a scope of the broker. Left out are the invariants of FenceCore, which
-    is a benchmark, and those marked `@tempting`, which serve findings alone.
+    These are all that some scope of the broker checks. Left out are the invariants of FenceCore,
+    which is a benchmark, and those marked `@tempting`: plausible but false ones, which exist only
+    to show a finding.
     """
 
     def order(law: KnownLaw) -> tuple[str, int, str]:
@@ -92,7 +95,7 @@ def is_ours(scope: str) -> bool:
 
 
 def written(found: Iterable[Entry]) -> str:
-    """Serialize entries as the text of `necessity.toml`."""
+    """Return the text of `necessity.toml` for these entries, each an invariant with its defect."""
     lines = [HEAD.rstrip()]
     for each in found:
         lines += ["", "[[law]]", f'law = "{each.law}"']
@@ -122,7 +125,7 @@ def problems() -> Iterator[str]:
 
 @dataclass(frozen=True, slots=True)
 class Tried:
-    """The result of checking one entry of `necessity.toml`."""
+    """The result of checking that a defect is caught by one invariant, and by no other."""
 
     entry: Entry
     falls: bool
@@ -133,7 +136,7 @@ class Tried:
     is_whole: bool
 
     def problems(self) -> Iterator[str]:
-        """Yield a message for each way in which the result contradicts the entry."""
+        """Yield a message for each way in which the searches contradict `necessity.toml`."""
         entry = self.entry
         where = f"{entry.law}: {entry.change} in {entry.scope}"
         if not self.falls:
@@ -147,7 +150,10 @@ class Tried:
 
 
 def tried(entry: Entry) -> Tried:
-    """Seed an entry's defect, and search its scope twice: with only its invariant, and without."""
+    """Check by two searches that a defect in `necessity.toml` is caught only by its invariant.
+
+    One search checks only that invariant, and the other checks all the rest.
+    """
     model = FAULTS[entry.change].put_into(entry.scope)
     alone = search(judged_by(model, {entry.law}), max_states=MOST_STATES)
     rest = search(judged_by(model, names_of(model) - {entry.law}), max_states=MOST_STATES)
@@ -161,9 +167,9 @@ def tried(entry: Entry) -> Tried:
 
 
 def found(fault: Defect, scope: str) -> Entry | None:
-    """Return an entry for the only invariant that catches a defect in a scope.
+    """Return the only invariant that catches a defect in a scope, as a `necessity.toml` entry.
 
-    Returns None if no invariant catches it, or if several do.
+    Return None if no invariant catches the defect, or if several do.
     """
     model = fault.put_into(scope)
     every = names_of(model)
@@ -190,7 +196,11 @@ def worlds_of(fault: Defect) -> Iterator[str]:
 
 
 def first_of_each(entries: Sequence[Entry]) -> Mapping[str, Entry]:
-    """Choose one entry for each invariant: a numbered defect first, then the fewest states."""
+    """Choose for each invariant one of the defects that only it catches.
+
+    A defect with an id such as `D09` is preferred, and then the one whose scope has the fewest
+    states.
+    """
     chosen: dict[str, Entry] = {}
     for each in sorted(
         entries, key=lambda one: (not one.change[1:].isdigit(), one.states, one.change)
@@ -225,9 +235,10 @@ class Negated:
 
 
 def to_negate() -> Iterator[Negated]:
-    """Yield each default invariant with the smallest scope in which its precondition is met.
+    """Yield each invariant of the default check, with the scope in which to test its negation.
 
-    An invariant that declares that it may be idle gets the scope of its defect instead.
+    That is the smallest scope in which its precondition is met. If the invariant declares that its
+    precondition may never be met, the scope of a defect that breaks it is used instead.
     """
     found: dict[str, Scope] = {}
     for fault in FAULTS.values():

@@ -38,7 +38,7 @@ MEASURE = (
 
 @dataclass(frozen=True, slots=True)
 class Apart:
-    """An invariant that is exempt from `necessity.toml`: it needs no defect of its own."""
+    """An invariant that is exempt from the rule that some defect must be caught by it alone."""
 
     law: str
     why: str
@@ -67,12 +67,12 @@ def apart(names: Sequence[str] = ()) -> Iterator[Apart]:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One invariant in the report of `defects --only`."""
+    """One invariant in the report of `defects --only`, with the defect that only it catches."""
 
     law: KnownLaw
     entry: Entry | None
     tried: Tried | None
-    """The result of checking the entry; None if it has no defect, or was not reached."""
+    """The result of rechecking the invariant's defect; None if it has none, or was not searched."""
 
     @property
     def problems(self) -> tuple[str, ...]:
@@ -105,7 +105,10 @@ class Row:
 
 
 def show_only(names: Sequence[str], form: str) -> Exit:
-    """Recheck and report the entries of `necessity.toml` for the named invariants, or all."""
+    """Recheck that each named invariant is the only one to catch its defect, and print a report.
+
+    The defects are those of `necessity.toml`. With no names, all invariants are checked.
+    """
     known, standing = {law.name: law for law in to_list()}, tuple(apart(names))
     refuse_unknown(names, {*known, *(each.law for each in standing)}, "--only")
     chosen = [known[name] for name in dict.fromkeys(names or known) if name in known]
@@ -147,7 +150,7 @@ def only_lines(
 
 
 def look() -> Exit:
-    """Search for a defect that only one invariant catches, for each, and rewrite the list."""
+    """Search for each invariant a defect that only it catches, and rewrite `necessity.toml`."""
     if not is_checkout():
         raise CommandError("--look writes a page of a checkout, and this is none")
     tasks = [(each, scope) for each in FAULTS.values() for scope in worlds_of(each)]
@@ -186,7 +189,11 @@ class Fell:
 
 
 def show_negated(names: Sequence[str], form: str) -> Exit:
-    """Check and report that the negation of each named invariant, or each default one, fails."""
+    """Check that the negation of each named invariant fails in some state, and print a report.
+
+    That shows that the invariant is really evaluated. With no names, all invariants of the default
+    check are tried.
+    """
     known = {each.law: each for each in to_negate()}
     refuse_unknown(names, known, "--negated")
     chosen = [known[name] for name in dict.fromkeys(names or known)]

@@ -1,4 +1,4 @@
-"""The operators that make mutants: each changes one kind of expression or statement."""
+"""The mutation operators: each makes mutants by changing one kind of expression or statement."""
 
 # An operator matches the few forms that it changes, and leaves the others alone.
 # mypy: disable-error-code="exhaustive-match"
@@ -156,7 +156,7 @@ COMPUTED: Mapping[type[ast.operator], tuple[str, str]] = {
     ast.BitXor: ("^", "|"),
 }
 INTEGERS = {"ByteSize", "Count", "Millis", "Offset", "Position", "Sequence"}
-"""The names of the integer types."""
+"""The names of the reference's integer types, whose values `off_by_one` mutates."""
 WORDS = {"hard": "soft", "soft": "hard", "little": "big"}
 TWINS: Mapping[str, str] = {"min": "max", "max": "min", "any": "all", "all": "any"}
 CHANGES = {"delete", "set", "update"}

@@ -1,4 +1,7 @@
-"""Lists the invariants, goals and tests that check each property of the specification."""
+"""Lists the invariants, liveness goals and tests that check each property in `properties.md`.
+
+The properties are the specification's high-level guarantees, with ids such as `S6`.
+"""
 
 import ast
 import re
@@ -20,7 +23,11 @@ from malachi_model.spec.clauses import clauses
 
 Kind = Literal["always", "step", "possible", "inevitable", "pinned"]
 KINDS: tuple[Kind, ...] = ("always", "step", "possible", "inevitable", "pinned")
-"""The kinds of checks: state invariant, step invariant, possible goal, inevitable goal, test."""
+"""The kinds of checks that can cover a property of the specification.
+
+In order: a state invariant, a step invariant, a goal that stays reachable, a goal that is always
+reached in the end, and a test.
+"""
 NAMED = re.compile(r"\b[SP]\d+\b")
 
 
@@ -59,10 +66,10 @@ def table(root: Path = ROOT) -> tuple[Kept, ...]:
 
 @cache
 def by_laws() -> Mapping[str, Mapping[Kind, tuple[str, ...]]]:
-    """Return, for each property, the invariants and goals of all scopes that check it.
+    """Return, for each property of the specification, the invariants and goals that check it.
 
-    An invariant checks the properties that its sentence names or, if it names none, those that its
-    clause follows from.
+    An invariant checks the properties whose ids, such as `S6`, its description cites. If it cites
+    none, it checks those that its clause cites.
     """
     follows = {each.id: each.properties for each in clauses()}
     found: defaultdict[str, defaultdict[Kind, list[str]]] = defaultdict(lambda: defaultdict(list))

@@ -35,11 +35,15 @@ from malachi_model.checker.world.kinds import Level, Scope
 from malachi_model.checker.world.scopes import SCOPES
 
 Kind = Literal["sources", "refused", "probed", "tried"]
-"""The kinds of journal lines: source hash, rejected mutants, coverage, and a mutant's result."""
+"""The kinds of lines in the file from which a mutation run can resume.
+
+They hold the hash of the sources, the mutants rejected as invalid, measured coverage, and one
+mutant's result.
+"""
 
 
 class JournalError(CommandError):
-    """A run cannot be resumed from this journal."""
+    """Raised if a mutation run cannot be resumed from its journal, the file of results so far."""
 
 
 class Journal:
@@ -202,7 +206,7 @@ def _collected(answer: Answer) -> tuple[str, ...]:
 ROOT = Path(__file__).resolve().parent.parent.parent
 FLOORS = ("spec", "reference", "checker", "tests")
 REACHES = ("malachi_model.reference", "tests.oracles", "oracles", "malachi_model.checker.cases")
-"""The modules that a test file must import one of, to be run against mutants."""
+"""The modules that run the reference. A test file is used on mutants only if it imports one."""
 OTHERS = (
     "test_mutants",
     "test_search",
@@ -218,7 +222,7 @@ OTHERS = (
 )
 """The name prefixes of the checker's own test files, which are not run against mutants.
 
-The scopes notice sooner whatever the searches in these tests would notice.
+These tests run searches, and searching the scopes directly catches the same mutants sooner.
 """
 CHUNK = 40
 """The number of tests whose coverage is measured in one request."""
@@ -226,9 +230,15 @@ MOST_STATES = 150_000
 """The size limit of scopes used on mutants: a larger one takes longer than all the tests."""
 SLOWER = 6
 PATIENCE_S = 3.0
-"""The seconds that a mutant may take beyond `SLOWER` times the reference's time."""
+"""The seconds added to a test's time limit with a mutant.
+
+The rest of that limit is `SLOWER` times the test's time without a mutant.
+"""
 BUDGET_S = 20.0
-"""The time budget for one mutant's tests, and again for its scopes, measured unmutated."""
+"""The most seconds of tests to run on one mutant, and likewise of scope searches.
+
+Their durations are those measured without a mutant.
+"""
 
 By = Literal["both", "tests", "check"]
 Show = Callable[[str], None]
@@ -482,9 +492,12 @@ class Result:
     """The result of each mutant that was tried, by name."""
     listed: tuple[Survivor, ...]
     is_whole: bool
-    """Whether both tests and scopes were run. Only then does a survivor count."""
+    """Whether mutants faced both tests and scopes. Only then is a surviving mutant a problem."""
     has_share: bool = True
-    """Whether the kill ratio is enforced. It means nothing for a few mutants chosen by name."""
+    """Whether the run fails if too small a fraction of the mutants is killed.
+
+    That fraction means nothing for a few mutants chosen by name.
+    """
 
     @property
     def untried(self) -> list[Mutant]:
@@ -518,7 +531,11 @@ class Result:
         return [mutant for mutant in self.of("survived") if mutant.name not in self.reasons()]
 
     def problems(self) -> list[str]:
-        """Return a line for each unlisted survivor, stale list entry, or too low kill ratio."""
+        """Return a line for each reason why the mutation run fails.
+
+        The reasons are a surviving mutant that `survivors.toml` does not list, an outdated entry in
+        that file, and too small a fraction of killed mutants.
+        """
         if not self.is_whole:
             return []
         others = misnamed(self.listed, self.sites.mutants)

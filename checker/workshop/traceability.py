@@ -46,7 +46,10 @@ FUNCTIONS = tuple(
         - {"domain_violations_over"}
     )
 )
-"""The names of a frontend's functions. `domain_violations` has two forms, which makes 43 calls."""
+"""The names of a frontend's public functions.
+
+They make 43 calls in all, because `domain_violations` can be called in two forms.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +59,10 @@ class Broken:
     clause: str
     mutant: str
     change: str
-    """The changed lines, before and after, to detect when the name means a different mutant."""
+    """The mutated source, as `before => after`.
+
+    It reveals when the mutant's name has come to mean another change after an edit.
+    """
     test: str
     """The test's pytest id, such as `tests/test_rolling.py::test_...`."""
 
@@ -80,7 +86,10 @@ class Row:
         return self.defects + (() if self.mutant is None else (self.mutant.mutant,))
 
     def holes(self) -> Iterator[str]:
-        """Yield a line for each link that the clause lacks: code, a test, or a breaking change."""
+        """Yield a line for each thing the clause lacks: code, a test, or a defect or mutant.
+
+        The defect or mutant must break the clause, which shows that the clause is checked.
+        """
         if not self.code:
             yield f"{self.clause.id}: no code cites it"
         if not self.tests:
@@ -108,7 +117,10 @@ def rows(root: Path = ROOT) -> tuple[Row, ...]:
 
 
 def holes(table: tuple[Row, ...], root: Path = ROOT) -> tuple[str, ...]:
-    """Return a line for each missing or stale link in the traceability table."""
+    """Return a line for each gap in the table that links clauses to their code, tests and defects.
+
+    Outdated entries of `breaking.toml` count as gaps too.
+    """
     return (
         *(hole for row in table for hole in row.holes()),
         *unwritten(cited_anywhere(root), {row.clause.id for row in table}),
@@ -168,7 +180,11 @@ def quoted(text: str) -> str:
 
 @cache
 def by_defects() -> Mapping[str, tuple[str, ...]]:
-    """Return the defects that break each clause, as cited by their invariant or their code."""
+    """Return the names of the defects that break each clause, by clause id.
+
+    A defect counts for a clause if the invariant that catches it, or the defect's own docstring,
+    cites the clause.
+    """
     found: defaultdict[str, list[str]] = defaultdict(list)
     for defect in DEFECTS:
         cited = [laws()[defect.caught_by].clause]
@@ -234,7 +250,7 @@ def request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
 
 
 def noticed(chosen: Iterable[Broken], workers: int = 2) -> Iterator[tuple[Broken, bool]]:
-    """Install each listed mutant again, and yield the entry and whether its test fails."""
+    """Rerun mutants from `breaking.toml`; yield each entry and whether its test still fails."""
     kept = {each.clause: each for each in chosen}
     mutants = {each.name: each for each in mutants_of(ROOT / "reference")}
     pages = sorted({each.test.partition("::")[0] for each in kept.values()})
@@ -250,7 +266,10 @@ def noticed(chosen: Iterable[Broken], workers: int = 2) -> Iterator[tuple[Broken
 
 
 def look_for(wanted: Iterable[str]) -> Iterator[tuple[str, Broken | None]]:
-    """Yield each clause with a mutant of its code that one of its tests kills, or with None."""
+    """Search for each clause a mutant of its code that one of its tests kills.
+
+    Yield (clause id, result), where the result is None if no such mutant is found.
+    """
     mutants, code, tests = mutants_of(ROOT / "reference"), by_code(), by_tests()
     pages = sorted({place.file for each in wanted for place in tests.get(each, ())})
     if not pages:
@@ -409,7 +428,10 @@ def table_of(wanted: Sequence[str]) -> tuple[Row, ...]:
 
 
 def break_clauses(wanted: Sequence[str]) -> Exit:
-    """Find a mutant for each clause that nothing breaks yet, and rewrite `breaking.toml`."""
+    """Find a mutant that violates each clause which has neither a defect nor a listed mutant.
+
+    One of the clause's own tests must kill the mutant. The results are written to `breaking.toml`.
+    """
     needs_checkout("spec --break")
     table = table_of(wanted)
     stale = {problem.partition(":")[0] for problem in problems()}

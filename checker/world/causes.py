@@ -1,4 +1,4 @@
-"""Groups the findings by protocol hole or by broken assumption: see `causes.toml`."""
+"""Groups findings by their cause, a protocol hole or a broken assumption: see `causes.toml`."""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
@@ -34,7 +34,7 @@ class Cause:
     """For each finding of this hole, by name, what distinguishes it from the others."""
     repairs: tuple[str, ...] = ()
     breaks: tuple[str, ...] = ()
-    """The invariants of harm that the hole is known to break."""
+    """The invariants of harm (the promises to users) that the hole is known to break."""
 
     @property
     def facts(self) -> Mapping[str, str]:

@@ -28,7 +28,11 @@ MOST_SHOWN = 3
 
 
 class Counts(NamedTuple):
-    """One invariant's counts from a search, formatted as in `counts.txt`."""
+    """How often a search evaluated one invariant, and how often its precondition was met.
+
+    The counts are strings, as in `counts.txt`. `findings` names the known findings that broke the
+    invariant and were tolerated.
+    """
 
     judged: str
     met: str
@@ -42,21 +46,28 @@ class Counts(NamedTuple):
 
 
 def counts_of(law: LawReport) -> Counts:
-    """Return the counts of one invariant. The search counts no cases of a progress goal."""
+    """Return how often a search evaluated an invariant, and how often its precondition held.
+
+    A count is `-` if the search does not keep it, as for a progress goal (a liveness property).
+    """
     judged = "-" if law.cases is None else str(law.cases)
     met = "-" if law.met is None else f"{law.met}{'' if law.is_all else '+'}"
     return Counts(judged, met, law.but_for)
 
 
 def counts_in(report: Report) -> dict[str, Counts]:
-    """Return the counts of each invariant, and of each hole that occurs."""
+    """Return the counts that `counts.txt` records of a search, by invariant or hole.
+
+    For an invariant, they say how often it was evaluated. For a known hole, they say how many
+    violations were tolerated as that hole's.
+    """
     holes = {f"{HOLE}{name}": Counts(str(times), "", ()) for name, times in report.known}
     return {law.name: counts_of(law) for law in report.laws} | holes
 
 
 @cache
 def recorded_counts() -> Mapping[str, Mapping[str, Counts]]:
-    """Return the counts in `counts.txt`, by scope and then by invariant."""
+    """Return the recorded evaluation counts in `counts.txt`, by scope and then by invariant."""
     found: dict[str, dict[str, Counts]] = {}
     invariant = ""
     lines = PATH.read_text("utf-8-sig").splitlines() if PATH.exists() else []
@@ -87,10 +98,11 @@ def is_counted(scope: Scope, report: Report) -> bool:
 
 
 def count_problem(scope: Scope, report: Report, *, is_resized: bool) -> str | None:
-    """Return a message that names the invariants whose counts differ from `counts.txt`, or None.
+    """Return a message naming invariants whose evaluation counts differ from the record, or None.
 
-    Counts change with the states. So if the scope's size differs, only invariants that are no
-    longer evaluated, or whose precondition is no longer met, are named.
+    The record is `counts.txt`. If the scope's number of states has changed (`is_resized`),
+    different counts are expected. The message then names only invariants that are no longer
+    evaluated, or whose precondition is no longer met.
     """
     if not is_counted(scope, report):
         return None
@@ -134,7 +146,10 @@ def _moved(old: Mapping[str, Counts], new: Mapping[str, Counts]) -> Iterator[tup
 
 
 def record_counts(scope: Scope, report: Report) -> None:
-    """Write a search's counts to `counts.txt`, keeping those of invariants in `--without`."""
+    """Write to `counts.txt` how often a search evaluated each invariant.
+
+    Invariants that the user left out with `--without` keep their old counts.
+    """
     if not is_counted(scope, report):
         return
     record = dict(recorded_counts())

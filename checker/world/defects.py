@@ -16,10 +16,13 @@ DEFECTS: tuple[Defect, ...] = tuple(
     sorted((each for each in SEEDED if each.number), key=lambda defect: defect.name)
 )
 UNNUMBERED: tuple[Defect, ...] = tuple(each for each in SEEDED if not each.number)
-"""Small seeded bugs without a number, which never occurred and exist to test an invariant."""
+"""The small seeded bugs that have no id such as `D09`, and exist only to test an invariant."""
 FAULTS: Mapping[str, Defect] = {each.name: each for each in (*UNNUMBERED, *DEFECTS)}
 CORRECTED: Mapping[str, str] = {"F13": "D150"}
-"""Released findings that turned out to be bugs of the reference, each with its defect's name."""
+"""Maps the id of a former finding to the id of the defect that replaced it.
+
+These findings were released, and then turned out to be bugs of the reference, not of the protocol.
+"""
 
 
 def defect_named(name: str) -> Defect | None:

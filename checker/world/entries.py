@@ -49,7 +49,10 @@ TABLES: Mapping[str, Table] = {
     "before": OF_LEFT,
     "troubles": {each.name: each.default for each in fields(Troubles)},
 }
-"""The allowed keys of the sub-tables in a world with a consumer."""
+"""For each sub-table of a world's settings in `scopes.toml`, the keys that it allows.
+
+Only worlds with a consumer have these sub-tables.
+"""
 OF_A_WORLD: Table = {
     **{each.name: each.default for each in fields(World) if isinstance(each.default, int)},
     **dict.fromkeys(("like", "retainer", "settles"), ""),
@@ -59,12 +62,15 @@ OF_A_WORLD: Table = {
     "batches": [[(0, "")]],
     "reshapes": [[0]],
 }
-"""The world settings that TOML can express, with example values.
+"""The settings of `World` that `scopes.toml` may give, each with a sample value of its type.
 
-A tuple allows any of its types.
+Where the sample is a tuple, the setting may have the type of any of its items.
 """
 MOST_IN_OPEN = 3
-"""The maximum number of frontends in an open search, which has record names for no more."""
+"""The most frontends in an open search, in which any acts happen in any order.
+
+That search can name the records of only this many frontends.
+"""
 TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", list: "list"}
 
 
@@ -73,9 +79,10 @@ def _file() -> Path:
 
 
 def read_entries() -> Mapping[str, Table]:
-    """Read and validate all entries of `scopes.toml`.
+    """Read and validate the table of each scope in `scopes.toml`.
 
-    The acts of a script are parsed only when its model is built.
+    A scope's script (its list of client and cluster actions) is parsed only later, when its model
+    is built.
     """
     try:
         entries = read_toml(_file())
@@ -105,7 +112,10 @@ def mistake(scope: str, words: str, reason: str) -> MistakeError:
 
 
 def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
-    """Yield the mistakes in a scope's entry, as (offending word, reason). Use only the first."""
+    """Yield the mistakes in a scope's table in `scopes.toml`, as (offending word, reason).
+
+    Callers should use only the first mistake.
+    """
     if not isinstance(entry, dict):
         yield "", "a setting stands above the heading of the first scope"
         return

@@ -50,7 +50,7 @@ Acked = frozenset[int]
 
 
 def replaced(pending: Pending, place: int, owner: int | None) -> Pending:
-    """Return the pending acknowledgements with the entry at index `place` set to `owner`."""
+    """Return the acknowledgements under way, with that of record `place` addressed to `owner`."""
     return (*pending[:place], owner, *pending[place + 1 :])
 
 
@@ -260,7 +260,10 @@ def _is_one_active(cp: Segments) -> bool:
 def send(
     f: int, s: int, batches: int, cached: Cached, sent: int, offset: int, requests: int
 ) -> list[Outcome]:
-    """Send an append to the cached segment. Writes sent, next, requests."""
+    """Let frontend `f` send an append to its cached segment.
+
+    The outcome holds the new values of the state parts sent, next and requests.
+    """
     if cached != s or sent >= batches:
         return []
     return [Outcome(f"f{f} sends an append to s{s}", (sent + 1, offset + 1, requests + 1))]
@@ -269,7 +272,10 @@ def send(
 def adopt(
     f: int, batches: int, cached: Cached, sent: int, view: Segments, offset: int
 ) -> list[Outcome]:
-    """Cache the active segment of the view. Writes cached, next."""
+    """Let frontend `f` cache the segment that its view lists as active.
+
+    The outcome holds the new values of the state parts cached and next.
+    """
     active = [s for s, segment in enumerate(view) if not segment.is_sealed]
     if cached is not None or sent >= batches or not active:
         return []
@@ -286,7 +292,10 @@ def register(
     offset: int,
     cp: Segments,
 ) -> list[Outcome]:
-    """Ask for a new segment where the view has none active. Writes cp, view, cached."""
+    """Let frontend `f` register a new segment if its view lists no active one.
+
+    The outcome holds the new values of the state parts cp (the control plane), view and cached.
+    """
     batches, most = limits
     if cached is not None or sent >= batches or not all(segment.is_sealed for segment in view):
         return []
@@ -315,9 +324,9 @@ def would_open(
 def append(
     f: int, s: int, requests: int, store: Store, pending: Pending, refusals: int
 ) -> list[Outcome]:
-    """Store an append, or refuse it if the store is fenced.
+    """Let the store of segment `s` take an append, or refuse it if the store is fenced.
 
-    Writes requests, store, pending, refusals.
+    The outcome holds the new values of the state parts requests, store, pending and refusals.
     """
     if not requests:
         return []
@@ -332,7 +341,10 @@ def append(
 def acknowledge(
     f: int, s: int, pending: Pending, acked: Acked, offset: int, cp: Segments
 ) -> list[Outcome]:
-    """Deliver an append's acknowledgement to its frontend. Writes pending, acked, next."""
+    """Deliver an append's acknowledgement to its frontend.
+
+    The outcome holds the new values of the state parts pending, acked and next.
+    """
     return [
         Outcome(
             f"f{f} hears that its record {place} stands in s{s}",
@@ -353,9 +365,9 @@ def refuse(
     owed: Cached,
     offset: int,
 ) -> list[Outcome]:
-    """Deliver the refusal of a sealed segment to a frontend.
+    """Deliver to a frontend the answer that its append was refused by a fenced segment.
 
-    Writes refusals, cached, owed, next.
+    The outcome holds the new values of the state parts refusals, cached, owed and next.
     """
     if not refusals:
         return []
@@ -370,21 +382,30 @@ def refuse(
 
 
 def request_roll(f: int, cached: Cached, owed: Cached) -> list[Outcome]:
-    """Mark the cached segment as due for a roll. Writes owed."""
+    """Mark the frontend's cached segment as due for a roll.
+
+    The outcome holds the new value of the state part owed.
+    """
     if cached is None or owed is not None:
         return []
     return [Outcome(f"f{f} owes the roll of s{cached}", (cached,))]
 
 
 def send_fence(f: int, s: int, owed: Cached, fences: int, answers: int) -> list[Outcome]:
-    """Send the fence for a pending roll, one at a time. Writes fences."""
+    """Send the fence for a pending roll, unless that fence or its answer is under way.
+
+    The outcome holds the new value of the state part fences.
+    """
     if owed != s or fences or answers:
         return []
     return [Outcome(f"f{f} sends a fence to s{s}", (1,))]
 
 
 def fence(f: int, s: int, fences: int, store: Store, answers: int) -> list[Outcome]:
-    """Fence a store. Writes fences, store, answers."""
+    """Deliver a fence to a store, which then takes no more appends and answers.
+
+    The outcome holds the new values of the state parts fences, store and answers.
+    """
     if not fences:
         return []
     latched = Store(store.appended, is_fenced=True)
@@ -402,9 +423,9 @@ def seal(
     owed: Cached,
     offset: int,
 ) -> list[Outcome]:
-    """Seal a segment when its fence's answer arrives.
+    """Seal a segment at the control plane when its fence's answer arrives.
 
-    Writes answers, cp, view, cached, owed, next.
+    The outcome holds the new values of the state parts answers, cp, view, cached, owed and next.
     """
     if not answers:
         return []
@@ -420,7 +441,10 @@ def seal(
 
 
 def refresh(f: int, view: Segments, cp: Segments, cached: Cached, offset: int) -> list[Outcome]:
-    """Refresh a frontend's view from the control plane. Writes view, cached, next."""
+    """Refresh a frontend's view from the control plane.
+
+    The outcome holds the new values of the state parts view, cached and next.
+    """
     is_stale = cached is not None and cp[cached].is_sealed
     if view == cp and not is_stale:
         return []
@@ -430,12 +454,15 @@ def refresh(f: int, view: Segments, cp: Segments, cached: Cached, offset: int) -
 
 
 def lose(what: str, count: int) -> list[Outcome]:
-    """Lose one of several equal messages. Writes their count."""
+    """Lose one of `count` identical messages under way; the outcome holds the new count."""
     return [Outcome(f"{what} is lost", (count - 1,))] if count else []
 
 
 def lose_acknowledgement(s: int, pending: Pending) -> list[Outcome]:
-    """Lose one acknowledgement. Writes pending."""
+    """Lose any one acknowledgement under way from segment `s`.
+
+    Each outcome holds the new value of the state part pending.
+    """
     return [
         Outcome(
             f"the acknowledgement of record {place} of s{s} to f{owner} is lost",

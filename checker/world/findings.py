@@ -21,7 +21,11 @@ from malachi_model.checker.world.faults import remedies
 from malachi_model.checker.world.seeding import judged_by, names_of, world_with
 
 Mode = Literal["authoritative", "raft"]
-"""The mode in which a control plane command updates its caller's view."""
+"""How a frontend's view changes when it sends a command to the control plane.
+
+In `raft`, the frontend applies the command to its old view. In `authoritative`, the reply brings
+the control plane's newest state.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,16 +50,16 @@ class Remedy:
     rule: str
     """The rule, in a sentence."""
     build: Callable[[str], Model]
-    """Builds a scope's model with the remedy in it.
+    """Builds the named scope's model with the remedy applied.
 
-    The model has all the scope's usual invariants, and the finding's invariant, which now holds.
+    The model checks the scope's usual invariants, and also the invariant that the finding broke.
     """
     states: int
     """The number of states of the finding's own scope with the remedy in it."""
     without: Callable[[str], Model]
     """Builds a scope's model without the remedy, with the same invariants as `build`."""
     amends: tuple[str, ...] = ()
-    """The clauses whose sentences are no longer true with the rule."""
+    """The ids of the clauses of the specification that the remedy contradicts."""
     elsewhere: tuple[str, ...] = ()
     """The other scopes in which the remedy was tried, and breaks nothing either."""
     gives_up: tuple[Fallen, ...] = ()
@@ -63,7 +67,10 @@ class Remedy:
     leaves: tuple[Fallen, ...] = ()
     """The invariants that fail without the remedy too, and that it does not fix."""
     functions: Changes = field(default_factory=dict)
-    """The remedy's replacement functions, by rule name; empty if it only constrains callers."""
+    """The functions that the remedy substitutes, by the name of the `Rules` field they replace.
+
+    It is empty if the remedy only restricts what callers may do.
+    """
     is_of_any_call: bool = False
     """Whether the remedy applies to every call with effects of the same kind, not to just one."""
 
@@ -105,13 +112,13 @@ class Finding:
     build: Callable[[], Model]
     """Builds the model that shows the finding, with its invariants."""
     mode: str = "raft"
-    """How commands are applied: `authoritative` or `raft`."""
+    """The mode, `raft` or `authoritative`: how a command updates its sender's view."""
     seen_as: str = ""
     """The symptom that a user would see."""
     permitted_by: tuple[str, ...] = ()
-    """For each step of the trace, the clauses that permit it, such as `RNG-10 RFR-6`.
+    """For each step of the trace, the ids of the clauses that permit it: `RNG-10 RFR-6`.
 
-    `#1` refers to the first entry of `assumes`, if the step depends on that.
+    A word such as `#1` means that the step also needs the first assumption in `assumes`.
     """
     assumes: tuple[str, ...] = ()
     """The assumptions of the finding's steps that no clause states."""
@@ -139,12 +146,15 @@ def whole(
 
 
 def functions_of(names: Mapping[str, str | bool]) -> Changes:
-    """Resolve the remedy names in a mapping to functions, leaving other values unchanged."""
+    """Return the mapping with each string value replaced by the remedy function of that name."""
     return {rule: named(name) if isinstance(name, str) else name for rule, name in names.items()}
 
 
 def named(name: str) -> Callable[..., Any]:
-    """Return the remedy function of this name, or else the world rule of this name as a remedy."""
+    """Return the function of this name in `remedies`, or else in `behaviours.rules`.
+
+    A function of `behaviours.rules` is wrapped so that it can be called like a remedy.
+    """
     if hasattr(remedies, name):
         remedy: Callable[..., Any] = getattr(remedies, name)
         return remedy
@@ -213,7 +223,7 @@ class Closed:
     states: int
     """The number of states searched, with every invariant that is not known to fail."""
     problems: tuple[str, ...]
-    """One sentence for each result that differs from the remedy's declaration."""
+    """One sentence for each result that differs from what `findings.toml` says of the remedy."""
 
 
 def worlds_of(finding: Finding) -> tuple[str, ...]:
@@ -252,7 +262,10 @@ def try_remedy(finding: Finding, scope: str) -> Closed | None:
 
 
 def unexpected(finding: Finding, scope: str, report: Report) -> Iterator[str]:
-    """Yield a sentence for each result of a search with a remedy that was not declared."""
+    """Yield a sentence for each unexpected result of searching a scope with a finding's remedy.
+
+    The expected results are those that `findings.toml` records for the remedy.
+    """
     for law in broken_in(report):
         steps = len(report.trace.moves) if report.trace is not None else 0
         if law == finding.law:

@@ -219,7 +219,10 @@ def _clients(name: str, value: Hashable) -> Words:
 
 
 def _entries(name: str, view: View) -> Words:
-    """Describe a view with one entry per segment; these worlds have too many for one line."""
+    """Yield the (heading, description) pairs of a view, with each segment described separately.
+
+    Worlds with several ranges have too many segments for one line.
+    """
     active = (f"r{each.seq}" for each, block in blocks_of(view) if block.state is State.ACTIVE)
     yield f"{name} calls active", _some(active, "no range")
     listed = merged(view).segments.items()
@@ -228,7 +231,10 @@ def _entries(name: str, view: View) -> Words:
 
 
 def of_one_range(parts: Parts) -> Parts:
-    """Format the state of a world with one range; leftovers of restarts and expiries come last."""
+    """Format the state of a world with one range, for a trace.
+
+    The state parts that remain from a frontend's restart or a segment's expiry come last.
+    """
     left = {
         name: value
         for name, value in parts.items()

@@ -1,7 +1,8 @@
 """The coverage goals: states that a world must reach, so that no invariant holds vacuously.
 
-A goal is a function whose name is its sentence. Its decorator says which parts it receives, and in
-which worlds it must be reached. Several parts of one kind are passed together.
+Each goal is a predicate whose name describes the state. Its decorator `goal` says which parts of
+the state it takes as arguments, and in which worlds it must be reached. Parts of one kind, such as
+all frontends, are passed as one argument.
 """
 
 import re
@@ -46,7 +47,7 @@ from malachi_model.spec.vocabulary import Cursor, Offset, Page, SegmentId, State
 from malachi_model.spec.words import shows
 
 CROWD = 2
-"""The number 2. Goals about three frontends, segments or batches test for more than this."""
+"""The count that coverage goals about three frontends, segments or batches must exceed."""
 SEVERAL: Mapping[str, str] = {
     "frontends": r"(f\d+)",
     "readers": r"(f\d+)\.reads?",
@@ -57,7 +58,7 @@ SEVERAL: Mapping[str, str] = {
     "works": r"(f\d+\.work)",
     "first copies": r"(b\d+\.s0)",
 }
-"""For each kind of part that occurs several times, the pattern that its parts' names match."""
+"""For each kind of state part of which a world has several, a regex for those parts' names."""
 Fronts = tuple[Frontend, ...]
 Slots = tuple[Hashable, ...]
 When = Callable[[World], object]
@@ -79,7 +80,11 @@ GOALS: list[Row] = []
 
 
 def goal(*kinds: str, name: str = "", **when: When) -> Callable[[Reached], Reached]:
-    """Register the decorated function as a goal of the given worlds, reading the given parts."""
+    """Return a decorator that registers a predicate as a coverage goal: a state to reach.
+
+    The arguments say which kinds of state parts the predicate takes, and which worlds must reach
+    it.
+    """
 
     def marked(reached: Reached) -> Reached:
         GOALS.append(Row(name or reached.__name__, reached, kinds, when))
@@ -89,7 +94,12 @@ def goal(*kinds: str, name: str = "", **when: When) -> Callable[[Reached], Reach
 
 
 def kind_of(world: World) -> str:
-    """Return the kind of a world, such as `reshaped` or `shared`, by who takes part in it."""
+    """Return the name of a world's kind, which decides the coverage goals that it must reach.
+
+    The kinds are `reshaped` (ranges split or merge), `copied` (each broker is modelled), `consumed`
+    (a consumer reads pages), `called` (nothing is stored), `scripted` (clients follow a script),
+    and `shared` for all others.
+    """
     kinds = {
         "reshaped": world.is_reshaped,
         "copied": world.has_brokers,
@@ -166,7 +176,10 @@ def a_batch_waits_behind_its_own_fence(slots: Slots) -> bool:
 
 @goal("frontends", "fences", shared=lambda world: world.roll_at)
 def an_answer_comes_to_a_cleared_roll(fronts: Fronts, fences: tuple[Fence | None, ...]) -> bool:
-    """[ROL-25] Return whether a refusal cleared a roll before its fence's answer arrived."""
+    """[ROL-25] Return whether a fence's answer is under way for a roll that is no longer owed.
+
+    The frontend dropped the roll when the segment refused one of its batches.
+    """
     return any(
         fence is not None and fence.closed is not None and RANGE not in front.rolling
         for front, fence in zip(fronts, fences, strict=True)
@@ -189,7 +202,7 @@ def another_frontends_successor_is_adopted(fronts: Fronts) -> bool:
 
 @goal("control", "frontends", shared=lambda world: world.roll_at and world.segments > CROWD)
 def a_cached_head_is_two_behind(view: View, fronts: Fronts) -> bool:
-    """[ROL-7] Return whether a frontend's cached head is at least two seals out of date."""
+    """[ROL-7] Return whether a frontend still writes to a segment two or more before the newest."""
     newest = max((segment_id.seq for segment_id, _ in listing_of(view)), default=0)
     heads = (front.heads.get(RANGE) for front in fronts)
     return any(head is not None and head.id.seq + 1 < newest for head in heads)
@@ -211,7 +224,10 @@ def three_heads_are_cached(fronts: Fronts) -> bool:
     shared=lambda world: world.roll_at and world.readers and world.may(Fault.FAILOVER),
 )
 def a_conflict_converges(view: View, fronts: Fronts) -> bool:
-    """[ROL-8] Return whether a journal holds a losing seal: its length is not the recorded one."""
+    """[ROL-8] Return whether a frontend sent a seal with another length than the one recorded.
+
+    The seal is looked up in the frontend's journal of the commands that it has sent.
+    """
     return any(
         isinstance(command, SealSegment)
         and any(
@@ -239,7 +255,7 @@ def a_roll_is_owed_behind_a_stale_head(fronts: Fronts) -> bool:
 
 @goal("frontends", shared=lambda world: len(world.sweepers) > CROWD)
 def two_rolls_are_owed_behind_stale_heads(fronts: Fronts) -> bool:
-    """[ROL-30] Return whether two frontends have a pending roll for a segment not their head.
+    """[ROL-30] Return whether two frontends each owe a roll of a segment they do not write to.
 
     A third frontend has opened the segment that they have to roll.
     """
@@ -274,7 +290,10 @@ def two_lost_fences_are_owed_again(fronts: Fronts, fences: tuple[Fence | None, .
 
 @goal("control", "s0", shared=lambda world: world.may(Fault.FAILOVER))
 def a_store_holds_more_than_its_edge(view: View, copies: Copies | None) -> bool:
-    """[ROL-32] Return whether a primary holds a batch without a majority above the sealed end."""
+    """[ROL-32] Return whether the first segment's primary holds records past the sealed end.
+
+    Such records belong to a batch that never reached a majority.
+    """
     listed = listing_of(view)
     length = listed[0][1].length if listed else None
     return copies is not None and length is not None and len(copies.primary.records) > length
@@ -314,13 +333,13 @@ def two_batches_of_each_fill_two_segments(slots: Slots) -> bool:
 
 @goal("s2", shared=lambda world: world.segments > CROWD and not world.roll_at)
 def a_third_segment_takes_a_batch(copies: Copies | None) -> bool:
-    """[ROL-7] Return whether the primary of the given segment, the third, holds a batch."""
+    """[ROL-7] Return whether the third segment's primary holds a batch; `copies` are its logs."""
     return copies is not None and bool(copies.primary.records)
 
 
 @goal("restarted", shared=lambda world: world.restarts and world.may(Fault.MUTENESS))
 def a_range_is_unrecovered(fronts: Fronts) -> bool:
-    """[RFR-22] Return whether a frontend's range is unrecovered: its primary did not answer."""
+    """[RFR-22] Return whether a frontend lacks the range's end, as the primary did not answer."""
     return any(RANGE in front.unrecovered for front in fronts)
 
 
@@ -353,7 +372,10 @@ def a_head_follows_what_expired(view: View, gone: frozenset[SegmentId]) -> bool:
 
 @goal("control", reshaped=always)
 def a_range_retires_with_records(view: View) -> bool:
-    """[RNG-47] Return whether a retired range holds records, which its children must read there."""
+    """[RNG-47] Return whether a range that was split or merged holds records.
+
+    Consumers of its child ranges must read those records from it.
+    """
     return any(
         block.state is State.SEALED and any(segment.length for _, segment in listing_in(view, each))
         for each, block in blocks_of(view)
@@ -362,7 +384,10 @@ def a_range_retires_with_records(view: View) -> bool:
 
 @goal("control", "batches", reshaped=always)
 def a_retired_range_refuses_a_batch(view: View, slots: Slots) -> bool:
-    """[ROL-41] Return whether a retired range has refused the batch of a stale frontend."""
+    """[ROL-41] Return whether a range that was split or merged has refused a batch.
+
+    The batch comes from a frontend whose view is stale.
+    """
     blocks = dict(blocks_of(view))
     return any(
         isinstance(slot, Answered)
@@ -374,7 +399,7 @@ def a_retired_range_refuses_a_batch(view: View, slots: Slots) -> bool:
 
 @goal("control", "frontends", reshaped=always)
 def a_head_of_a_retired_range_is_cached(view: View, fronts: Fronts) -> bool:
-    """[RFR-13] Return whether a frontend still caches a head of a range that has been retired."""
+    """[RFR-13] Return whether a frontend still caches a segment of a split or merged range."""
     retired = [each for each, block in blocks_of(view) if block.state is State.SEALED]
     return any(each in front.heads for each in retired for front in fronts)
 
@@ -389,7 +414,7 @@ def every_child_is_written_to(view: View) -> bool:
 
 
 def is_filled(world: World) -> bool:
-    """Return whether a world has more than two batches: enough for both parents and children."""
+    """Return whether a world has enough batches, over two, to write parent and child ranges."""
     return sum(map(len, world.batches)) > CROWD
 
 
@@ -398,7 +423,7 @@ def is_filled(world: World) -> bool:
     reshaped=lambda world: len(world.readers) == len(world.frontends) and is_filled(world),
 )
 def a_family_is_written_to(view: View) -> bool:
-    """[RNG-47, PRD-3] Return whether each parent has records and each child has a segment."""
+    """[RNG-47, PRD-3] Return whether each parent range has records, and each child a segment."""
     blocks = dict(blocks_of(view))
     parents = {parent for block in blocks.values() for parent in block.parents}
     youngest = [each for each, block in blocks.items() if block.parents and each not in parents]
@@ -453,7 +478,7 @@ def a_failover_moves_the_head(view: View) -> bool:
     copied=lambda world: world.does(Duty.FAILOVER) and (world.roll_at or world.sweepers),
 )
 def a_pass_is_behind(held: Pass, view: View) -> bool:
-    """Return whether the segment that a coordinator pass is working on is already sealed."""
+    """Return whether the segment that the coordinator is working on is already sealed."""
     segment = None if held is None else entry_of(listing_of(view), held.segment_id)
     return segment is not None and segment.state is State.SEALED
 
@@ -514,7 +539,7 @@ def a_page_lists_two_skips(consumer: Consumer) -> bool:
 
 @goal("control", "past", consumed=lambda world: world.future.expiries and world.future.shapes)
 def a_range_has_expired_whole(view: View, past: Past) -> bool:
-    """[RDG-22] Return whether a retired range once held records and now lists no segment."""
+    """[RDG-22] Return whether a split or merged range once held records, and all have expired."""
     return any(
         block.state is State.SEALED and past_of(past, each) and not listing_in(view, each)
         for each, block in blocks_of(view)
@@ -559,7 +584,7 @@ def a_page_fails(consumer: Consumer) -> bool:
 
 @goal("f1", name="a_range_is_unrecovered", consumed=lambda world: world.troubles.mutes)
 def an_end_is_not_known(front: Frontend) -> bool:
-    """[RFR-22] Return whether the frontend has an unrecovered range: its primary did not answer."""
+    """[RFR-22] Return whether the frontend lacks a range's end, as its primary did not answer."""
     return bool(front.unrecovered)
 
 
@@ -571,7 +596,7 @@ def a_commit_is_kept(consumer: Consumer) -> bool:
 
 @goal("batches", called=lambda world: any(world.orders))
 def every_order_is_done(slots: tuple[Told | None, ...]) -> bool:
-    """Return whether every call that the world prescribes has been made."""
+    """Return whether the frontends have made every call listed in the world's `orders`."""
     return None not in slots
 
 
@@ -620,7 +645,7 @@ def two_vnodes_are_unread(reads: tuple[Reads, ...]) -> bool:
 
 
 def is_silent(world: World) -> bool:
-    """Return whether a command may be applied and its answer lost."""
+    """Return whether a world can lose the answer to an applied command, and has refreshes."""
     return world.may(Fault.UNANSWERED) and bool(world.readers)
 
 

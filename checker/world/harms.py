@@ -1,4 +1,4 @@
-"""Finds the harm that each defect does to users: the invariant it breaks. See `harms.toml`."""
+"""Finds which promise to users (invariant of harm) each defect breaks: see `harms.toml`."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -17,12 +17,12 @@ from malachi_model.checker.world.seeding import Defect, judged_by
 from malachi_model.spec.laws import harm
 
 HARMS = frozenset(name for name, law in all_invariants().items() if law.__module__ == harm.__name__)
-"""The names of the invariants of harm."""
+"""The names of the invariants of harm, which state what users are promised."""
 
 CLIENT_SCOPES = tuple(
     each.name for each in SCOPES if each.level is Level.QUICK and is_written(each.name)
 )
-"""The default scopes that are written scripts."""
+"""The names of the default scopes in which clients follow a fixed script."""
 
 
 @cache
@@ -31,18 +31,22 @@ def _listed() -> Mapping[str, Mapping[str, str]]:
 
 
 def why_harmless(defect: Defect) -> str:
-    """Return the listed reason why a defect harms no user in any scope, or an empty string."""
+    """Return the reason in `harms.toml` why a defect harms no user, or an empty string."""
     return _listed()["harmless"].get(defect.name, "")
 
 
 def witness_of(law: str) -> tuple[str, str]:
-    """Return the name of a defect that breaks an invariant of harm, and the scope where it does."""
+    """Return (defect name, scope name) of the example in `harms.toml` that breaks an invariant."""
     fault, _, scope = _listed()["witness"][law].partition(" in ")
     return fault, scope
 
 
 def witness_for(law: str) -> Iterator[Defect]:
-    """Yield the defect listed as breaking an invariant of harm, set to its listed scope."""
+    """Yield the defect that `harms.toml` gives as the example that breaks an invariant of harm.
+
+    The defect is set to the scope named there, and to the length of its counterexample. Nothing is
+    yielded if a search finds no counterexample.
+    """
     name, scope = witness_of(law)
     fault = replace(FAULTS[name], scope=scope, caught_by=law)
     if trace := search(fault.build()).trace:

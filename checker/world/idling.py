@@ -27,16 +27,20 @@ def why_idle(scope: str, law: str) -> str:
 
 
 def may_be_idle(law: str) -> str:
-    """Return an invariant's own reason why it may be vacuous in any scope, or an empty string."""
+    """Return why an invariant's precondition need not be met in any scope, or an empty string.
+
+    The reason is the one declared with the invariant itself.
+    """
     premise = premises().get(law)
     return "" if premise is None else premise.never
 
 
 def idle_problems(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield a message for each listed finding that is missing, and each unexpected vacuity.
+    """Yield a message for each way in which a search exercised other things than are recorded.
 
-    An invariant is reported if its precondition is never met and that is not listed, or the other
-    way round.
+    That is a finding that the scope lists and that did not occur; an invariant whose precondition
+    was never met, with no reason in `idle.toml`; or an invariant whose precondition was met
+    although `idle.toml` says that it never is.
     """
     if report.is_reduced or report.verdict != "holds":
         return

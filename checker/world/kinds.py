@@ -46,12 +46,15 @@ class Scope:
     show: Callable[[Parts], Parts] = dict
     """Formats a state for people to read."""
     needs: Mapping[str, str] = field(default_factory=dict)
-    """For each bound, the defect, finding or invariant that a smaller bound would miss."""
+    """For each bound of the scope, such as its number of batches, why it cannot be smaller.
+
+    The reason names the defect, finding or invariant that a smaller bound would miss.
+    """
 
     roles: Mapping[str, str] = field(default_factory=dict)
-    """The role of each part in a sequence diagram, if its value does not show the role.
+    """The role in a sequence diagram of each state part whose value does not show its role.
 
-    A role is `frontend`, `plane`, `store`, `coordinator` or `budget`.
+    A role is `frontend`, `plane` (the control plane), `store`, `coordinator` or `budget`.
     """
     mode: str | None = None
     """The mode, `raft` or `authoritative`; None for a model in which frontends have no views."""
@@ -73,7 +76,7 @@ class Scope:
 
     @property
     def is_moderate(self) -> bool:
-        """Whether the recorded size is small enough that one core each beats using all cores."""
+        """Whether the scope is small enough to search on one core, in parallel with others."""
         return self.size is not None and self.size.states < MODERATE_STATES
 
     def is_searched_at(self, level: Level) -> bool:

@@ -1,6 +1,7 @@
-"""Predicates that detect the states in which a world's bound prevents a further step.
+"""Predicates that detect states in which only a world's bound prevents a further step.
 
-A bound without a predicate here is built into the world, and always applies.
+A bound is a limit such as the number of batches, segments or faults. Some bounds have no predicate
+here: they are built into the world, and always apply.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -23,7 +24,10 @@ from malachi_model.spec.vocabulary import SegmentId
 
 
 def limits(world: World, rules: Rules) -> Iterator[Limit]:
-    """Yield the limits that detect when a world's bounds are hit."""
+    """Yield a `Limit` for each bound of a world, such as its number of segments.
+
+    Each detects the states in which that bound is reached.
+    """
     if world.is_read:
         yield from _of_reader(world)
     elif world.is_commanded:
@@ -74,7 +78,7 @@ TROUBLES: Mapping[str, str] = {
     "commits": "commits",
     "restarts of the consumer": "crashes",
 }
-"""The bounds of a world with a consumer, each with the field that holds its remaining budget."""
+"""The bounds of a world with a consumer, each with the field of `Troubles` that counts it down."""
 
 
 def _of_reader(world: World) -> Iterator[Limit]:

@@ -1,4 +1,4 @@
-"""The suspect areas of the protocol that were searched for findings: see `places.toml`."""
+"""The areas of the protocol where flaws were suspected and searched for: see `places.toml`."""
 
 from dataclasses import dataclass
 
@@ -15,7 +15,7 @@ class Sound:
     closed_by: str = ""
     """The finding whose remedy is applied in this scope, if any."""
     states: int | None = None
-    """The number of states of that model; without a remedy, the size of the scope."""
+    """The number of states searched: with the remedy if there is one, else the scope's size."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,7 +63,10 @@ def fencecore_scope(frontends: int, segments: int, batches: int, size: Size | No
 
 
 def scope_with(name: str, sentence: str) -> Scope | None:
-    """Return a scope for the world of this name, listed or not, or None if there is none."""
+    """Return a `Scope` for a world's name, or None if the name refers to no world.
+
+    The name need not be in `scopes.toml`: it may carry other bounds, as in `roll:faults=2`.
+    """
     world = world_named(name)
     if world is None:
         return None
@@ -74,7 +77,10 @@ def scope_with(name: str, sentence: str) -> Scope | None:
 OTHER_SIZES: tuple[tuple[Callable[[str], object], Callable[[str, str], Scope | None]], ...] = (
     (world_named, scope_with),
 )
-"""For each family of names like `roll:faults=2`: a parser of the name, and a scope factory."""
+"""The kinds of scope names that carry their own bounds, such as `roll:faults=2`.
+
+Each is a pair of functions: one recognises such a name, and the other builds its scope.
+"""
 
 
 def listed_scopes() -> Iterator[Scope]:
@@ -113,7 +119,10 @@ def scope_named(name: str) -> Scope | None:
 
 
 OPEN = "open"
-"""Marks a search that was stopped after millions of states, with no invariant broken so far."""
+"""The value of `Beyond.ended` for a search that was stopped with no invariant broken so far.
+
+Such a search had covered millions of states.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,9 +137,9 @@ class Beyond:
     scope: str
     bound: str
     settings: str
-    """The settings after the colon in the larger scope's name."""
+    """The settings that raise the bound, as after the colon in `roll:faults=2`."""
     states: int
-    """The number of states searched, until the end, a broken invariant or a stop."""
+    """The number of states searched before the search finished, failed or was stopped."""
     ended: str = ""
     """The finding that broke an invariant, or `open` if stopped; empty if all invariants hold."""
 
@@ -155,7 +164,10 @@ SETTINGS = (
 )
 """All settings that may follow the colon in some scope's name."""
 FORMS = {"2": "N", "1": "1", "1+1": "N+N", "1+1+1": "N+N+N"}
-"""Sample values to try for a setting, each with the form in which a message shows it."""
+"""Sample values for a setting in a scope's name, each with its placeholder in error messages.
+
+The samples are tried in turn to learn which form of value a setting accepts.
+"""
 
 
 def settings_of(base: str) -> tuple[str, ...]:
@@ -185,7 +197,10 @@ def _settings_of_script(base: str) -> str:
 
 
 def _wrong_setting(base: str, settings: str) -> str:
-    """Return a sentence about the first setting that a script does not take, or an empty string."""
+    """Return an error sentence on the first of `settings` that the scripted scope `base` rejects.
+
+    Return an empty string if it accepts all of them.
+    """
     for setting in settings.split(","):
         if scope_named(f"{base}:{setting}") is not None:
             continue
@@ -201,7 +216,11 @@ def _wrong_setting(base: str, settings: str) -> str:
 
 
 def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
-    """Return the name of a scope with repairs added, and the repair it must leave out, if any."""
+    """Return the name of a scope with `repairs` added, and the repair that was left out.
+
+    A repair is left out if the scope's `refused_by` in `scopes.toml` names it; otherwise the second
+    value is an empty string.
+    """
     refusing = listed_as(scope.name).get("refused_by", "")
     refusing = refusing if refusing in repairs else ""
     return with_repairs(scope.name, {*repairs} - {refusing}), refusing

@@ -20,11 +20,20 @@ from malachi_model.checker.world.behaviours.worlds import model_of_scope
 
 SWITCH = "MALACHI_MODEL_NO_CACHE"
 RULES = (f"{PROJECT}spec.", f"{PROJECT}reference.")
-"""The packages in which a change to a function invalidates only the searches that ran it."""
+"""The packages whose functions the cache of search results tracks one by one.
+
+Editing such a function invalidates only the searches that ran it.
+"""
 MANY = 20
-"""With more batches than this, several have progress goals, and each would import NumPy."""
+"""The number of job batches above which a run counts as large.
+
+Several batches of a large run check liveness, and each of their processes would import NumPy.
+"""
 TOGETHER = 6
-"""The number of small jobs that share a process if there are many; a fork costs as much as one."""
+"""The number of small search jobs that share one process in a large run.
+
+Forking a process costs as much as running one such job.
+"""
 
 
 class Job(NamedTuple):
@@ -32,7 +41,10 @@ class Job(NamedTuple):
 
     build: Callable[[], Model]
     batch: str = ""
-    """The job's batch. Jobs of a batch share a process, and count as running the same code."""
+    """The name of the group of jobs that run in one process with this job.
+
+    The cache assumes that all jobs of a group run the same functions.
+    """
     is_small: bool = False
     """Whether the search will probably end before it needs machine code."""
 
@@ -43,7 +55,11 @@ class Job(NamedTuple):
 
 
 class Searches(ExitStack):
-    """Runs searches through the verdict cache. Inside `with`, it records the functions that run."""
+    """Runs searches, and reuses cached reports.
+
+    Inside `with`, it records which functions each search runs, so that the cache knows which edits
+    invalidate a report.
+    """
 
     def __init__(self, *, is_cached: bool = True) -> None:
         super().__init__()
@@ -127,7 +143,10 @@ class Searches(ExitStack):
 
 
 def batches_of(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
-    """The jobs that share a process, in the order of the first of each."""
+    """Group the jobs whose indexes are in `left` into lists, each to run in one process.
+
+    The lists hold job indexes, and are ordered by their first job.
+    """
     by_name: dict[tuple[bool, str], list[int]] = {}
     for at in left:
         by_name.setdefault((jobs[at].is_small, jobs[at].batch), []).append(at)

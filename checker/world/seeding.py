@@ -29,10 +29,11 @@ def world_with(
     findings: Collection[str] = (),
     **settings: Any,  # noqa: ANN401 # of any type
 ) -> Model:
-    """Return a scope's model with some of its rules and settings replaced.
+    """Return a scope's model with some of its rules and settings replaced by `changes`.
 
-    It has all the scope's invariants, and also `tempting`, an invariant that only looks true, if
-    one is named. Only the given findings are tolerated.
+    The model checks all the scope's invariants. It also checks the one named by `tempting`, if any:
+    an invariant that is plausible but false. Violations are tolerated only if one of `findings`
+    explains them.
     """
     world = world_named(scope)
     assert world is not None, f"{scope} names a world"
@@ -42,7 +43,10 @@ def world_with(
 
 
 def judged_by(model: Model, laws: Collection[str]) -> Model:
-    """Return the model with only the named invariants, and no goals; rules need not fire."""
+    """Return a copy of the model that checks only the named invariants.
+
+    The copy does not require that coverage goals are reached, or that every rule fires.
+    """
     return replace(
         model,
         goals=(),

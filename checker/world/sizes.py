@@ -1,4 +1,4 @@
-"""The recorded sizes of scopes: `size` in `scopes.toml`, and states by depth in `layers.txt`."""
+"""The recorded sizes of scopes: totals in `scopes.toml`, and states per depth in `layers.txt`."""
 
 import re
 from collections.abc import Mapping
@@ -24,7 +24,10 @@ def _all_layers() -> dict[str, tuple[int, ...]]:
 
 
 def recorded_layers(scope: Scope) -> tuple[int, ...]:
-    """Return a scope's recorded states per depth; empty if they do not add up to its size."""
+    """Return how many states a scope has at each search depth, as recorded in `layers.txt`.
+
+    The result is empty if the counts do not add up to the scope's recorded number of states.
+    """
     layers = _all_layers().get(scope.name, ())
     return layers if scope.size is not None and sum(layers) == scope.size.states else ()
 

@@ -1,4 +1,7 @@
-"""What each hole and finding is in today's Malachi, with its real callers: see `today.toml`."""
+"""Records whether each hole and finding can happen in today's Malachi: see `today.toml`.
+
+That depends on Malachi's real callers, which differ from the documented ones.
+"""
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
@@ -9,7 +12,10 @@ from malachi_model.checker.world.causes import CAUSES, Cause, Likelihood, breach
 
 Verdict = Literal["reachable", "fixed", "impossible"]
 Evidence = Literal["run", "read", "modelled"]
-"""The strongest first."""
+"""How it is known whether a finding can happen in Malachi, the strongest evidence first.
+
+It was `run` on Malachi's modules, `read` in its source, or only `modelled`.
+"""
 EVIDENCE: Mapping[Evidence, str] = {
     "run": "run on its modules",
     "read": "read in its source, not run",
@@ -19,14 +25,20 @@ EVIDENCE: Mapping[Evidence, str] = {
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """What one finding is today. `today.toml` explains the fields."""
+    """Whether one finding can happen in today's Malachi, and how that is known.
+
+    `today.toml` explains the fields.
+    """
 
     finding: str
     verdict: Verdict
     evidence: Evidence
     note: str = ""
     scope: str = ""
-    """With the setting `callers=today`; empty where no script shows the verdict."""
+    """The scope whose search confirms the verdict, or an empty string if there is none.
+
+    Its name has the setting `callers=today`, which models Malachi's real callers.
+    """
     is_new: bool = False
     repairs: tuple[str, ...] = ()
     promise: str = ""
@@ -34,17 +46,17 @@ class Status:
 
     @property
     def is_reachable(self) -> bool:
-        """Whether today's callers can make it happen."""
+        """Whether the finding can happen in today's Malachi, with its real callers."""
         return self.verdict == "reachable"
 
     @property
     def rank(self) -> tuple[bool, int]:
-        """Sorts the reachable ones first, and among them those with the strongest evidence."""
+        """The sort key: findings that can happen today come first, then stronger evidence."""
         return not self.is_reachable, get_args(Evidence).index(self.evidence)
 
     @property
     def in_words(self) -> str:
-        """The verdict, with the version, the evidence and the note."""
+        """A sentence on whether the finding can happen, in which version, and how that is known."""
         said = f"{self.verdict} in Malachi {VERSION} ({EVIDENCE[self.evidence]})"
         return f"{said}: {self.note}" if self.note else said
 
@@ -63,14 +75,15 @@ STATUSES: Mapping[str, Status] = {
     for cause in CAUSES
     for finding in cause.variants
 }
-"""By the name of each finding that belongs to a hole."""
+"""The status in today's Malachi of each finding that belongs to a hole, by the finding's name."""
 
 
 def status_of(hole: Cause) -> Status:
-    """Return the status of the variant that speaks for a hole.
+    """Return a hole's status in today's Malachi, which is the status of one of its findings.
 
-    That is the reachable one with the strongest evidence. If none is reachable, it is the one
-    with the weakest, since the hole is no better known than that.
+    If some of its findings can happen today, the one with the strongest evidence is chosen. If none
+    can, the one with the weakest evidence is chosen, since the hole is ruled out no more surely
+    than that finding.
     """
     variants = [STATUSES[each] for each in hole.variants]
     choose = min if any(each.is_reachable for each in variants) else max
@@ -80,11 +93,14 @@ def status_of(hole: Cause) -> Status:
 HOLES: tuple[Cause, ...] = tuple(
     sorted(CAUSES, key=lambda it: (status_of(it).rank, get_args(Likelihood).index(it.likelihood)))
 )
-"""The real ones first: those that were run, the likeliest first, then the other reachable ones."""
+"""All holes, with those that can happen in today's Malachi first.
+
+Within each group, holes are sorted by strength of evidence and then by likelihood.
+"""
 
 
 def breaches_today(holes: Collection[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """Return those of some holes that are reachable, with the invariants that each breaks today."""
+    """Return each of the named holes that can happen today, with the invariants that it breaks."""
     reachable = {each.name for each in CAUSES if status_of(each).is_reachable}
     return tuple(
         (hole, (*breaks, *_LISTED["also_breaks"].get(hole, ())))

@@ -43,7 +43,7 @@ from malachi_model.checker.wording import counted
 FIRST = frozenset({"open", "create_topic"})
 """The calls that `conform smoke` makes to see whether an adapter speaks the protocol."""
 FEW = 6
-"""The report counts the faulty brokers whose shrunk run has at most this number of calls."""
+"""A faulty broker counts as caught quickly if its shrunk run has at most this many calls."""
 
 
 @click.group(cls=Once)
@@ -148,7 +148,7 @@ def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
 
 
 def say_where_caught() -> int:
-    """Print where each faulty broker is caught; return a failure code if one is not caught."""
+    """Print the scenario that catches each faulty broker; return a failure code if none does."""
     every = [(broker, where_caught(broker, shipped())) for broker in FAULTY_BROKERS]
     say(f"{'':<5} {'mistake':<34} level calls shrunk scenario")
     for broker, found in every:

@@ -39,9 +39,12 @@ PORTS = range(1, 1 << 16)
 DEMO = Settings(seconds=10, rate=300, patience=10)
 DEMO_LOGINS = 10**6
 ROLL_MS = 3000
-"""The server alone rolls seldom: each roll makes the routes of a slow G3 client stale."""
+"""The age in milliseconds at which `conform demo-server` closes a segment.
+
+It is long, because each new segment makes the routes of a slow client of protocol G3 stale.
+"""
 LONGEST_TEXT = 1000
-"""The longest `--text`; it keeps a page of every range below the frame size limit."""
+"""The longest `--text`, so that a reply with records of every range fits into one frame."""
 Run = Callable[[BinaryIO, Watcher], Awaitable[Ran]]
 
 

@@ -346,8 +346,8 @@ DECIDING = {"files", "scopes", "level", "no_shrink", "known_path", "start_ms", "
 def rerun_of(given: dict[str, Any], adapter: Adapter) -> Rerun:
     """Return the command line that replays one scenario with this run's configuration.
 
-    With scopes, it also repeats the profiles, because a scope's scenarios are numbered within the
-    selected profiles.
+    With `--exhaustive` it also repeats `--profile`, because the generated scenarios are numbered
+    within the selected profiles.
     """
     deciding = DECIDING | (
         {"profiles"} if given["scopes"] or DEFENSIVE in given["profiles"] else set()
@@ -458,9 +458,10 @@ def judged(
 def demanding(
     asked: Asked, bench: Bench, scenarios: list[Scenario], level: Level
 ) -> list[Scenario]:
-    """Return the scenarios, each with the repairs that it demands.
+    """Return the scenarios, each with the repairs that the broker must follow in it.
 
-    A repair that the broker lacks fails its probe, and is then demanded of no other scenario.
+    A repair that the broker lacks fails the scenario that tests for it, and is then demanded in no
+    other scenario.
     """
     if not asked.demanded:
         return scenarios

@@ -1,7 +1,9 @@
-"""A small standalone broker that speaks protocol 1: the profiles core, plan, roll and reshape.
+"""A small standalone broker that speaks version 1 of the conformance protocol.
 
-The file imports nothing from this project: copy it, and replace the small broker with yours. It
-hashes keys and ranks brokers differently from Malachi, and so declares both as oracles.
+It has the calls of the profiles (groups of calls) core, plan, roll and reshape. The file imports
+nothing from this project: copy it, and replace the small broker with yours. It hashes keys and
+ranks brokers differently from Malachi, so it declares both as oracles: the harness asks it for
+these results instead of computing them.
 """
 
 import base64
@@ -141,7 +143,10 @@ WRITERS: Mapping[type, Callable[[Any], str]] = {
 
 
 class Effects:
-    """Requests the effects of one call from the harness, and holds the time of that call."""
+    """Lets one call ask the harness for effects: commands, appends, reads and policy lookups.
+
+    It also holds the time of that call.
+    """
 
     def __init__(self, call: object, now: int) -> None:
         self.now = now
@@ -149,7 +154,7 @@ class Effects:
         self._count = 0
 
     def ask(self, kind: str, args: Message) -> Any:  # noqa: ANN401 # by the kind
-        """Ask for one effect, and wait for its answer."""
+        """Ask the harness to perform one effect, such as a read, and wait for its answer."""
         self._count += 1
         asked = {"type": "effect", "id": self._count, "call": self._call, "kind": kind}
         say({**asked, "args": args})
@@ -245,7 +250,8 @@ class Broker(NamedTuple):
 def hashed(value: object, size: int) -> int:
     """Hash a value to a position below `size`.
 
-    This is not Erlang's hash, so the adapter declares it as an oracle.
+    This is not Erlang's hash, so the adapter declares it as an oracle: the harness asks the adapter
+    for each position.
     """
     return zlib.crc32(repr(value).encode()) % size
 
@@ -262,7 +268,7 @@ def head_of(view: Message, range_id: Any) -> Any:  # noqa: ANN401 # an id, or no
 
 
 def changed(view: Message, kind: str, entries: Mapping[Any, Any]) -> Message:
-    """Return a copy of a view with some entries of one kind replaced."""
+    """Return a copy of a view with `entries` put into its table `kind`, such as `segments`."""
     return {**view, kind: {**view[kind], **entries}}
 
 
@@ -439,12 +445,12 @@ def placed(broker: Broker, segment_id: Any, effects: Effects) -> Any:  # noqa: A
 
 
 def raised(entries: Message, key: Any, floor: int) -> Message:  # noqa: ANN401 # an id
-    """Return the entries with the value of `key` raised to at least `floor`."""
+    """Return a copy of a dict of numbers with the value of `key` raised to at least `floor`."""
     return entries if entries.get(key, -1) >= floor else {**entries, key: floor}
 
 
 def with_head(broker: Broker, range_id: Any, head: Message) -> Broker:  # noqa: ANN401 # an id
-    """Return the broker with `head` cached as the head segment of a range."""
+    """Return the broker with `head` cached as the segment to which it appends in a range."""
     sequences = raised(broker.sequences, range_id, head["id"][1] + 1)
     return broker._replace(heads={**broker.heads, range_id: head}, sequences=sequences)
 
@@ -465,9 +471,9 @@ def adopted(broker: Broker, range_id: Any) -> Broker | None:  # noqa: ANN401 # a
 
 
 def opened(broker: Broker, range_id: Any, effects: Effects) -> Any:  # noqa: ANN401 # or an error
-    """Return the broker with a cached head for the range, or an error.
+    """Return the broker with a cached head (the segment it appends to) for a range, or an error.
 
-    If necessary, adopt the listed head or register a new segment.
+    If it has no head, it adopts the active segment in its view or registers a new segment.
     """
     if range_id in broker.heads:
         return broker if broker.heads[range_id]["replica_set"] else error("no_replicas")
@@ -524,7 +530,7 @@ def size_of(record: Message) -> int:
 
 
 def tallied(broker: Broker, range_id: Any, records: list[Message]) -> Broker:  # noqa: ANN401 # an id
-    """Add a batch's bytes to the range's head, and mark a roll as owed if the head is full."""
+    """Add a batch's bytes to the size of the range's open segment; owe a roll if it is full."""
     head = broker.heads[range_id]
     total = head["bytes"] + sum(size_of(record) for record in records)
     counted = broker._replace(heads={**broker.heads, range_id: {**head, "bytes": total}})
@@ -615,7 +621,7 @@ def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broke
 def sat_down(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
     """Return the broker after it learns that someone else sealed a segment at `end`.
 
-    Nothing changes unless the segment is its cached head or it owes the segment's roll.
+    Nothing changes unless the broker appends to that segment or is due to fence it.
     """
     head, roll = broker.heads.get(range_id), broker.rolling.get(range_id)
     is_head = head is not None and head["id"] == segment_id
@@ -628,14 +634,17 @@ def sat_down(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker
 
 
 def without(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401
-    """Return the entries without `key`, if that entry's `field` is this segment id."""
+    """Return a dict by range without `key`, if the value there names this segment in `field`."""
     if key not in entries or entries[key][field] != segment_id:
         return entries
     return {one: each for one, each in entries.items() if one != key}
 
 
 def seated(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
-    """Return the broker with a segment's head and roll dropped, and its counter set to `end`."""
+    """Return the broker moved past a sealed segment, with the range's next offset at `end`.
+
+    The broker no longer appends to that segment, and no longer owes its roll.
+    """
     return broker._replace(
         heads=without(broker.heads, range_id, "id", segment_id),
         rolling=without(broker.rolling, range_id, "segment_id", segment_id),
@@ -718,7 +727,10 @@ def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Bro
 
 
 def active_roll(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Return the roll of a range's head: of the listed head, or else of the cached one."""
+    """Return the roll (the request for a fence) that would close a range's open segment.
+
+    That is the active segment in the view, or else the segment that the broker has cached.
+    """
     range_id = args["range"]
     listed = head_of(broker.view, range_id)
     if listed is not None:
@@ -751,7 +763,10 @@ def range_awaiting_fence(broker: Broker, args: Message, _effects: Effects) -> tu
 
 
 def adopt_offsets(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Raise the counter past the primary's last offset, if the segment is the cached head."""
+    """Raise a range's next offset past the last offset that the primary reported.
+
+    Nothing changes unless the report is about the segment to which the broker appends.
+    """
     head = broker.heads.get(args["range"])
     if head is None or head["id"] != args["segment"]:
         return broker, OK
@@ -813,7 +828,7 @@ def told(tag: str, *names: str) -> Call:
 
 
 def told_or_stay(tag: str, *names: str) -> Call:
-    """Build a call like `told` that keeps the old broker unless the reply is `created`."""
+    """Build a call that sends one command, and keeps the new view only on the reply `created`."""
     send = told(tag, *names)
 
     def call(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:

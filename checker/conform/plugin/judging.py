@@ -123,7 +123,7 @@ def whole(said: str, complaints: bytes) -> str:
 
 
 class Judge:
-    """Plays scenarios against one adapter, which it starts for the first scenario."""
+    """Plays scenarios against one adapter for pytest, and starts it for the first scenario."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -271,7 +271,7 @@ class Evidence:
                 self._passed.add(report.nodeid)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        """Set pytest's exit code for no tests if scenarios were requested and none passed."""
+        """Exit with pytest's code for `no tests` if scenarios were requested but none passed."""
         is_empty = self._is_judging and not self._passed and (self._is_asked or self._selected)
         if is_empty and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED
@@ -331,7 +331,7 @@ def pytest_collection_modifyitems(
 
 
 def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None:
-    """Print each adapter's conformance claim, based on the reports of all processes."""
+    """Print the conformance level that each adapter reached, from the reports of all processes."""
     reports = [each for found in terminalreporter.stats.values() for each in found]
     ended = [dict(each.user_properties) for each in reports if is_ended(each)]
     judged = [each for each in ended if JUDGED in each]

@@ -1,4 +1,4 @@
-"""What a run says of each hole of the documented protocol, and of the repairs that it demanded."""
+"""Reports which holes of the documented protocol a broker has, and the repairs demanded of it."""
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
@@ -17,12 +17,12 @@ OUTSIDE: Mapping[str, str] = {
     "keep-latch": "the stores",
     "orphan-sweep": "the stores",
 }
-"""Where the repairs lie that no call of a frontend shows."""
+"""The repairs that no call of a frontend can show, each with the component that it changes."""
 OF_CALLERS: Mapping[str, str] = {
     "expected-replicas": "the coordinator may name the old set itself",
     "fixed-head": "the callers may never send that command",
 }
-"""Repairs whose absence in a frontend leaves no hole for certain, each with the reason."""
+"""Repairs that a frontend may lack without harm, each with how its callers may avoid the hole."""
 UNKNOWN: Mapping[Seen | None, str] = {
     "neither": "{probe} goes neither as documented nor as {repair} says",
     "unsupported": "the adapter cannot play {probe}",
@@ -32,7 +32,7 @@ UNKNOWN: Mapping[Seen | None, str] = {
 
 
 class Verdict(NamedTuple):
-    """What the probes show of one hole."""
+    """Whether one hole is open, closed or not visible in the tested broker, and why."""
 
     hole: str
     status: Status
@@ -40,12 +40,19 @@ class Verdict(NamedTuple):
 
 
 def verdicts(found: Probed) -> tuple[Verdict, ...]:
-    """Return a verdict for each hole, first for those that Malachi's callers reach."""
+    """Return for each hole whether the broker has closed it.
+
+    The holes that Malachi's callers can reach come first.
+    """
     return tuple(_verdict(cause, found) for cause in HOLES)
 
 
 def _verdict(cause: Cause, found: Probed) -> Verdict:
-    """A hole is open if one of its repairs is absent, and closed if all were seen."""
+    """Decide whether a hole is open, closed or not visible in the tested broker.
+
+    It is open if the broker lacks a repair that the hole needs, and closed if the broker was seen
+    to have them all.
+    """
     lacking, unknown, had = [], [], []
     for repair in with_needs(cause.repairs):
         odd = [each for each in _probes_of(repair, cause) if found.of(each) != "repaired"]
@@ -86,7 +93,10 @@ def _probes_of(repair: str, cause: Cause) -> list[Probe]:
 
 
 def hole_lines(found: Probed) -> Iterator[str]:
-    """Yield a line for each hole; a single line if no probe could be played."""
+    """Yield a report line for each hole that says whether the broker has closed it.
+
+    Yield a single line if none of the scenarios that detect repairs could be played.
+    """
     if not {"repaired", "documented", "neither"}.intersection(found.seen.values()):
         yield "holes of the documented protocol: not visible, as the adapter can play no probe"
         return
@@ -105,7 +115,10 @@ def hole_lines(found: Probed) -> Iterator[str]:
 
 
 def demand_lines(asked: Collection[str]) -> Iterator[str]:
-    """Yield which of the repairs that were asked for are demanded, and which cannot be."""
+    """Yield report lines that say which of the requested repairs the run enforces.
+
+    Repairs outside a frontend cannot be enforced, and are listed separately.
+    """
     if demanded := [each for each in REPAIRS if each in asked and each in OF_FRONTENDS]:
         yield f"repairs demanded: {', '.join(demanded)}"
     places: dict[str, list[str]] = {}

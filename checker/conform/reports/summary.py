@@ -1,4 +1,4 @@
-"""Summarises a run: its failures by cause, its counts, its exit code and its conformance claim."""
+"""Summarises a run: its failures by cause, its counts, its exit code and the level it reached."""
 
 import os
 import shlex
@@ -43,12 +43,12 @@ def claimed(
     *,
     is_whole: bool = True,
 ) -> str:
-    """Return the conformance claim of a run, with the extent of what was tested.
+    """Return the claim of a run: the level that each profile (group of scenarios) passed.
 
-    An example is `L1 core (of a selection: 4 of the 61 scenarios that ship)`. `shown` holds the
-    levels passed, each with the profiles that it counts for, and `seen` the ids of the scenarios
-    played. The claim of an interrupted run begins with `partial`, because it covers only what was
-    played.
+    The claim also says how much was tested, as in `L1 core (of a selection: 4 of the 61 scenarios
+    that ship)`. `shown` holds the level that each scenario passed, with the scenario's profiles,
+    and `seen` the ids of the scenarios played. The claim of an interrupted run begins with
+    `partial`, because it covers only what was played.
     """
     levels = list(shown)
     said = claim_of(levels)
@@ -67,7 +67,10 @@ def claimed(
 
 
 def claim_of(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
-    """Format a claim such as `L1 core` from levels passed and the profiles each counts for."""
+    """Format the level that each profile (group of scenarios) passed, such as `L1 core`.
+
+    `shown` holds the level that each scenario passed, with the scenario's profiles.
+    """
     reached = heights(shown)
     said = []
     for height in range(len(LEVELS) - 1, -1, -1):
@@ -78,7 +81,10 @@ def claim_of(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
 
 
 def heights(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
-    """Map each profile to the index of its lowest level passed; -1 if a scenario passed none."""
+    """Map each profile (group of scenarios) to the highest level that all its scenarios passed.
+
+    A level is given as its index, or as -1 if a scenario passed no level.
+    """
     reached: dict[str, int] = {}
     for level, profiles in shown:
         height = next((at for at, one in enumerate(LEVELS) if one == level), -1)
@@ -148,7 +154,7 @@ class Shown:
 
     @property
     def is_drawn(self) -> bool:
-        """Whether the scenario is a random walk."""
+        """Whether the scenario was generated at random."""
         return self.id.startswith(WALK)
 
 
@@ -174,7 +180,7 @@ class Group:
 
     @property
     def clause(self) -> str:
-        """The clause that most of its failures break; nothing where it is about none."""
+        """The clause that most failures of this cause break; empty if they concern no clause."""
         if self.mistake is not None and self.mistake.clause:
             return self.mistake.clause
         named = Counter(each.failure.finding.clause for each in self.shown if each.failure)
@@ -182,7 +188,7 @@ class Group:
 
     @property
     def cure(self) -> str:
-        """What to do about it, if that is known."""
+        """Advice on how to fix this failure cause; empty if there is none."""
         return "" if self.mistake is None else self.mistake.cure
 
     @property
@@ -284,11 +290,11 @@ class Summary:
     unmatched: tuple[str, ...] = ()
     """The options that match no scenario, such as `--only roll-typo`."""
     repairs: tuple[str, ...] = ()
-    """The repairs that were asked for."""
+    """The repairs that the user required of the broker."""
     probed: Probed | None = None
-    """What the probes found, if the run reports the holes."""
+    """The results of the scenarios that detect repairs; None if the run reports no holes."""
     hashes: tuple[Mistake, ...] = ()
-    """The hashes in which the broker differs from what its adapter claims."""
+    """A defect for each use of the hash in which the broker differs from what it declares."""
     listed: tuple[Known, ...] = ()
     """The known failures."""
 
@@ -330,7 +336,10 @@ class Summary:
 
     @property
     def claim(self) -> str:
-        """The conformance claim, which also says if only some scenarios were played."""
+        """The level that each profile (group of scenarios) passed, such as `L1 core`.
+
+        It also says if only some scenarios were played.
+        """
         results = [each.result for each in self.weighed]
         shown = ((each.level, each.lacks or each.scenario.spoken_for) for each in results)
         seen = {*self.left_out, *(each.scenario.id for each in results)}

@@ -155,5 +155,5 @@ def meant(clauses: Sequence[str], found: str) -> Iterator[str]:
 
 
 def story_of(finding: Finding, steps: Sequence[Step]) -> Iterator[str]:
-    """Yield the run that fails, a line for each step."""
+    """Yield a line for each step of a failing run, with the failing step marked."""
     return story(steps, finding.replies, finding.step)

@@ -1,7 +1,8 @@
 """Judges a logged call by running the reference with the answers that the call received.
 
 The documented behaviour is tried first. If the call differs from it, every alternative that the
-conformance tests allow is tried: the freedoms, and the remedies of findings.
+conformance tests allow is tried: the choices that the specification leaves open
+(`spec/freedoms.py`), and the remedies of findings.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -75,17 +76,20 @@ class Observed:
     op: str
     args: Arguments
     effects: Sequence[tuple[Effect, Any]]
-    """Commands, batches and reads, each with its answer."""
+    """The requests that the call made (commands, batches and reads), each with its answer."""
     reply: Term
     mode: Mode
     policies: Map[PolicyName, TopicPolicy] = NO_POLICIES
     planned: frozenset[RangeId] = frozenset()
-    """The ranges whose offset counters may have been raised only by produce plans."""
+    """The ranges whose offset counter may come only from `produce_plan` reserving offsets.
+
+    For these, the frontend may not know the real end offset.
+    """
     brings_view: bool = False
     """Whether the log shows that a new view came with the answer to a command."""
     repairs: Repairs = NONE
     authorities: Sequence[View] = ()
-    """The control plane before the call and after each command, where that is known."""
+    """The control plane's state before the call and after each command; empty if unknown."""
 
 
 class Mismatch(NamedTuple):
@@ -137,11 +141,14 @@ def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
 
 
 class OtherEffectError(Exception):
-    """The reference requested an effect other than the next one that the logged call had."""
+    """The reference made a request (command, batch or read) other than the next logged one."""
 
 
 class Replay:
-    """Answers the reference's effects from the log, and raises if a request differs from it."""
+    """Answers the reference's requests (commands, batches, reads) with the logged answers.
+
+    Raises OtherEffectError if a request differs from the logged one.
+    """
 
     __slots__ = ("_seen", "left")
 
@@ -202,10 +209,11 @@ def as_documented(front: Frontend, seen: Observed, check: StateCheck | None) -> 
 def judge_call(
     fronts: Sequence[Frontend], seen: Observed, check: StateCheck | None, *, is_whole: bool = True
 ) -> list[Frontend] | Mismatch:
-    """Return the possible states after a logged call, or the mismatch if none is allowed.
+    """Return the frontend's possible states after a logged call, or else the mismatch.
 
-    `fronts` are the possible states before the call. If `check` sees the whole state, the first
-    behaviour that fits is enough.
+    `fronts` are its possible states before the call. `check` compares a resulting state with the
+    logged one. If that covers the whole state (`is_whole`), the first allowed behaviour that fits
+    is enough.
     """
     is_determined = len(fronts) == 1 and ((check and is_whole) or CALLS[seen.op].is_query)
     if is_determined and not seen.repairs and (found := as_documented(fronts[0], seen, check)):
@@ -227,7 +235,11 @@ def judge_call(
 
 
 def allowance_of(op: str) -> str:
-    """Describe the freedoms and remedies that allow a call to differ from the reference."""
+    """Return a text that names the ways in which a call may differ from the reference.
+
+    These are the choices that the specification leaves open (freedoms), and the remedies of
+    findings.
+    """
     freedoms = [f"`{each.name}`" for each in FREEDOMS if op in each.calls]
     findings = sorted({name for each in remedied().get(op, ()) for name in each.findings})
     named = ("the freedom", freedoms), ("the remedy of", findings)
@@ -282,7 +294,10 @@ def reading_way(
 
 
 class SeenStores(Ahead):
-    """Stores rebuilt from a call's logged reads. `exchanges` lists the reads they cannot answer."""
+    """Simulated stores that hold only what the logged reads of one call returned.
+
+    A read that they cannot answer is added to `exchanges`.
+    """
 
     def __init__(self, world: World, reads: Reads, knows: Frontend | None) -> None:
         super().__init__(world)
@@ -384,9 +399,10 @@ def in_range_order(reply: Term) -> Term:
 
 
 def with_guesses(front: Frontend, ranges: Iterable[RangeId]) -> list[Frontend]:
-    """[RFR-35] Return variants of a frontend that differ in which counters are only guessed.
+    """[RFR-35] Return copies of a frontend that differ in which offset counters are guesses.
 
-    The log does not show this. The variants mark none, one or all of `ranges`.
+    A counter is a guess if no answer has confirmed the range's end, and the log does not show which
+    are. The copies mark none, one or all of `ranges` as guessed.
     """
     open_ones = [each for each in sorted(ranges) if each in front.offsets]
     choices = dict.fromkeys(map(frozenset, ([], *([each] for each in open_ones), open_ones)))

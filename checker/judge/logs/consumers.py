@@ -20,7 +20,7 @@ from malachi_model.spec.replies import Records
 from malachi_model.spec.vocabulary import Cursor, RangeId, Record
 
 RANGES = 8192
-"""The most ranges that are tracked."""
+"""The most ranges for which the acknowledged and the read offsets are tracked."""
 RECORDS = 20_000
 """The most records that are remembered for comparison with later reads."""
 
@@ -35,12 +35,15 @@ class Top(NamedTuple):
 
 @dataclass(slots=True)
 class Source:
-    """The tracked state of a range that consumers read from."""
+    """What is known of one range: its highest acknowledged and read offsets, and its keys.
+
+    It also holds the offset at which consumers left the range for a descendant.
+    """
 
     top: Top | None = None
     read: Top | None = None
     block: tuple[object, Place] | None = None
-    """The range's key bounds and ancestors as a frontend knew them, with the event."""
+    """The range's key bounds and ancestors in a frontend's view, and the event that shows them."""
     left: tuple[float, Place] | None = None
     """The lowest offset at which a consumer of a descendant range stopped reading this range."""
 
@@ -61,7 +64,7 @@ class Consumers:
         return self._sources[range_id]
 
     def acknowledged(self, range_id: RangeId, new: Top) -> None:
-        """Note an acknowledged offset."""
+        """Note a range's acknowledged offset, and warn if a newer segment reuses old offsets."""
         source = self._of(range_id)
         top, began = source.top, new.facts.registered
         if top is None or top.offset < new.offset:
@@ -113,7 +116,7 @@ class Consumers:
                     source.block = block, event.place
 
     def paged(self, event: Event, seen: Observed) -> None:
-        """Note the offset at which a page of `read_consume` leaves each ancestor range."""
+        """Note how far a page of `read_consume` read each ancestor range before it moved on."""
         cursor = seen.args["cursor"]
         first, offset = cursor if isinstance(cursor, Cursor) else (0, 0)
         match event.fields:

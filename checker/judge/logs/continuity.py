@@ -44,7 +44,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 RANGES = 16_384
-"""The most ranges for which a frontend's last logged state is kept."""
+"""The most ranges per frontend whose last logged state is kept."""
 SETS: Mapping[str, set[str]] = {
     "produce": {"counter", "head", "roll", "view", "journal"},
     "roll": set(),
@@ -54,10 +54,10 @@ SETS: Mapping[str, set[str]] = {
     "heal": {"view", "journal"},
     "admin": {"view", "journal"},
 }
-"""The parts of the state that each kind of call may change arbitrarily.
+"""For each kind of call, the parts of a frontend's state that it may set to any value.
 
-A test checks this table against the reference. `can_owe` and `can_await` say how the kind `roll`
-changes rolls and fences.
+A test checks this table against the reference. Calls of the kind `roll` change pending rolls and
+awaited fences only in the ways that `can_owe` and `can_await` allow.
 """
 RAISES: Mapping[str, set[str]] = {
     "produce": {"sequence"},
@@ -65,31 +65,37 @@ RAISES: Mapping[str, set[str]] = {
     "seal": {"sequence"},
     "recover": {"counter", "sequence"},
 }
-"""The parts of the state that each kind of call can only increase.
+"""For each kind of call, the parts of a frontend's state that it can only increase.
 
-For the counter, this holds only while a head is cached.
+For a range's offset counter, this holds only while the frontend has a head segment for the range.
 """
 SEQUENCING = RAISES.keys() - {"recover"}
-"""The kinds of calls that may raise the segment number of a range that has no counter."""
+"""The kinds of calls that may raise a range's segment number while it has no offset counter."""
 CLEARS: Mapping[str, set[str]] = {
     "produce": {"unrecovered"},
     "seal": {"head", "roll", "fence"},
     "refresh": {"head", "roll", "fence"},
     "heal": {"head", "roll"},
 }
-"""The parts of the state that each kind of call can only clear.
+"""For each kind of call, the parts of a frontend's state that it can only clear.
 
-A call that clears a head or a roll may also set the counter.
+A call that clears a range's head segment or pending roll may also set its offset counter.
 """
 COUNTED = {op: kind for op, kind in KIND_OF.items() if kind in SETS and not CALLS[op].is_query}
-"""The calls that the field `unlogged` counts, each with its kind."""
+"""Maps each call that an event's `unlogged` field counts to its kind of call.
+
+These are the calls that can change a frontend's state.
+"""
 REFRESH = len(KINDS["refresh"])
 """[RFR-3] The number of calls in one refresh. No other call comes between them."""
 DROP = Observed("drop_stale_active_segments", {}, (), UNSAID, "raft")
 ALL = frozenset(SETS)
 Counts = Mapping[str, float]
 Broken = tuple[str, Mismatch, Place]
-"""A continuity violation: the part of the state, the mismatch, and the contradicted event."""
+"""A change between two logged states of a frontend that no unlogged call explains.
+
+It holds the name of the changed part, the mismatch, and the event that logged the earlier state.
+"""
 
 
 class Unseen(NamedTuple):
@@ -103,7 +109,10 @@ class Unseen(NamedTuple):
 
 @cache
 def unseen(kinds: frozenset[str]) -> Unseen:
-    """Return the changes that calls can make whose kinds are not among the logged `kinds`."""
+    """Return the kinds of calls that are not logged, and what they may change in a frontend.
+
+    `kinds` are the kinds that are logged.
+    """
     parts = (
         frozenset(part for kind, parts in table.items() if kind not in kinds for part in parts)
         for table in (SETS, RAISES, CLEARS)
@@ -159,7 +168,8 @@ def can_change(part: str, last: RangeStamp, now: RangeStamp, may: Unseen) -> boo
 def can_owe(old: Roll | None, new: Roll, may: Unseen) -> bool:
     """[ROL-13, ROL-17] Return whether unlogged calls can turn the pending roll `old` into `new`.
 
-    A pending roll is marked when its fence is sent, and is never replaced.
+    A pending roll is a fence that the frontend still owes. Sending the fence adds the send time to
+    the roll. A pending roll is never replaced by another.
     """
     if "roll" not in may.kinds:
         return "roll" in may.sets and new.fence_sent_at is None
@@ -169,10 +179,10 @@ def can_owe(old: Roll | None, new: Roll, may: Unseen) -> bool:
 
 
 def can_await(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
-    """[ROL-17, ROL-22] Return whether unlogged calls can explain a change of the awaited fence.
+    """[ROL-17, ROL-22] Return whether unlogged calls can change the awaited fence as logged.
 
-    A wait begins when a roll is marked as sent. Only `forget_fence` ends the wait while the roll
-    stays pending.
+    The frontend begins to wait for a fence's answer when it marks the pending roll as sent. While
+    that roll stays pending, only `forget_fence` ends the wait.
     """
     roll, fence = now.roll, now.fence
     if "roll" not in may.kinds:
@@ -184,9 +194,10 @@ def can_await(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
 
 
 def can_count(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
-    """[ROL-44] Return whether unlogged calls can explain a change of the offset counter.
+    """[ROL-44] Return whether unlogged calls can explain a change of a range's offset counter.
 
-    They may raise it, or set it to the end of a closed head or roll.
+    They may raise it, or set it to the end offset of a segment that was closed: the former head, or
+    the segment of a pending roll.
     """
     closed = {last.head.id} if last.head and not now.head else set()
     if "heal" in may.kinds and last.roll and last.roll != now.roll:
@@ -216,7 +227,7 @@ def can_list(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
 
 
 def segments_held(one: RangeStamp) -> list[SegmentId]:
-    """Return the ids of the segments that a range's head, roll and fence refer to."""
+    """Return the ids of a range's head segment, and of those with an owed or awaited fence."""
     owed = [each.segment_id for each in (one.roll, one.fence) if each]
     return [one.head.id, *owed] if one.head else owed
 
@@ -239,7 +250,10 @@ def unreached(range_id: RangeId, front: Frontend, now: RangeStamp, may: Unseen) 
 def after_refresh(
     range_id: RangeId, held: RangeStamp, now: RangeStamp, may: Unseen
 ) -> Mismatch | None:
-    """Return a mismatch if a refresh of `held` with the view in `now` cannot lead to `now`."""
+    """Return a mismatch if no refresh leads from the range state `held` to `now`, else None.
+
+    The refresh installs the view that `now` shows. The unlogged calls in `may` can follow it.
+    """
     front = frontend_of(Stamp({range_id: RangeStamp._make(held[:HELD] + now[HELD:])}, {}, None))
     found = judge_call([front], DROP, lambda one: unreached(range_id, one, now, may))
     return found if isinstance(found, Mismatch) else None
@@ -248,7 +262,11 @@ def after_refresh(
 def after_seals(
     range_id: RangeId, last: RangeStamp, now: RangeStamp, may: Unseen
 ) -> Mismatch | None:
-    """Apply the seals that the view gained, and return a mismatch if `now` cannot follow."""
+    """Return a mismatch if unlogged seals cannot lead from the range state `last` to `now`.
+
+    The reference records a seal for each segment that is active in `last` and sealed in `now`. The
+    unlogged calls in `may` can follow.
+    """
     front, known = frontend_of(Stamp({range_id: last}, {}, None)), dict(last.segments)
     for each, segment in now.segments:
         edge = edge_of(segment)
@@ -263,7 +281,12 @@ def after_seals(
 def deduced(
     range_id: RangeId, last: RangeStamp, now: RangeStamp, made: Counts, journal: int | None
 ) -> Mismatch | None:
-    """Check a logged state against the unlogged refreshes and seals that must precede it."""
+    """Replay the unlogged refreshes or seals between two logged states of a range.
+
+    Returns a mismatch if the reference cannot reach `now` from `last` that way. Returns None if it
+    can, or if the states do not show enough to replay them. `made` counts the unlogged calls of
+    each kind.
+    """
     held = segments_held(last)
     if not held or last == now or "produce" in made:
         return None
@@ -285,7 +308,11 @@ def deduced(
 
 @dataclass(slots=True)
 class Known:
-    """The last logged state of a range, with the view and call counts at that time."""
+    """The last logged state of a range in one frontend.
+
+    It also holds how many views the frontend had installed by then, and how many unlogged calls of
+    each kind it had made.
+    """
 
     stamp: RangeStamp
     place: Place
@@ -309,16 +336,23 @@ class LastStamps:
     def __init__(self) -> None:
         self._ranges: OrderedDict[RangeId, Known] = OrderedDict()
         self._views = 0
-        """The number of views installed so far. A logged state says nothing about a later view."""
+        """The number of views that the frontend has installed so far.
+
+        A range's logged view is compared with the next only if this number has not changed.
+        """
         self._counts: Counts = {}
         self._journal: tuple[int, Place] | None = None
         self._sealed: tuple[float, RangeId] | None = None
-        """The serial number of an unlogged seal, and the range that it must have sealed."""
+        """The count of unlogged seal calls, and the range that the last one must have sealed.
+
+        It is kept so that one seal call cannot explain changes in two ranges.
+        """
 
     def compare(self, event: Event, before: Stamp, learned: set[RangeId]) -> Broken | None:
-        """Return the violation if the state `before` cannot follow the last logged states.
+        """Check that a call's logged state `before` can follow the frontend's earlier states.
 
-        `learned` are the ranges whose ends are known.
+        Returns the first change that no unlogged call explains, or None. `learned` are the ranges
+        whose end offsets the frontend knows.
         """
         may, counted = unseen(event.header.kinds), self._counts
         if may.kinds and (told := event.fields.get("unlogged", {})) != counted:
@@ -346,7 +380,10 @@ class LastStamps:
     def _departures(
         self, event: Event, range_id: RangeId, before: Stamp, made: Counts, is_learned: bool
     ) -> Iterator[Mismatch]:
-        """Yield the continuity mismatches of one range. Their `clause` holds the part's name."""
+        """Yield each change in a range's logged state that no unlogged call explains.
+
+        The `clause` of each mismatch holds the name of the changed part, not a clause id.
+        """
         known, now = self._ranges[range_id], before.ranges[range_id]
         last, may = known.stamp, unseen(ALL.difference(made))
         has_view = known.views == self._views
@@ -392,12 +429,16 @@ class LastStamps:
 
 
 def is_sampled_refresh(event: Event, made: Counts) -> bool:
-    """Whether an event may lie within a refresh whose other calls are not logged."""
+    """Return whether an event may be one call of a refresh whose other calls are not logged."""
     return "refresh" in made and KIND_OF[event.name] == "refresh"
 
 
 def journal_bounds(event: Event, held: int, made: Counts) -> tuple[float, float]:
-    """[RFR-6, RFR-7] Return the least and greatest length of the journal after unlogged calls."""
+    """[RFR-6, RFR-7] Return the least and greatest length of the journal after unlogged calls.
+
+    The journal lists the commands that changed the frontend's view. `held` is its last logged
+    length, and `made` counts the unlogged calls of each kind.
+    """
     is_taken = REFRESH <= made.get("refresh", 0) < inf and not is_sampled_refresh(event, made)
     is_open = "produce" in made or "heal" in made
     added = inf if is_open else made.get("seal", 0) + made.get("admin", 0)

@@ -1,4 +1,4 @@
-"""Replays the replicated log of one vnode on the reference, and compares each reply.
+"""Replays the command log of one vnode (a shard of the control plane) and compares each reply.
 
 A log that begins in the middle is judged as far as possible: a topic from its creation on, a range
 from its first registration on, and everything from a snapshot on.
@@ -54,7 +54,10 @@ class Version(NamedTuple):
 
 
 def tops_of(listed: Iterable[Listed]) -> tuple[SegmentId, ...]:
-    """Return the segments that a registration depends on: the last sealed and the active one."""
+    """Return a range's sealed segment with the highest end, and its active segment.
+
+    Only these decide whether the control plane accepts the registration of a new segment.
+    """
     edges = {each: edge_of(segment) for each, segment in listed}
     sealed = sorted((edge, each) for each, edge in edges.items() if edge is not None)
     return (*(each for _, each in sealed[-1:]), *(each for each in edges if edges[each] is None))
@@ -167,7 +170,11 @@ class CommandLog:
         self._forget()
 
     def _apply(self, command: Command) -> CommandReply:
-        """Apply a command with the reference. A registration sees only the segments it needs."""
+        """Apply a command to the replayed control plane, and return the reference's reply.
+
+        A registration is checked only against the segments that decide it: the range's last sealed
+        and active ones, and one with the same id.
+        """
         whole = self._metadata
         if not isinstance(command, commands.RegisterSegment):
             self._metadata, reply = controlplane.apply(whole, command)

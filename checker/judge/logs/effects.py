@@ -114,7 +114,7 @@ def options_of(term: Term, name: str) -> Options:
 
 
 def placing_as_seen(options: Options, seen: Observed) -> Options:
-    """Return options under which each new segment gets the replicas that the log shows."""
+    """Return frontend options that place each new segment on the replicas that the log shows."""
     commands = [each.command for each, _ in seen.effects if isinstance(each, CommandEffect)]
     placed = {
         one.segment_id: one.replica_set for one in commands if isinstance(one, RegisterSegment)
@@ -135,7 +135,11 @@ def placing_as_seen(options: Options, seen: Observed) -> Options:
 
 
 def rolling_as_seen(options: Options, limit: int | None, before: Stamp, after: Stamp) -> Options:
-    """Return the options with the segment size `limit`, or else one that explains the rolls."""
+    """Return the options with `limit` as the greatest size of a segment.
+
+    If the log gives no limit, infer one under which the call rolls the segments that its logged
+    states show it to roll.
+    """
     full = (
         one.head.bytes
         for each, one in after.ranges.items()

@@ -81,11 +81,14 @@ RECOMMENDED = ("produce", "read", "seal", "roll", "refresh", "recover")
 """The kinds of events that are most worth logging, the most valuable first."""
 MODES: tuple[Mode, ...] = ("raft", "authoritative")
 KEPT = 1024
-"""The most parsed terms that one cache holds."""
+"""The most decoded JSON values that one decoder's cache holds."""
 
 ZEROS = bytes.maketrans(b"-123456789", b"0" * 10)
 LONG = b"0" * 20
-"""A number that may exceed 64 bits contains this string after translation with `ZEROS`."""
+"""The bytes to search for in a line whose digits were all replaced by 0 (see `ZEROS`).
+
+If they occur, the line may hold a number beyond 64 bits.
+"""
 
 Value = TypeVar("Value")
 Line = dict[str, Any]
@@ -110,7 +113,10 @@ class Header:
     is_ended: bool = False
     """Whether the file's footer has been read."""
     has_gap: bool = False
-    """Whether event numbers show that lines are missing, so that the footer proves nothing."""
+    """Whether the events' sequence numbers show that lines of the file are missing.
+
+    If so, a footer does not prove that the file is complete.
+    """
     until: float = 0
     """The time of the file's latest event so far."""
 
@@ -184,7 +190,7 @@ class Event:
     node: str
     place: Place
     until: float
-    """The time by which the event had ended."""
+    """The latest time at which the event can have ended."""
     fields: Line
     header: Header
     is_behind_gap: bool = False
@@ -192,7 +198,7 @@ class Event:
     ahead: Collection["Event"] = ()
     """The later events of the same file that have already been read."""
     prepared: object = None
-    """The result that the judge precomputed for this event, if any."""
+    """The parsed call and its checks, if `stamped.prepare` computed them in advance."""
 
 
 def remembered(read: Reader[Value]) -> Reader[Value]:
@@ -309,7 +315,10 @@ def command_of(term: Term, name: str) -> Command:
 
 
 def listed_of(term: Term, name: str) -> tuple[SegmentId, Segment]:
-    """Parse a segment with its id, as a sweep passes it. Its start offset may be negative."""
+    """Parse a segment with its id, as a periodic sweep passes it to a frontend's call.
+
+    Its start offset may be negative.
+    """
     given = terms.fields(term, name)
     start = Offset(whole(terms.field(given, "start_offset", name), name))
     known = {each: given.get(each) for each in ("id", "range_id", "replica_set", "state")}
@@ -322,7 +331,10 @@ command_reply_of = remembered(recorded.ANSWERS["command"])
 
 
 def roll_of(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSON
-    """Parse a roll. Only its parts are cached, because each roll has a different time."""
+    """Parse a roll, a fence that a frontend owes.
+
+    Only its fields are cached and not the whole roll, because each roll has a different time.
+    """
     match term:
         case {"primary": str(primary), "start_offset": int(start), "fence_sent_at": int() | None}:
             one = segment_of(term.get("segment_id"), f"{name}.segment_id")

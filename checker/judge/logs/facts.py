@@ -39,36 +39,36 @@ class Facts:
     opened: float = inf
     """When a registration first succeeded."""
     starts: set[int] = field(default_factory=set)
-    """The start offsets that frontends asked to register.
+    """The start offsets with which frontends tried to register the segment.
 
-    A frontend whose request was refused may still use its own.
+    Refused attempts count too, because such a frontend may go on using its own start offset.
     """
     replicas: set[str] = field(default_factory=set)
     """All brokers that were ever named as replicas of the segment."""
     listed: tuple[str, ...] = ()
     """The segment's replicas according to the control plane."""
     latches: dict[tuple[int, str], Place] = field(default_factory=dict)
-    """The first event in which a fenced copy answered, by end offset and store."""
+    """For each (end offset, store), the first event in which its fenced copy reported that end."""
     stored: tuple[int, Place] | None = None
     """The highest end offset that an append reached, with its event."""
     is_rising: bool = True
-    """Whether one store took all appends, and each ended above the one before."""
+    """Whether all appends to the segment went to one store, with ever higher end offsets."""
     ends: dict[str, int] = field(default_factory=dict)
     """The last known end offset of each store's copy."""
     dropped: dict[str, Place] = field(default_factory=dict)
-    """The stores whose last event is a `drop`."""
+    """The stores that last dropped their copy of the segment, each with that `drop` event."""
     lowest: tuple[int, Place] | None = None
-    """The lowest offset that was acknowledged."""
+    """The lowest acknowledged offset in the segment, with its event."""
     acknowledged: tuple[int, Place] | None = None
     """The highest acknowledged end offset, with its event."""
     begun: tuple[int, Place] | None = None
     """The lowest start offset of any acknowledged append, with its event."""
     overwritten: Loss | None = None
-    """The first offset that was acknowledged twice."""
+    """The loss at the first offset that was acknowledged for two different batches."""
     newest: tuple[Place, int, Place] | None = None
-    """The latest append that was acknowledged, its last offset, and the acknowledgement."""
+    """The latest acknowledged append: its event, its last offset, and the acknowledging event."""
     rewound: Loss | None = None
-    """The first loss in which a store accepted a batch below an acknowledged offset."""
+    """The first loss caused by a store that wrote a batch over acknowledged offsets."""
     read: tuple[tuple[int, Place], tuple[int, Place]] | None = None
     """The lowest and the highest offset that a consumer's page has read."""
     unanswered: tuple[int, Place] | None = None
@@ -76,9 +76,12 @@ class Facts:
     appended: dict[str, Place] = field(default_factory=dict)
     """The event of the last batch that each store accepted."""
     rewritten: Place | None = None
-    """The event of a page that was read from a store that accepted a batch after the seal."""
+    """The first read of a page from a store that had accepted a batch after the segment's seal."""
     doubled: tuple[int, Place] | None = None
-    """An offset at which a second batch was stored, which may be the acknowledged one."""
+    """An acknowledged offset at which two batches were stored, with the second append.
+
+    The log does not show which of the two was acknowledged.
+    """
     vnode: VnodeId | None = None
     """The vnode whose replicated log holds the segment's commands."""
     registered: tuple[int, Place] | None = None
@@ -88,7 +91,7 @@ class Facts:
     """The end offset at which the segment is sealed, with the sealing event."""
     deleted: Place | None = None
     is_reused: bool = False
-    """Whether the id may also belong to a segment other than the one seen to be registered."""
+    """Whether several segments may have had this id, so that their facts may be mixed up."""
     is_told: bool = False
     """Whether a loss in the segment has already been reported."""
 

@@ -58,9 +58,9 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import RangeId, VnodeId
 
 STATES = 64
-"""The most candidate states that are tracked for a frontend that logs no states."""
+"""The most possible states tracked for a frontend whose events do not include its state."""
 JOURNAL = 4096
-"""The most commands of a journal that are tracked."""
+"""The most commands that are tracked of a frontend's journal, its list of recent commands."""
 TELLING = frozenset({"seed_range_state", "adopt_offsets", "forget_sealed", "produce"})
 """The calls through which a frontend may learn the end offset of a range."""
 CHANGING = frozenset({*SETS, "start"})
@@ -68,7 +68,10 @@ CHANGING = frozenset({*SETS, "start"})
 BLANK = Frontend(UNKNOWN_OPTIONS, stamps.ONE_VNODE)
 
 Read = Mapping[VnodeId, Version | None]
-"""The version of each vnode that a frontend read; None if it is empty or was not reached."""
+"""For each vnode (control plane shard), the state that a frontend read from it.
+
+It is None if the vnode is empty or was not reached.
+"""
 Outcome = list[Frontend] | Mismatch | str
 """The result of judging a call: the possible states, a mismatch, or why it is undecided."""
 
@@ -94,7 +97,11 @@ class FrontendLog:
         self._changed: tuple[Place, ...] = ()
 
     def take(self, event: Event, seen: Observed, read: Read | None) -> None:
-        """Judge a call. `read` is the view that it installs, if the replicated log shows that."""
+        """Judge one logged call of the frontend.
+
+        If the call installs a view, `read` holds the state of each vnode that it read, as far as
+        the control plane's log shows that.
+        """
         line, op = event.fields, seen.op
         incarnation = line.get("incarnation")
         is_traced = incarnation is not None or "start" in event.header.kinds
@@ -181,7 +188,8 @@ class FrontendLog:
     ) -> Outcome:
         """Judge a call that differs from the reference against the allowed alternatives.
 
-        This also tries the states that the logged state cannot tell apart.
+        The log does not show which offset counters are only guesses, so several possibilities are
+        tried.
         """
         outcome = judge_call([front], seen, check)
         seen = replace(seen, planned=frozenset(before.ranges.keys() - self._learned))
@@ -207,7 +215,10 @@ class FrontendLog:
             self._journal = self._journal + (front.journal or ()) if is_kept else None
 
     def _learn(self, seen: Observed, front: Frontend, before: Stamp) -> None:
-        """[RFR-35] Note the ranges whose end a call reveals, even if none was known before."""
+        """[RFR-35] Note each range whose real end offset the frontend learns through this call.
+
+        The call is rerun with all offset counters marked as guesses, to see which it confirms.
+        """
         found = documented(replace(front, guessed=frozenset(before.ranges)), seen)
         if found and len(self._learned) < RANGES:
             self._learned.update(each for each in before.ranges if is_end_known(found[0], each))
@@ -281,9 +292,9 @@ def taken(
 
 
 def sliced(ring: View, read: Read, shown: tuple[Stamp, ...] = ()) -> View:
-    """Build the view that a frontend read from the versions of its vnodes.
+    """Build the view that a frontend installed, from the state that it read of each vnode.
 
-    With `shown`, keep only the segments that those logged states show or should show.
+    If logged states are given in `shown`, keep only the segments that they list or should list.
     """
     found = {}
     for vnode, version in read.items():

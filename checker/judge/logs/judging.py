@@ -1,7 +1,8 @@
 """Judges a log event by event, in bounded memory.
 
-The events of each node are in order, but there is no order between nodes. A call that names an
-index of the replicated log waits until that entry has been read.
+The events of each node are in order, but there is no order between nodes. A frontend's call may
+name an index in the control plane's replicated log. Such a call waits until that entry has been
+read.
 """
 
 from collections import OrderedDict, deque
@@ -45,7 +46,7 @@ from malachi_model.spec.replies import Appended, Eof, Failed, Records, Sealed, U
 from malachi_model.spec.vocabulary import VnodeId
 
 WAITING = 10_000
-"""The most events that may wait for entries of the replicated log."""
+"""The most calls that may be queued until the control plane log entries they name are read."""
 NODES = 1024
 """The most frontends, and the most stores, that are tracked."""
 ROUTING = frozenset({"produce", "produce_plan", "read_consume"})
@@ -156,7 +157,7 @@ class Judge:
         return True
 
     def _release(self, node: str, forced: int = 0) -> None:
-        """Judge a node's queued calls whose log entries have arrived.
+        """Judge a node's queued calls for which the control plane's log entries have been read.
 
         The first `forced` calls are judged even without their entries.
         """
@@ -195,7 +196,7 @@ class Judge:
             self._claim(event, seen)
 
     def _read_by(self, event: Event, seen: Observed) -> Read | None:
-        """Return the vnode versions that a call installs, or None if any of them is unknown."""
+        """Return the state of each vnode that a call read, or None if any of them is unknown."""
         indexes = indexes_reached(event, seen)
         read = {}
         for vnode in event.header.ring.vnodes:
@@ -227,7 +228,10 @@ class Judge:
                 )
 
     def _claim(self, event: Event, seen: Observed) -> None:
-        """Pass the store and command answers that a call reports to the segment checks."""
+        """Pass the answers that a call says it got from stores and the control plane to `Segments`.
+
+        There they are compared with what the other nodes logged.
+        """
         segments, args, is_page = self.segments, seen.args, seen.op == "read_consume"
         for effect, got in seen.effects:
             if isinstance(effect, CommandEffect):

@@ -44,7 +44,7 @@ NODES = 4096
 AHEAD = 1 << 18
 """The most bytes that are read ahead, over all files together."""
 LINE = 512
-"""The usual size of an event with stamps, in bytes."""
+"""The usual size in bytes of an event that includes the frontend's state."""
 ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
 """The node role of each event name. A node numbers its events separately in each role."""
 OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
@@ -54,11 +54,12 @@ PIECE = re.compile(rb'\{("[^"{]*("\s*)?)?$')
 COLOUR = re.compile(rb"\x1b\[[0-9;]*m")
 PLAIN = re.compile(rb"[ -~]{40,}")
 SWAPPED = re.compile("[" + "".join(chr(each << 8) for each in range(0x20, 0x7F)) + "]{40,}")
-"""Matches text that `PLAIN` would match, when UTF-16 is read in the wrong byte order."""
+"""Matches ASCII text that was decoded as UTF-16 in the wrong byte order."""
 VARIED = 16
-"""A `PLAIN` or `SWAPPED` match with this many distinct characters is misread ASCII.
+"""The number of distinct characters from which a suspicious text counts as misdecoded ASCII.
 
-Chinese text and box drawings have fewer.
+It applies to matches of `PLAIN` and `SWAPPED`. Matches in real Chinese text and in box drawings
+have fewer.
 """
 DISORDER = 1000
 """The tolerance, in milliseconds, for a node that logs its events out of time order."""
@@ -68,7 +69,7 @@ OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
 
 @dataclass(slots=True)
 class Last:
-    """The last event of a node in one role."""
+    """The last event that a node logged in one role, such as frontend or store."""
 
     incarnation: object
     number: int | None
@@ -76,7 +77,7 @@ class Last:
     """The number of unreadable lines before this event."""
     header: Header
     begun: float | None = None
-    """The time of the node's event number 1."""
+    """The time of the node's first event, the one with sequence number 1."""
     time: float = -inf
     """The time of the last event, if that event has no number."""
 
@@ -110,9 +111,9 @@ class Numbering:
             yield event
 
     def _goes_on(self, event: Event, role: tuple[str, str], known: Last | None) -> bool:
-        """Handle an event that is not simply the next in sequence.
+        """Handle an event whose sequence number is not simply the next one of its node.
 
-        Return False for a repetition.
+        Returns False if the event is a duplicate and should be skipped.
         """
         place, incarnation, number = event.place, *map(event.fields.get, ("incarnation", "n"))
         self._report.has_unnumbered |= number is None
@@ -173,17 +174,20 @@ class LogFile:
         self._has_events = False
         self._has_footer = False
         self._unfit = 0
-        """The first line since the last footer that fits no mapping rule and may be an event."""
+        """The number of the first line since the last footer that may be a damaged event.
+
+        This is a line that no rule of the mapping file matches.
+        """
         self._has_damage = False
         """Whether a line since the last footer could not be read."""
         if self._header:
             report.begin(self._header)
 
     def events(self, batches: Iterable[Batch]) -> Iterator[Event]:
-        """Yield the events in numbered lines.
+        """Yield the events in numbered lines. Raises CommandError for a file of another format.
 
-        Raises CommandError for a file of another format. Consecutive events in a batch are parsed
-        together. Any other line takes effect only after the events before it have been yielded.
+        Consecutive events in a batch are parsed together. Any other line, such as a header or a
+        footer, is processed only after the events before it have been yielded.
         """
         number = 0
         ahead: list[Event] = []
@@ -369,7 +373,11 @@ def event_named(line: Line) -> str | None:
 
 
 def handed_on(ahead: list[Event]) -> list[Event]:
-    """Empty the list and return its events, storing the later ones in the first's `ahead`."""
+    """Return the buffered events, and clear the buffer `ahead`.
+
+    The first event gets the others in its `ahead` field, so that the judge can prepare them
+    together.
+    """
     events = ahead.copy()
     ahead.clear()
     if events:

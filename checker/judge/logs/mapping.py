@@ -39,7 +39,7 @@ CONVERSIONS: Mapping[str, Callable[[Any], Any]] = {
 SEPARATOR = re.compile(r"""[\s,;|)\]}"']|[.:](?!\S)|$""")
 """Matches the characters that may follow the last field of an event in a line of text."""
 Item = Line | otlp.Cut | Exception
-"""The content of a line or record: an object, text that may be a lost event, or an error."""
+"""One thing read from a log line: a JSON object, a truncated record body, or a parse error."""
 Template = Callable[[Line], Any]
 """A function that computes a value from a line of the log."""
 
@@ -60,7 +60,10 @@ def looked_up(value: Any, path: str) -> Any:  # noqa: ANN401 # any value of JSON
 
 
 def template_of(term: object) -> Template:
-    """Compile a mapping's value, in which `$path` means a field of the line, to a `Template`."""
+    """Compile a value of a mapping file to a function that computes it from a log line.
+
+    In the value, `$path` refers to a field of the line.
+    """
     if isinstance(term, dict):
         parts = {key: template_of(each) for key, each in term.items()}
         return lambda line: {
@@ -107,7 +110,7 @@ def reference_of(term: str) -> Template:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A rule of a mapping: the conditions on a line, and the template of its event."""
+    """A rule of a mapping file: which log lines it matches, and how to build their event."""
 
     when: Mapping[str, object]
     pattern: re.Pattern[str] | None
@@ -212,7 +215,10 @@ class LogMapping:
         return given["body"] if is_cut else line
 
     def _is_run_into(self, said: str) -> bool:
-        """Whether an event ends with a field, and other text follows without a separator."""
+        """Return whether other text follows an event's last field without a separator.
+
+        The field's value may then be cut off, or joined with another line.
+        """
         patterns = (each for rule in self.rules if (each := rule.text_pattern))
         found = next(filter(None, (each.search(said) for each in patterns)), None)
         if found is None or SEPARATOR.match(said, found.end()):

@@ -15,7 +15,10 @@ from malachi_model.checker.judge.logs.report import Report
 from malachi_model.spec.commands import RegisterSegment, SetSegmentReplicas
 
 KEPT = 4096
-"""The most brokers that are named after their nodes. Later ones keep their full names."""
+"""The most brokers whose name is shortened to that of their Erlang node.
+
+Further brokers keep their full names.
+"""
 REPLICAS_AT = {RegisterSegment.tag: 3, SetSegmentReplicas.tag: 2}
 """The index of the replica list in an encoded command, by the command's tag."""
 FIELDS = ("args", "options", "command", "reply")
@@ -32,7 +35,7 @@ class Names:
         self._shared: set[str] = set()
         """The nodes that have several brokers."""
         self._stores: set[str] = set()
-        """The stores that were logged under a string."""
+        """The store names that events gave as plain strings."""
         self._is_met = False
 
     def rename(self, line: Line) -> bool:

@@ -16,7 +16,7 @@ from malachi_model.checker.protocol.terms import MalformedError, fields, items
 OWN = frozenset(
     {"args", "reply", "effects", "before", "after", "segment", "command", "state", "incarnation"}
 )
-"""Fields that tell an event from a foreign record that also has an `event`."""
+"""The fields that identify an event of ours among other records that have an `event` field."""
 FIRST_KEY = re.compile(r'\{\s*"([^"]*)("?)')
 SURROGATE = re.compile(r"(?i)(\\ud[89ab]..\\ud[c-f]..)|\\ud[89a-f]..")
 """Matches an escaped surrogate pair (captured in group 1), or an escaped lone surrogate."""

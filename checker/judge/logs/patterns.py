@@ -29,7 +29,10 @@ PIECE = re.compile(
       | \(\?[<'](?P<group>\w+)[>']""",
     re.VERBOSE | re.DOTALL,
 )
-"""Matches syntax that needs translating to `re`, and the escapes and sets that shield it."""
+"""Matches the pieces of a regular expression that must be translated for Python's `re`.
+
+It also matches escapes and character sets, so that their content is not mistaken for such a piece.
+"""
 
 
 def in_python(piece: re.Match[str]) -> str:

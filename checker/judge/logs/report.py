@@ -13,7 +13,10 @@ from malachi_model.spec.clauses import sentence_of
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 KEPT = 1000
-"""The most impossible events, and the most cases of harm, that are kept. The rest are counted."""
+"""The most violations of each sort (impossible events, harm to clients) that a report keeps.
+
+Further ones are only counted.
+"""
 TOLD = 10
 IDLE = "no event puts it to the test"
 
@@ -73,7 +76,7 @@ class Violation(NamedTuple):
 
 
 class Sign(NamedTuple):
-    """An event by which consumers of a range may have missed a record."""
+    """An event that suggests, but does not prove, that consumers of a range missed a record."""
 
     place: Place
     range_id: RangeId
@@ -81,12 +84,12 @@ class Sign(NamedTuple):
 
 
 class Variation(NamedTuple):
-    """Calls of one name that differ from the reference in ways that are allowed."""
+    """A summary of the calls of one function that differ from the reference in allowed ways."""
 
     first: Place
     times: int
     allowance: str
-    """The freedoms and remedies that apply to such calls."""
+    """A text that names what allows the difference: open choices of the spec, or remedies."""
 
 
 class Share(NamedTuple):
@@ -111,35 +114,44 @@ class Report:
     impossible: list[Violation] = field(default_factory=list)
     """The events that no correct node could have logged, the earliest first."""
     harm: list[Violation] = field(default_factory=list)
-    """Broken guarantees that can occur without an impossible event, through protocol holes."""
+    """The broken guarantees to clients, such as a lost acknowledged record.
+
+    A hole in the protocol can cause these even if every node followed the rules.
+    """
     variations: dict[str, Variation] = field(default_factory=dict)
     signs: list[Sign] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     tally: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
-    """Counts by (invariant, reason for not judging). An empty reason counts the judged cases."""
+    """How often each invariant was skipped, by (invariant, reason for skipping it).
+
+    The empty reason counts how often it was judged.
+    """
     kinds: set[str] = field(default_factory=set)
     """The kinds of events that some header declares to be logged completely."""
     flaws: dict[str, tuple[Exit, str]] = field(default_factory=dict)
-    """Problems with the log itself: the exit code and the first message of each sort."""
+    """For each sort of problem with the log itself, its exit code and its first message."""
     nodes: dict[str, set[str]] = field(default_factory=dict)
     """The nodes that have events, by role."""
     lacking: dict[str, str] = field(default_factory=dict)
-    """For each kind of event, a file whose nodes produce it but whose header omits it."""
+    """For each kind of event, a file that has nodes of that role but does not declare the kind."""
     margin: float = 0
     """The greatest difference between two nodes' clocks, in milliseconds."""
     has_history: bool = False
     """Whether a complete client history is judged together with the log."""
     announce: Callable[[str, Violation], None] | None = None
-    """A callback that is given each impossible event and each harm as soon as it is found."""
+    """A callback that is given each violation as soon as it is found.
+
+    A violation is an event that no correct node could log, or a broken guarantee to clients.
+    """
     warn: Callable[[str, str], None] | None = None
-    """A callback that is given the first flaw of each sort that rules out exit code 0."""
+    """A callback for the first problem of each sort with the log itself, if it prevents exit 0."""
     seen: set[str] = field(default_factory=set)
     """The kinds of events that occurred in the log."""
     has_unnumbered: bool = False
     """Whether any event lacked its sequence number `n`."""
 
     def begin(self, header: Header) -> None:
-        """Take note of a header's complete kinds of events and its clock skew."""
+        """Note a header's clock skew, and the kinds of events it says are logged completely."""
         self.kinds |= header.kinds
         self.margin = max(self.margin, 2 * (header.skew or 0))
 
@@ -152,7 +164,7 @@ class Report:
             self.lacking.setdefault(kind, place.file)
 
     def refuse(self, found: Violation) -> None:
-        """Note an impossible event."""
+        """Record an event that no correct node could have logged."""
         self._keep("impossible", self.impossible, found)
 
     def harmed(self, found: Violation) -> None:
@@ -180,9 +192,9 @@ class Report:
                 self.warn(sort, text)
 
     def note_absent_kinds(self) -> None:
-        """Report the kinds of events that a header lists, but that never occurred.
+        """Report the kinds of events that a header declares as logged, but that never occurred.
 
-        If all events are numbered, report only the kinds that a broken invariant needs.
+        If all events have sequence numbers, report only the kinds that a broken invariant needs.
         """
         absent = self.kinds - self.seen
         if not self.has_unnumbered:
@@ -192,7 +204,10 @@ class Report:
             self.flawed("absent", Exit.OK, f"{said} filtered out, take them out of the header")
 
     def doubt(self, sort: str, sign: Sign) -> None:
-        """Record a sign that consumers missed a record. A complete client history overrules it."""
+        """Record an event that suggests that consumers missed a record.
+
+        This leaves the verdict undecided, unless a complete client history is judged too.
+        """
         if len(self.signs) < KEPT:
             self.signs.append(sign)
         if not self.has_history:
@@ -226,7 +241,8 @@ class Report:
     def exit(self, required: Collection[str] | None = None, *, allows_harm: bool = False) -> Exit:
         """Return the exit code, which is 0 only if the required invariants were fully judged.
 
-        By default, these are all that applied at least once: a night may pass without a heal.
+        By default an invariant is required only if it applied at least once, because a correct log
+        may lack some kinds of events, such as heals.
         """
         if required is None:
             required = [each.law for each in self.shares() if each.reason != IDLE] or LAWS

@@ -34,13 +34,20 @@ from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, S
 SEGMENTS = 8192
 """The most segments whose facts are kept. The least recently mentioned are dropped."""
 CLAIMS = 20_000
-"""The most claims that may wait, and the most batches kept for comparison with later ones."""
+"""The most store answers that other nodes reported and that may await the store's own event.
+
+It is also the most batches that are kept for comparison with later ones.
+"""
 GAPS = 64
 """The most gaps in the replicated log that are tracked separately. Older ones are merged."""
 LAG = 60_000
-"""How many milliseconds a claim waits for a node that has not yet logged its event."""
+"""The milliseconds to wait for a store's own event after another node reported its answer."""
 STALE = 600_000
-"""The assumed limit, in milliseconds, on a heal or on a frontend's use of an unlisted segment."""
+"""The longest time, in milliseconds, that a heal is assumed to take.
+
+A frontend is also assumed to use a segment that the control plane does not list for at most this
+long.
+"""
 LATE = 1_000
 """The most milliseconds by which a store may log an answer after giving it."""
 OTHER_START = "a command that the log lacks may have named another start"
@@ -52,7 +59,11 @@ NEEDS: Mapping[Sort, tuple[str, str, str]] = {
     "fenced": ("answers", "fence", "ROL-46"),
     "length": ("lengths", "fence", "ROL-3"),
 }
-"""For each sort of claim: its invariant, the kind of event that supports it, and its clause."""
+"""How to check each sort of store answer that another node reports.
+
+Each entry holds the invariant, the kind of store event that must confirm the answer, and the
+clause.
+"""
 
 
 class Claim(NamedTuple):
@@ -67,7 +78,7 @@ class Claim(NamedTuple):
 
 
 class Segments:
-    """Tracks the facts about recent segments, and checks claims against the stores' events."""
+    """Tracks recent segments, and checks that stores gave the answers that other nodes report."""
 
     def __init__(self, report: Report, stores: Mapping[str, Store]) -> None:
         self._report = report
@@ -89,7 +100,10 @@ class Segments:
         self._batches: OrderedDict[tuple[SegmentId, int], Batch] = OrderedDict()
         """The appends and acknowledgements of each batch, by its segment and last offset."""
         self._suspects: set[SegmentId] = set()
-        """Segments with an apparent loss, waiting for the replicated log to reach that time."""
+        """The segments that seem to have lost records, but are not reported yet.
+
+        They wait until the control plane's log has been read up to the time of the loss.
+        """
 
     def miss_commands(self, since: float, until: float) -> None:
         """Record that the commands between two times are missing from the log."""
@@ -204,7 +218,10 @@ class Segments:
             self.of(segment_id, event.until).dropped[event.node] = event.place
 
     def answered(self, event: Event, copy: Copy) -> None:
-        """Update a segment's facts from a store's logged answer, and settle waiting claims."""
+        """Update a segment's facts from an answer that a store logged.
+
+        Then check again the answers that other nodes reported and that no store had confirmed.
+        """
         facts, place = self.of(copy.segment_id, event.until), event.place
         is_taken = place.name == "append" and not copy.is_fenced
         if is_taken:
@@ -294,7 +311,10 @@ class Segments:
                 facts.newest = appended, last, told
 
     def claim(self, event: Event, segment_id: SegmentId, sort: Sort, number: int) -> None:
-        """Register a node's claim about a store's answer, to be checked against store events."""
+        """Record that a node reports a store's answer, which the store's own events must confirm.
+
+        `number` is the reported end offset or length.
+        """
         facts = self.of(segment_id, event.until)
         if sort in {"stored", "length"}:
             self._suspect(segment_id, facts)
@@ -306,7 +326,7 @@ class Segments:
         self.settle()
 
     def _answers(self, claim: Claim, facts: Facts) -> list[Place]:
-        """Return the events in which a store gave the claimed answer."""
+        """Return the events in which a store gave the answer that another node has reported."""
         if claim.sort != "stored":
             starts = facts.starts if claim.sort == "length" else {0}
             return [at for (end, _), at in facts.latches.items() if end - claim.number in starts]
@@ -317,17 +337,27 @@ class Segments:
         return [batch.appended if batch and batch.appended and facts.is_rising else claim.place]
 
     def _in_time(self, claim: Claim, facts: Facts) -> list[Place]:
-        """Return the store events with the claimed answer that may have preceded the claim."""
+        """Return the store events that confirm a reported answer, and may be earlier than it.
+
+        `claim` is another node's report of that answer. Clock skew is allowed for.
+        """
         latest = inf if claim.header.skew is None else claim.until + self._report.margin + LATE
         return [each for each in self._answers(claim, facts) if each.time <= latest]
 
     def _is_supported(self, claim: Claim, facts: Facts) -> bool:
-        """Return whether a store gave the claimed answer. For a length, it must be a replica."""
+        """Return whether a store's own event confirms the answer that `claim` reports.
+
+        For the sealed length of a registered segment, that store must be one of its replicas.
+        """
         is_any = claim.sort != "length" or not facts.registered
         return any(is_any or each.node in facts.replicas for each in self._in_time(claim, facts))
 
     def settle(self, *, is_last: bool = False) -> None:
-        """Decide the claims that need not wait, or cannot wait, any longer."""
+        """Decide the queued claims, which are other nodes' reports of a store's answer.
+
+        Each is confirmed, refuted or left undecided. Stops at the first one that later events may
+        still decide, unless `is_last` is set or the queue is full.
+        """
         while self._claims:
             claim = self._claims[0]
             facts = self._facts.get(claim.segment_id) or Facts()
@@ -346,9 +376,9 @@ class Segments:
             self._claims.popleft()
 
     def _may_hear_more(self, claim: Claim, doubt: str) -> bool:
-        """Return whether later lines may still decide a claim.
+        """Return whether later log lines may still confirm or refute a reported store answer.
 
-        A waiting claim blocks later ones.
+        While this `claim` waits, all claims after it in the queue wait too.
         """
         if NEEDS[claim.sort][1] not in self._report.kinds:
             return False
@@ -358,7 +388,10 @@ class Segments:
         return bool(doubt) and latest < claim.until + 2 * (claim.header.skew or 0) + LAG
 
     def _doubt(self, claim: Claim, facts: Facts) -> str:  # noqa: PLR0911 - one for each reason
-        """Return why the claimed answer may be missing from the log; empty if it must be there."""
+        """Return why the stores' logs may lack an answer that another node reports in `claim`.
+
+        Returns an empty string if a real answer would certainly have been logged.
+        """
         kind = NEEDS[claim.sort][1]
         stores = [self._stores.get(each) for each in sorted(facts.replicas)]
         if claim.header.skew is None or any(one and one.last.header.skew is None for one in stores):
@@ -381,7 +414,11 @@ class Segments:
         return OTHER_START if is_open else ""
 
     def _may_have_other_start(self, one: SegmentId, begun: float) -> bool:
-        """Return whether a log gap may hide a refused registration with another start (F6)."""
+        """Return whether a frontend may have used another start offset for a segment (F6).
+
+        That is possible if its refused registration may be among the commands that are missing from
+        the log.
+        """
         if not self._has_gap(self._created.get(one.range_id, -inf)):
             return False
         before = self._facts.get(SegmentId(one.range_id, Sequence(one.seq - 1)))
@@ -390,7 +427,7 @@ class Segments:
         )
 
     def end(self) -> None:
-        """Decide all remaining claims and losses at the end of the log."""
+        """At the end of the log, decide all unconfirmed store answers and all suspected losses."""
         self.settle(is_last=True)
         self.consumers.end()
         for pair in self._facts.items():
@@ -450,7 +487,10 @@ class Segments:
         return ""
 
     def _may_be_copied_back(self, facts: Facts) -> bool:
-        """Whether the log of a listed replica is cut off while another store may have a copy."""
+        """Return whether a heal after the end of the log may still restore a dropped segment.
+
+        It may if the log of a listed replica is cut off while another store may have a copy.
+        """
         for last in (self._stores[each].last for each in facts.listed if each in self._stores):
             if last.header.is_ended or last.until >= facts.latest + STALE:
                 continue
@@ -461,10 +501,10 @@ class Segments:
         return False
 
     def _newest_entry(self, facts: Facts) -> Event | None:
-        """Return the latest log entry that shows how far a segment's commands are known.
+        """Return the control plane log entry up to which a segment's commands are known.
 
-        If the segment's vnode has its own file, which may be cut off, that file's last entry
-        counts.
+        This is the latest entry of any vnode. But if the segment's vnode has its own file, which
+        may be cut off, it is that vnode's last entry.
         """
         last, own = self._last_entry, self._entries.get(facts.vnode)
         is_apart = own and last and own.header is not last.header and not own.header.is_ended
@@ -511,7 +551,10 @@ def ends_before(last: Event, loss: Loss, margin: float) -> bool:
 
 
 def is_past(store: Store, claim: Claim) -> bool:
-    """Return whether a store's log covers everything that it did before a claim."""
+    """Return whether a store's log has been read past the time of another node's `claim`.
+
+    A claim is that node's report of a store's answer. Clock skew is allowed for.
+    """
     last = store.last
     if last.header.is_ended and last.header is claim.header:
         return True
@@ -520,7 +563,10 @@ def is_past(store: Store, claim: Claim) -> bool:
 
 
 def refuted(claim: Claim, facts: Facts, late: tuple[Place, ...] = ()) -> Violation:
-    """Return the violation for a claim that no store supports, or only with later answers."""
+    """Return the violation for a reported store answer that no store's log confirms.
+
+    `late` holds the events in which a store gave that answer, but only after `claim` reported it.
+    """
     law, _, clause = NEEDS[claim.sort]
     name, end = key_text(claim.segment_id), claim.number
     answers = {at: place for (at, node), place in facts.latches.items() if node in facts.replicas}

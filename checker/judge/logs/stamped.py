@@ -36,7 +36,10 @@ INSTALLS = frozenset({"open", "put_cache"})
 PRODUCES = frozenset({"produce", "produce_plan"})
 UNREADABLE = (MalformedError, RecursionError)
 ALONE = frozenset(CALLS.keys() & KIND_OF) - INSTALLS - {*KINDS["start"]}
-"""The calls that depend only on their logged state and arguments, plus options and journal."""
+"""The calls that can be judged from their own event, without earlier events.
+
+They depend only on their logged state and arguments, and on the frontend's options and journal.
+"""
 
 
 @dataclass(slots=True)
@@ -51,7 +54,7 @@ class Stamped:
     documented: Frontend | None = None
     """The frontend after the call, if the call is known to match the reference exactly."""
     options: Options | None = None
-    """For a produce, the options that were assumed when `documented` was computed."""
+    """For a produce call, the frontend options assumed when the reference was run in advance."""
 
 
 @remembered
@@ -77,10 +80,10 @@ def stamped_in(event: Event, seen: Observed) -> Stamped:
 
 
 def prepare(events: Collection[Event], options_at: Callable[[str], Options | None]) -> None:
-    """Parse the calls that have logged states, and try the reference on each in advance.
+    """Parse the calls that have logged states, and run the reference on each in advance.
 
-    A call that fails here is judged later, in its turn. `options_at` returns a frontend's currently
-    known options, which its produces probably still have.
+    A call that does not match here is judged later, in log order. `options_at` returns a frontend's
+    currently known options, which are assumed for its upcoming produce calls.
     """
     opened: dict[str, Options] = {}
     calls: list[tuple[Event, Options | None]] = []
@@ -113,7 +116,11 @@ def or_none(work: Callable[..., Value], *given: object) -> Value | None:
 
 
 def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | None:
-    """Return the frontend after a call, if its event alone shows that it matches the reference."""
+    """Run the reference on a logged call, using only the call's own event.
+
+    Returns the frontend after the call if the two match exactly. Returns None if they differ, or if
+    the call depends on earlier events.
+    """
     seen, front, op = call.seen, call.front, event.name
     if op not in ALONE or (op == "take_journal" and call.before.journal) or lacks_range(call):
         return None

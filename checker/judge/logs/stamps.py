@@ -108,7 +108,7 @@ class Stamp:
 
 
 class Selection(NamedTuple):
-    """The ranges, segments and topics to include in a stamp of a frontend's state."""
+    """The ranges, segments and topics to include when a frontend's state is logged."""
 
     ranges: Mapping[RangeId, Collection[SegmentId]]
     topics: Collection[TopicName]
@@ -124,9 +124,10 @@ EMPTY: Map[Any, Any] = Map()
 
 
 VIEWS: dict[tuple[int, ...], tuple[View, object]] = {}
-"""A cache of views, keyed by the ids of their parts, which it keeps alive.
+"""A cache of the views built from logged states, as most calls do not change the view.
 
-Most calls do not change the view.
+The key is the `id` of each part of the state. Each entry keeps these parts alive, so that their ids
+stay unique.
 """
 
 
@@ -184,7 +185,7 @@ def held_of(front: Frontend, one: RangeId) -> tuple[Any, ...]:
 
 
 def stamp_of(front: Frontend, selection: Selection) -> Stamp:
-    """Extract the selected part of a frontend's state as a stamp."""
+    """Return the selected ranges and topics of a frontend's state, as an event would log them."""
     ranges, topics = {}, {}
     for range_id, ids in selection.ranges.items():
         known = metadata_of(front.view, range_id.topic)
@@ -211,7 +212,7 @@ def bare(one: Segment) -> Segment:
 OF_HELD = frozenset(
     {"fences_to_send", "due_rolls", "range_awaiting_fence", "drop_stale_active_segments"}
 )
-"""Calls that look at every range with a head, a roll or a fence."""
+"""The calls that inspect every range with a head segment, a pending roll or an awaited fence."""
 
 
 def has_positions(event: Line) -> bool:
@@ -223,7 +224,8 @@ def has_positions(event: Line) -> bool:
 def topics_due(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
     """Return the topics that a call's logged states must include.
 
-    These are the topics that it names, and those of its ranges if it may change the view.
+    These are the topics that the call names. If the call may change the view, the topics of
+    `ranges` are included too.
     """
     args = event.get("args", {})
     named = [args.get("topic"), args.get("name")]
@@ -354,7 +356,10 @@ def written_topic(name: TopicName, one: TopicStamp) -> Line:
 
 
 def written(stamp: Stamp, before: Stamp | None = None) -> Line:
-    """Encode a stamp as JSON, omitting the ranges and topics that are unchanged from `before`."""
+    """Encode a frontend's logged state as JSON.
+
+    Ranges and topics that are unchanged from the state `before` are omitted.
+    """
     ranges, topics = ({}, {}) if before is None else (before.ranges, before.topics)
     term: Line = {
         "ranges": [

@@ -31,7 +31,10 @@ class Copy(NamedTuple):
     size: int | None = None
     """The size in bytes that a fence reported."""
     failed: frozenset[str] = frozenset()
-    """The kinds of requests that failed since this state. They may still have taken effect."""
+    """The kinds of requests to the store that failed since the copy was in this state.
+
+    They may still have taken effect.
+    """
 
 
 def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
@@ -61,7 +64,7 @@ class Store:
         self._report = report
         self._copies: OrderedDict[SegmentId, Copy] = OrderedDict()
         self._unsure: set[SegmentId] = set()
-        """The copies that lost events may have changed."""
+        """The segments whose copy may have been changed by events that are missing from the log."""
         self.last = first
         self.since = first.place.time if first.header.since is None else first.header.since
         """The time since which none of the store's events is missing."""
@@ -116,7 +119,8 @@ class Store:
 def departure(event: Event, kinds: frozenset[str], before: Copy, after: Copy) -> Mismatch | None:
     """Return a mismatch if the reference's store cannot give the logged answer, else None.
 
-    The reference runs on the possible earlier state of the copy that best fits the event.
+    The copy's state before the event may not be known exactly. The reference then starts from the
+    possible state that best fits the event.
     """
     name = event.name
     if name == "copy":

@@ -14,13 +14,23 @@ UNITS: Mapping[str, tuple[str, int]] = {
 }
 """The name of each unit, and its length in nanoseconds."""
 LATEST = 10**14
-"""The upper limit of a time. In milliseconds it is after the year 5000; in microseconds, 1973."""
+"""The upper limit of a timestamp.
+
+As milliseconds since 1970 it is after the year 5000. Current times in microseconds exceed it, as
+they have since 1973.
+"""
 SECONDS = 1_577_836_800, 2_840_140_800
-"""The years 2020 to 2059 in seconds. As milliseconds, they are two weeks in 1970."""
+"""The Unix times of the years 2020 to 2059 in seconds, used to detect a wrong unit.
+
+Read as milliseconds, they would all fall within two weeks of 1970.
+"""
 
 
 class Milliseconds(float):
-    """A time that a mapping has converted. The header's unit does not apply to it."""
+    """A time that a mapping file has already converted to milliseconds.
+
+    The time unit in the log's header does not apply to it.
+    """
 
 
 def converted(value: Any, unit: str) -> Milliseconds:  # noqa: ANN401 # a number, or its digits

@@ -38,7 +38,7 @@ POSITION = form_of(ConsumeCursor)
 FOLLOWED = 20
 """The most anomalies that are traced."""
 SIGHTINGS = 50
-"""The most events of each sort that are kept for one anomaly."""
+"""The most log events of each sort that are kept while one client anomaly is traced."""
 PROBABLY = "probably it follows from this event, which names that {} and is impossible"
 Cause = tuple[Place, str]
 
@@ -63,9 +63,9 @@ class Trail:
     positions: list[Position] = field(default_factory=list)
     delivered: list[Place] = field(default_factory=list)
     passed: list[Cause] = field(default_factory=list)
-    """Pages that should have held the record, or events that moved a group's position back."""
+    """The pages that skipped the record, or the events that moved a group's position back."""
     learned: list[Cause] = field(default_factory=list)
-    """The other events that gave a frontend the group's wrong position."""
+    """The events that gave a frontend a consumer group's wrong position without rewinding it."""
 
     @property
     def position(self) -> Position | None:
@@ -147,7 +147,10 @@ class Tracer:
                     keep(trail.passed, (event.place, "this page passes it"))
 
     def _see_positions(self, event: Event) -> None:
-        """Note each event that puts a group's wrongly reported position into a frontend's view."""
+        """Note if an event puts a consumer group's wrong position into a frontend's view.
+
+        A position is wrong if the client history reports it as an anomaly.
+        """
         line = event.fields
         if "after" not in line or "before" not in line:
             return
@@ -179,7 +182,11 @@ class Tracer:
 
 
 def note_position(trail: Trail, event: Event, *, is_back: bool) -> None:
-    """Add to a trail an event that puts the anomaly's wrong position into a view."""
+    """Record an event as a possible cause of a consumer group's wrong committed position.
+
+    The event puts that position into a frontend's view. `is_back` means that it replaces a later
+    position.
+    """
     if event.name == "commit_offset" and event.fields.get("reply", "ok") != "ok":
         keep(trail.passed, (event.place, "this commit is refused, and changes the frontend's view"))
     elif is_back:
@@ -189,9 +196,10 @@ def note_position(trail: Trail, event: Event, *, is_back: bool) -> None:
 
 
 def likely_cause(trail: Trail, report: Report) -> Cause | None:
-    """Guess an anomaly's cause from other trouble in its record's range, or else its topic.
+    """Guess an anomaly's cause from other losses or suspicious events in the log.
 
-    This is used when no event explains the record itself.
+    Those in the record's range come first, then those in its topic. This is used when no event
+    explains the record itself.
     """
     at = trail.position
     if trail.anomaly.kind == "position":
@@ -270,9 +278,10 @@ def mechanisms(trail: Trail) -> Iterator[Cause]:
 
 
 def cause_of(trail: Trail, impossible: list[Violation]) -> Cause | None:
-    """Return an anomaly's cause: an impossible event on its record or segment, if there is one.
+    """Return the logged event that caused a client anomaly, with an explanation, or None.
 
-    Otherwise return the allowed event that most directly explains it, or None.
+    An event that no correct node could log is preferred, if it concerns the anomaly's record or
+    segment. Otherwise this is the allowed event that most directly explains the anomaly.
     """
     at, direct = trail.position, next(mechanisms(trail), None)
     handled = {*trail.delivered, *(each[0] for each in (*trail.passed, *trail.positions))}

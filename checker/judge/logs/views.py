@@ -1,4 +1,4 @@
-"""Compares the views that frontends install with each other, if the replicated log is unknown."""
+"""Compares the views that different frontends install, when the control plane's log is missing."""
 
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
@@ -21,7 +21,10 @@ from malachi_model.reference import vnodes
 from malachi_model.spec.vocabulary import RangeId, TopicName, VnodeId
 
 READS = 8192
-"""The most (vnode, index, range or topic) entries that are kept for comparison."""
+"""The most logged ranges and topics that are kept to compare the views of frontends.
+
+Each is kept with the vnode and the log index at which it was read.
+"""
 
 
 class Views:

@@ -28,7 +28,7 @@ PATIENCE_SECONDS = 60
 DETACHING_SECONDS = 3 * DELAY_SECONDS
 POLL_SECONDS = 0.1
 LENGTH = 4
-"""A frame begins with its length in this many bytes."""
+"""The size in bytes of the length prefix of each message to or from the local Erlang node."""
 FLAGS = ("-noinput", "-nocookie", "-start_epmd", "false", "-kernel", "logger_level", "none")
 EVALUATE = 'file:eval(os:getenv("MALACHI_RELAY")), halt(1).'
 HERE = files("malachi_model.checker.judge.tracer")
@@ -81,7 +81,10 @@ class Relay:
         self._outgoing, self._incoming, self._printed = outgoing, incoming, printed
 
     def send(self, frame: bytes) -> None:
-        """Send a frame. If the relay has ended, `receive` reports that."""
+        """Send one length-prefixed message to the local Erlang node.
+
+        If that node has exited, the next `receive` reports it.
+        """
         left = len(frame).to_bytes(LENGTH, "big") + frame
         with suppress(BrokenPipeError):
             while left:

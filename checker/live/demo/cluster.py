@@ -57,9 +57,9 @@ TICK, DELAY, LATE = 0.03, 0.004, 0.2
 LOSS = 0.1
 """The share of the messages that get lost while the network is lossy."""
 UNANSWERED = frozenset({"timeout", "lost", "unanswered"})
-"""The cluster's errors for a missing reply.
+"""The simulated cluster's errors for a missing reply, which clients get as `unreachable`.
 
-On the wire, `timeout` would mean that nothing is stored.
+In the client protocol, `timeout` would mean that nothing is stored.
 """
 
 
@@ -77,9 +77,9 @@ class Producing:
 
 
 class RunningCluster(Cluster):
-    """A running three-node cluster.
+    """A simulated three-node cluster that runs in real time.
 
-    A record's last header is a serial number that clients never see.
+    It adds a serial number to each record as a last header, which clients never see.
     """
 
     def __init__(self, rules: Rules, seed: int, roll_ms: int) -> None:
@@ -93,7 +93,7 @@ class RunningCluster(Cluster):
         """The frontends that are killed or paused."""
         self.is_lossy = False
         self.crash: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        """A future for the first exception of an act; it is cancelled when the cluster ends."""
+        """A future for the simulation's first exception; cancelled when the cluster ends."""
 
     # Acts
 
@@ -104,7 +104,7 @@ class RunningCluster(Cluster):
         *given: Given.args,
         **_: Given.kwargs,
     ) -> None:
-        """Start an act of the simulated cluster at a frontend."""
+        """Start an act of the simulated cluster, such as a produce or a refresh, at a frontend."""
         self._step(Task(act.__name__, front, given))
 
     def _step(self, task: Task) -> None:
@@ -126,7 +126,7 @@ class RunningCluster(Cluster):
         self.is_stale = False
 
     def _send(self) -> None:
-        """Schedule the messages that a step sent, and discard data that only an observer needs."""
+        """Schedule the messages that a step sent, and drop data that only invariant checks need."""
         loop = asyncio.get_running_loop()
         for tasks, longest in ((self.following, DELAY), (self.late, LATE)):
             for each in tasks:
@@ -159,7 +159,7 @@ class RunningCluster(Cluster):
     def report(self, fact: Fact) -> None:
         """Complete the pending produce that an acknowledgement or a refusal belongs to.
 
-        No observer is notified, because the clients check this cluster.
+        No invariant is checked here, because the clients' history judges this cluster.
         """
         if isinstance(fact, facts.Acknowledged | facts.Refused):
             for record in fact.records:
@@ -171,11 +171,11 @@ class RunningCluster(Cluster):
                         request.answer.set_result(request.error)
 
     def count_copies(self) -> None:
-        """Skip counting copies, which visits every record and only serves an observer."""
+        """Skip counting each record's copies: it is slow, and only invariant checks need it."""
         self._has_lost = False
 
     def is_in_fenced_copy(self, _record: Record) -> bool:
-        """Return False without scanning the records; only an observer needs the real answer."""
+        """Return False without scanning the records; only invariant checks need the real answer."""
         return False
 
     # Requests
@@ -222,7 +222,7 @@ class RunningCluster(Cluster):
     def page(
         self, front: str, range_id: RangeId, cursor: ConsumeCursor, most: int
     ) -> tuple[Page, list[RangeId]]:
-        """Return a page, and the range in which each record lies. Raises RequestError."""
+        """Read a page of records; return it with the range that holds each. Raises RequestError."""
         sources: dict[bytes, RangeId] = {}
         self._begin(front)
         serve = partial(self._read, sources)

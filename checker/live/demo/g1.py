@@ -1,4 +1,7 @@
-"""A demo node that speaks G1: produce, fetch, commit and subscriptions, at any node."""
+"""A demo node for generation G1 of the client protocol, in which any node takes any request.
+
+It serves produces, fetches, commits and subscriptions.
+"""
 
 import asyncio
 from collections.abc import Mapping
@@ -24,7 +27,7 @@ from malachi_model.spec.vocabulary import START, Cursor, Group, Offset, RangeId,
 
 
 class G1Session(Session):
-    """A session that serves the G1 requests, the API keys 1 to 7."""
+    """A client connection that is served in protocol generation G1, the API keys 1 to 7."""
 
     _credit: int | None = None
     """How many more records a subscriber may be sent; None without a subscription."""

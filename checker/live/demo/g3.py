@@ -1,4 +1,7 @@
-"""A demo node that speaks G3: routes, streams to and from the primary, and members of groups."""
+"""A demo node for generation G3 of the client protocol, in which clients talk to primaries.
+
+It serves routing tables, streams to and from a range's primary, and members of consumer groups.
+"""
 
 import asyncio
 from collections.abc import Iterator
@@ -43,7 +46,7 @@ class Producer:
     """The segment that the stream writes to; None until its first append has opened one."""
     sequence: int = 0
     answered: int = 0
-    """Every sequence below this one has been answered."""
+    """The sequence number below which every append of this stream has been answered."""
     ended: dict[int, str] = field(default_factory=dict)
     """The results of appends that finished out of order, by sequence: an error, or empty."""
 
@@ -66,7 +69,7 @@ def with_version(key: Key, fields: Fields) -> Fields:
 
 
 class G3Session(Session):
-    """A session that serves the G3 requests, the API keys 1, 7 and 24 to 34."""
+    """A client connection that is served in protocol generation G3: API keys 1, 7 and 24 to 34."""
 
     def __init__(self, shared: Shared, front: str, writer: asyncio.StreamWriter) -> None:
         super().__init__(shared, front, writer)
@@ -136,9 +139,10 @@ class G3Session(Session):
         return is_own and self._block(range_id).state is State.ACTIVE
 
     def _routed(self, asked: Fields) -> RangeId:
-        """Return a request's range after checking its routes version and node.
+        """Return the range that a request names.
 
-        Raises RequestError.
+        Raises RequestError if the client's routing table is stale, or this node does not serve the
+        range.
         """
         if asked["routes_version"] != self._routes(asked)["version"]:
             raise RequestError("stale_routes")
@@ -247,7 +251,7 @@ class G3Session(Session):
         return (*self._block(range_id).parents, range_id)
 
     def _cursor_of(self, range_id: RangeId, token: bytes) -> Cursor:
-        """Convert a token to a cursor in a range. Raises RequestError.
+        """Convert a client's position token to a cursor in a range. Raises RequestError.
 
         The token must come from the range itself, or from an ancestor that covers all its keys.
         """

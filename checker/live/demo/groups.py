@@ -7,7 +7,10 @@ from malachi_model.checker.live.clock import monotonic
 
 SESSION_MS = 30_000
 EPOCH = 1 << 32
-"""The unit of a generation's upper 32 bits, which count how often the group was reopened."""
+"""What is added to a consumer group's generation each time the empty group is reopened.
+
+The upper 32 bits of a generation count these reopenings.
+"""
 
 
 @dataclass(slots=True)

@@ -27,7 +27,10 @@ from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
 HOST = "127.0.0.1"
 SESSIONS: Mapping[str, type[Session]] = {"G1": G1Session, "G3": G3Session}
 FAULTS = 14
-"""The approximate number of faults in a run of any length; each leaves segments behind."""
+"""The approximate number of faults in a demo run, however long it is.
+
+The number is limited because each fault leaves more segments behind.
+"""
 RESHAPE_TRIES, RESHAPE_SECONDS = 50, 0.04
 Variables = Mapping[str, str]
 
@@ -45,8 +48,10 @@ class Wanted:
     """The first node's port, with the other nodes on the next ones; 0 selects free ports."""
     seed: int = 1
     roll_ms: int = 100
-    """A segment rolls at this age, plus a tenth of the age of its topic. A short run then has many
-    rolls, and a long one few segments."""
+    """A segment is closed at this age in milliseconds, plus a tenth of its topic's age.
+
+    A short run then closes many segments, and a long run does not pile up too many.
+    """
 
 
 def rules_with(wrong: str | None) -> Rules:
@@ -159,7 +164,7 @@ class Demo:
         await self._reshape(self._front(variables), (range_id,))
 
     async def merge(self, variables: Variables) -> None:
-        """Merge two buddy ranges, splitting a range first if there are none."""
+        """Merge two ranges that are halves of one key interval; split a range first if none are."""
         topic = TopicName(variables["TOPIC"])
         if len(active := self.cluster.active(topic)) == 1:
             await self._reshape(self._front(variables), tuple(active))
@@ -170,7 +175,7 @@ class Demo:
         raise FaultError("no two ranges are buddies")
 
     async def _reshape(self, front: str, parents: tuple[RangeId, ...]) -> None:
-        """Retry a split or merge until the parents are retired.
+        """Retry a split or merge until the old ranges are retired.
 
         A producer may open a segment in between, which makes an attempt fail.
         """

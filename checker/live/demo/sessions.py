@@ -1,4 +1,7 @@
-"""One client's connection to a demo node: framing, login, and the requests common to G1 and G3."""
+"""One client's connection to a demo node: framing, login, and the basic requests.
+
+These are the requests that the protocol generations G1 and G3 have in common.
+"""
 
 import asyncio
 from collections import defaultdict

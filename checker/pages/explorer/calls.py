@@ -1,4 +1,7 @@
-"""Lets the explorer step through a case of calls, and insert other steps between its own."""
+"""Lets the explorer step through a case file that lists frontend calls.
+
+The user may insert other steps between those of the file.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -31,10 +34,13 @@ from malachi_model.spec.replies import Appended, Planned, Produced, Sealed
 from malachi_model.spec.vocabulary import Page, Roll, State
 
 NEXT = "next"
-"""The token of the case's next step."""
+"""The id, in an explorer link, of the choice that takes the case file's next step."""
 CASE = "The case"
 HEARING = {"adopt_offsets": (Appended, "last"), "forget_sealed": (Sealed, "end_offset")}
-"""For each call that handles a batch's reply: the reply type, and the argument with its value."""
+"""The frontend calls that handle a batch's reply, by name.
+
+Each has the reply's type, and the name of the call's argument that carries the reply's value.
+"""
 Heard = Mapping[tuple[str, int], object]
 Offer = tuple[Choice, AnyStep]
 
@@ -48,11 +54,14 @@ class Snapshot:
     shown: dict[str, Term]
     messages: list[Offer]
     heard: Heard
-    """For each message, the reply that reached its frontend through a call, not a `hear` step."""
+    """For each message, the reply that its frontend has already handled by an explicit call.
+
+    Replies that a case file delivers with a `hear` step are not included.
+    """
 
 
 class CallStage:
-    """Executes a case of calls step by step, as `malachi-model run` does.
+    """Executes a case file of frontend calls step by step, as `malachi-model run` does.
 
     To go back, it replays the case from the start.
     """
@@ -74,7 +83,7 @@ class CallStage:
         """For each visited state, the number of the case's steps that were taken to reach it."""
 
     def steps(self, path: Path) -> tuple[AnyStep, ...]:
-        """Return the steps of a path in the form that a case uses."""
+        """Return the steps that led along `path`, in the form that a case file uses."""
         return tuple(step for each in path if (step := self._kept[each].step) is not None)
 
     def choices(self, path: Path) -> list[Choice]:
@@ -86,7 +95,7 @@ class CallStage:
         return [choice for choice, _ in self._offers(path)]
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Take a step and check the invariants.
+        """Take the choice with the id `token` after `path`, check invariants, and return the state.
 
         Raises ExplorerError for a call that cannot be made.
         """
@@ -125,9 +134,10 @@ class CallStage:
         return {name: in_brief(term, 4000) for name, term in self._kept[visit].shown.items()}
 
     def _due(self, path: Path) -> int:
-        """Return the index of the case's next step.
+        """Return the index of the case file's next step.
 
-        If the path has left the case's own steps, skip the steps whose messages no longer exist.
+        If the user has inserted other steps, skip the file's steps that handle messages which no
+        longer exist.
         """
         due, steps = self._done[path[-1]], self.case.steps
         possible = {choice.label for choice, _ in self._kept[path[-1]].messages}
@@ -153,7 +163,7 @@ class CallStage:
                     yield Choice(slug(f"{name} {words}"), f"{name} {words}", group), call
 
     def _heard(self, before: Visit, step: AnyStep, made: Called | None) -> Heard:
-        """Return the replies that have been delivered through calls, including by this step."""
+        """Return the replies that frontends have handled by explicit calls, `step` included."""
         heard = self._kept[before].heard
         if made is None or not isinstance(step, CallStep) or step.call not in HEARING:
             return heard
@@ -204,9 +214,9 @@ def is_recorded(path: Path) -> bool:
 
 
 def calls_of(name: str, front: Frontend, fresh: str) -> Iterator[tuple[str, CallStep]]:
-    """Yield each call that a frontend offers without user input, with its label.
+    """Yield (label, call) for each call of a frontend that the explorer offers as a next step.
 
-    `fresh` is the name for the data that the call sends.
+    These calls need no arguments from the user. `fresh` is the name for the data that a call sends.
     """
     listed = merged(front.view)
     for topic in sorted(listed.topics):
@@ -250,10 +260,10 @@ def phrase(step: AnyStep, made: Called | None) -> str:
 
 
 def called(step: CallStep, args: Mapping[str, Term]) -> str:
-    """Describe a call and its caller.
+    """Describe a call and its caller in one line.
 
-    A case also writes events outside a frontend as calls of that frontend; these are described with
-    their real actor.
+    A case file writes the actions of stores and operators as calls of a frontend too; those are
+    described with their real actor.
     """
     if step.call == "authority_command":
         return f"somebody commands {brief(args.get('command'))}"

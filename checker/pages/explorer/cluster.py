@@ -200,9 +200,9 @@ def _add_sent(cluster: Cluster, owner: str, name: str, value: Hashable) -> bool:
 
 
 def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
-    """Add a part of the state if it is specific to models with scripted clients.
+    """Add a state part to `cluster` if only models with scripted clients have such a part.
 
-    The disks must have been added before. Return whether the part was added.
+    Return whether it was added. The brokers' disks must have been added before.
     """
     match value:
         case Surroundings():
@@ -246,7 +246,7 @@ def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
 
 
 def _carried(task: Task) -> Message | None:
-    """Return the batch, fence or reply that a task delivers, or None."""
+    """Return the batch, fence or reply that a pending action of a script delivers, or None."""
     match task.given:
         case (_, Dispatch() as sent, *reply):
             return message_of(task.front, values_of(sent.records), sent, *reply)

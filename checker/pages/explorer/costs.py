@@ -1,4 +1,8 @@
-"""Describes how a broken invariant can affect users, based on the property of its clause."""
+"""Describes what users may suffer when an invariant breaks.
+
+The description depends on the property in `spec/properties.md` that the invariant's clause
+supports.
+"""
 
 from malachi_model.spec.clauses import Clause
 
@@ -34,9 +38,9 @@ OF_CHAPTERS = {
     "healing": "S5",
     "reading": "S16",
 }
-"""By chapter, the default property for a clause that names none.
+"""By chapter, the id of the property (see `spec/properties.md`) for clauses that cite none.
 
-Chapters that are not listed use the property of the view.
+Chapters that are not listed use S21, the property about frontends' views.
 """
 
 

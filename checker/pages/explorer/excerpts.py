@@ -26,12 +26,12 @@ class Frame:
 
 @dataclass(frozen=True, slots=True)
 class Excerpt:
-    """The frames of a log excerpt, and the verdict of `judge` on one of them."""
+    """A few consecutive events of a log with their pictures, and `judge`'s verdict on one event."""
 
     title: str
     about: str
     frames: list[Frame]
-    """The first frame shows the state before the first event."""
+    """A picture for each event, after a first one that shows the state before those events."""
     at: int
     word: str
     """The verdict on the event: `impossible` or `harm`. Empty if `judge` found nothing."""

@@ -40,7 +40,7 @@ class Lesson:
     ending: str
     answers: list[Answer]
     beside: str = ""
-    """A defect under which the reader is invited to watch the same run again."""
+    """The name of a defect with which the user is invited to replay the lesson's run."""
     what_if: str = ""
 
 

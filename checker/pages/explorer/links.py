@@ -23,26 +23,26 @@ class ExplorerError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """The content of an explorer link: the subject, its rules and the steps taken."""
+    """The content of an explorer link: what is opened, under which rules, and the steps taken."""
 
     open: str = ""
     """The name of a defect, finding, assumption or lesson; in a handwritten link, also a scope."""
     scope: str = ""
     rule: str = ""
-    """The name of the rules to run, if they differ from the subject's own rules."""
+    """The name of the rules to run, such as a defect or `repaired`; empty for the default."""
     beside: str = ""
     """The name of a second set of rules, under which the same steps are shown for comparison."""
     version: str = ""
     state: str = ""
     """A checksum of the state that the author of the link saw."""
     at: int | None = None
-    """The number of steps taken; None for the subject's default position."""
+    """The number of steps after which the state is shown; None for the default position."""
     steps: tuple[str, ...] | None = None
-    """The tokens of the steps; None means the subject's recorded steps."""
+    """The ids of the steps taken; None for the stored run of the opened lesson, defect or case."""
     case: str = ""
-    """The text of a case file, packed."""
+    """The text of a case file, compressed and encoded for a URL."""
     log: str = ""
-    """The excerpt of an event log, packed."""
+    """An excerpt of an event log, compressed and encoded for a URL."""
 
     def __str__(self) -> str:
         said = {each.name: getattr(self, each.name) for each in fields(self)}

@@ -61,9 +61,9 @@ class Stored:
 
 
 def stamps_of(line: Line) -> tuple[Stamp, Stamp]:
-    """Return the logged states before and after a call; empty states if none were logged.
+    """Return the frontend's state before and after a call, as a line of an event log gives it.
 
-    Raises MalformedError.
+    The states are empty if the line has none. Raises MalformedError.
     """
     before = read_stamp(line.get("before", {}), "before")
     return before, read_stamp(line["after"], "after", before) if "after" in line else before
@@ -76,9 +76,9 @@ def latest(ids: Iterable[SegmentId]) -> Iterator[SegmentId]:
 
 
 class Logged:
-    """Accumulates the state that events report, given in log order.
+    """Builds up the state of some ranges from the events of a log, given in log order.
 
-    The `named` segments are always drawn.
+    The segments in `named` are always drawn, however old they are.
     """
 
     def __init__(
@@ -180,7 +180,7 @@ class Logged:
             del self._copies[next(each for each in self._copies if each not in self.named)]
 
     def segments(self) -> set[SegmentId]:
-        """Return the segments to draw: the named ones and the latest ones of each range."""
+        """Return the segments to draw: those in `named`, and the latest ones of each range."""
         views = (dict(one.segments[-1:]) for held in self._held.values() for one in held.values())
         known: list[Iterable[SegmentId]] = [self._listed, self._copies, *views]
         return {*self.named, *(each for some in known for each in latest(some))}

@@ -39,7 +39,7 @@ from malachi_model.spec.vocabulary import RangeId, SegmentId
 EVENTS = 30
 """The number of events that are drawn before the event that the verdict names."""
 RANGES, FRONTENDS, NAMED = 4, 3, 8
-"""The most ranges, frontends and segments named by the event that are drawn."""
+"""The most ranges, frontends, and segments named by the judged event, that are drawn."""
 RECENT = 256
 """The number of recent events kept in memory.
 
@@ -136,7 +136,10 @@ def ranges_of(event: Event, found: Violation | None) -> set[RangeId]:
 
 
 class Frames:
-    """Draws the events that precede one position in a log, and those at some other positions."""
+    """Draws a picture for each of the events just before one position of a log.
+
+    It also draws the events at some other given positions.
+    """
 
     def __init__(self, logged: Logged, place: Place, others: Iterable[Place]) -> None:
         self._logged, self._place, self._pinned = logged, place, {place, *others}

@@ -52,9 +52,9 @@ class Box:
     boxes: list["Box"] = field(default_factory=list)
     style: str = ""
     note: str = ""
-    """A remark on how the box relates to the rest.
+    """A remark on how the box relates to the rest of the picture.
 
-    It may change while the box's content does not.
+    The remark may change between steps while the box's own content does not.
     """
     is_changed: bool = False
     was: str = ""
@@ -86,7 +86,7 @@ def _keyed(boxes: list[Box]) -> Iterator[tuple[object, Box]]:
 
 
 def pictures(*clusters: Cluster, has_ranges: bool = False) -> list[list[Box]]:
-    """Return a picture of each cluster, with the same naming scheme in all of them.
+    """Return a picture (a list of boxes) of each cluster, with the same naming scheme in all.
 
     Names include the topic if there are several topics. They include the range if there are several
     ranges, or if `has_ranges` is set.
@@ -331,9 +331,10 @@ class Drawing:
         return max(found, default=None)
 
     def place_of(self, range_id: RangeId, cursor: ConsumeCursor) -> tuple[RangeId | None, int]:
-        """Return the range and the offset at which a consumer continues to read.
+        """Return the range and the offset at which a consumer's cursor continues to read.
 
-        The range is None if the cursor is past the last source range.
+        That is the consumer's range or one of its ancestors. The range is None if the cursor is
+        past all of them.
         """
         block = self.plane.ranges.get(range_id)
         sources = dict(enumerate((*(block.parents if block else ()), range_id)))

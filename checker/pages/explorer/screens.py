@@ -34,7 +34,10 @@ from malachi_model.spec.clauses import clauses
 from malachi_model.spec.premises import in_words
 
 OF_A_LOG = re.compile(rb'^(?! *(#|\w+ =)).*("malachi-events/|"event"\s*:)', re.MULTILINE)
-"""Recognises an event log by a header or an event outside the comments and values of a case."""
+"""Matches a line that shows a file to be an event log, and not a case file.
+
+That is a log's header or an event, outside any comment or `key =` line of a case file.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,18 +113,18 @@ class Screen:
     """The labels of the initial state and of every step, including those after the current one."""
     breaking: list[int]
     noted: list[int]
-    """The steps whose outcome differs from what the case expects."""
+    """The numbers of the steps whose outcome differs from what the case file expects."""
     flags: dict[int, str]
     """Remarks on other notable steps, by step number, for the list of steps."""
     sides: list[Side]
     choices: list[Choice]
     ahead: str
-    """The token of the step that comes next in the run, or in the lesson."""
+    """The id of the choice that continues the current run or lesson."""
     beside: str
     switches: list[Entry]
     guide: Guide | None
     left: tuple[str, str] | None = None
-    """The link and the description of the run that was abandoned for this one."""
+    """The link and description of the previous run, if the user has just branched off it."""
     searched: Searched | None = None
     saved: str = ""
     is_log: bool = False
@@ -158,7 +161,7 @@ def _after(walk: Walk, request: Request) -> Screen:
 
 
 def screen_of(walk: Walk) -> Screen:
-    """Return the screen for the current position of a walk."""
+    """Return the explorer's screen for the step of a run that the user is looking at."""
     subject, guide = walk.subject, guide_of(walk)
     planned = subject.recorded if guide is not None and guide.back is None else walk.tokens
 
@@ -243,7 +246,10 @@ def cited(step: int, sentence: str, name: str, verb: str = "breaks") -> Violatio
 
 
 def reported(walk: Walk, path: Path) -> list[Violation]:
-    """Return the failure that a saved case records, if the path has reached its step."""
+    """Return the failure that a saved case file reports, as a list of at most one `Violation`.
+
+    The list is empty unless `path` follows the case up to the failing step.
+    """
     subject, found = walk.subject, walk.subject.failure
     if found is None or path[0] is not subject.stage(subject.rule).first:
         return []

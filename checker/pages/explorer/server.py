@@ -25,7 +25,7 @@ LONGEST = 200
 FORWARD = '<!doctype html><link rel="icon" href="data:,"><script>location.replace({})</script>'
 JSON = "application/json"
 ONE_AT_A_TIME = Lock()
-"""Serialises requests: stages cache the visited states, and several browser tabs share them."""
+"""The lock that serialises requests, as all browser tabs share the cache of visited states."""
 
 
 class Server(ThreadingTCPServer):

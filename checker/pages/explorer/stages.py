@@ -26,9 +26,12 @@ from malachi_model.checker.world.behaviours.parts import Left, Troubles
 
 BROKERS, FAULTS = "Brokers", "Faults"
 TWIN = "x"
-"""The token suffix for an outcome that has the same label as an earlier outcome."""
+"""The suffix added to a choice's id in a link if an earlier outcome has the same label."""
 MISHAPS = ("spares", "shortages", "failovers", "deaths", "failures", "restarts", "mutes", "crashes")
-"""The fields of `Left` and `Troubles` that count faults."""
+"""The names of the budgets, in a world with a consumer, whose use counts as a fault.
+
+They are fields of `Left` and `Troubles`.
+"""
 
 
 class Choice(NamedTuple):
@@ -38,7 +41,7 @@ class Choice(NamedTuple):
     """The id of the choice in a link: the step's name, `~`, and a checksum of the outcome."""
     label: str
     group: str
-    """The heading under which it is listed: the actor of the step, or the group of faults."""
+    """The heading under which the choice is listed: the step's actor, or the heading for faults."""
 
 
 @dataclass(slots=True, eq=False)
@@ -60,7 +63,7 @@ Path = Sequence[Visit]
 
 
 class Stage(Protocol):
-    """The interface for executing steps, either of a model or of a case of calls."""
+    """The interface through which the explorer executes steps, of a model or of a case file."""
 
     first: Visit
     laws: Mapping[str, str]
@@ -72,7 +75,7 @@ class Stage(Protocol):
         """Return the steps that are possible at the end of a path."""
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Take the choice `token` after a path and return the new state; None if impossible."""
+        """Take the choice with the id `token` after `path`; return the new state, or None."""
 
     def cluster(self, visit: Visit) -> Cluster:
         """Return a visited state as a `Cluster`, for drawing."""
@@ -87,12 +90,15 @@ def slug(words: str) -> str:
 
 
 def token_of(step: str, label: str) -> str:
-    """Return the token for one outcome of a step; it does not depend on the other steps."""
+    """Return the id that a link uses for one outcome of a step.
+
+    The id does not depend on which other steps exist.
+    """
     return f"{slug(step)}~{checksum(label)[:4]}"
 
 
 def alike(choices: Sequence[Choice], token: str) -> list[Choice]:
-    """Return the choice with this token, or else the other outcomes of the same step."""
+    """Return the choice whose id is `token`, or else all other outcomes of the same step."""
     step = token.partition("~")[0]
     same = [each for each in choices if each.token.partition("~")[0] == step]
     return [each for each in same if each.token == token] or same
@@ -175,7 +181,7 @@ class WorldStage:
 
 
 def task_in(part: object) -> Task | None:
-    """Return the next task of a script's actor, or None if the part is not an actor."""
+    """Return the next action in a state part that queues a script's actions; else None."""
     return part[0] if isinstance(part, tuple) and part and isinstance(part[0], Task) else None
 
 
@@ -200,9 +206,10 @@ def is_fault(step: Step, before: Parts, after: Parts) -> bool:
 
 
 def actor_of_script(task: Task, words: str) -> str:
-    """Return the name of the participant that performs a script's task.
+    """Return the name of the participant that performs an action of a script.
 
-    The step cannot tell: it writes every part, and c0 or b0 in its label may name a record.
+    It cannot be derived from the step, as for other models: a script's step writes every state
+    part, and `c0` or `b0` in its label may be the name of a record.
     """
     if re.search(r"consumer|is read through", words):
         return CONSUMERS

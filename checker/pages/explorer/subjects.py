@@ -1,4 +1,7 @@
-"""The subjects that the explorer opens: scopes, lessons, defects, findings, assumptions, cases."""
+"""The things that the explorer can open, called subjects.
+
+They are scopes, lessons, defects, findings, assumptions and case files.
+"""
 
 import re
 from collections.abc import Collection, Iterator
@@ -36,7 +39,11 @@ from malachi_model.checker.world.scopes import (
 from malachi_model.checker.world.seeding import Defect
 
 SPECIFIED, REMEDY = "specified", "-remedy"
-"""The name of the unchanged rules, and the suffix that turns a finding's name into its remedy's."""
+"""Two names for sets of rules in the explorer.
+
+The first means the unchanged rules. The second is a suffix: `F6-remedy` means the rules with the
+remedy of finding F6.
+"""
 REPAIRED = "repaired"
 """The name of the rules with all repairs. A subset of repairs is named `repaired:NAME+NAME`."""
 MODES = ("raft", "authoritative")
@@ -69,7 +76,7 @@ class Subject:
     title: str
     about: str
     scope: str
-    """The name of the scope; empty for a case of calls."""
+    """The name of the scope; empty for a case file that lists frontend calls, and has no scope."""
     rule: str = SPECIFIED
     case: Case | None = None
     lesson: Lesson | None = None
@@ -117,7 +124,10 @@ def repairs_in(rule: str) -> Collection[str]:
 
 
 def world_of(scope: str, rule: str) -> World:
-    """Return the `World` by which a case refers to a scope under the named rules."""
+    """Return the `World` with which a case file names this scope, run under the rules `rule`.
+
+    `rule` is the name of a set of rules, such as a defect or `repaired`.
+    """
     if repairs_in(rule) and is_scripted(scope):
         return World(repaired_scope(scope_of(scope), repairs_in(rule))[0])
     match evidence_named(rule.removesuffix(REMEDY)):
@@ -166,7 +176,10 @@ def rule_in_words(rule: str) -> str:
 
 @lru_cache(maxsize=32)
 def switches(scope: str, rule: str) -> list[Entry]:
-    """Return menu entries for the rules that a run can be compared under, its own included."""
+    """Return a menu entry for each set of rules under which a run can be replayed and compared.
+
+    The run's current rules are included.
+    """
     finding = finding_named(rule.removesuffix(REMEDY))
     if not scope:
         groups = {"Modes": list(dict.fromkeys((rule, *MODES)))}
@@ -199,7 +212,10 @@ def catalog() -> Iterator[Entry]:
 
 @lru_cache(maxsize=16)
 def subject_of(name: str, packed_case: str = "") -> Subject:
-    """Return the subject for a packed case if one is given, or else for a name."""
+    """Return what the explorer opens: the case file embedded in a link, if any, or else `name`.
+
+    The name is that of a lesson, a defect, a finding, an assumption or a scope.
+    """
     if packed_case:
         return of_case(parse(unpacked(packed_case)))
     if name in lessons():
@@ -215,7 +231,10 @@ def subject_of(name: str, packed_case: str = "") -> Subject:
 
 
 def of_lesson(name: str, lesson: Lesson) -> Subject:
-    """Return the subject for a lesson, with its step labels resolved to a recorded run."""
+    """Return a lesson as a `Subject` that the explorer can open.
+
+    The lesson's steps become the subject's stored run.
+    """
     title = f"{name.replace('-', ' ').capitalize()}: {lesson.title}"
     subject = Subject(title, lesson.story, lesson.scope, lesson=lesson)
     stage = subject.stage(SPECIFIED)
@@ -237,7 +256,10 @@ def counterexample(found: Evidence, trace: Trace) -> str:
 
 
 def of_evidence(found: Evidence) -> Subject:
-    """Return the subject for a defect, finding or assumption, with its shortest counterexample."""
+    """Return a defect, finding or assumption as a `Subject` that the explorer can open.
+
+    Its run is the shortest counterexample.
+    """
     match found:
         case Defect():
             about = f"A fault that is built in on purpose: {found.change}."
@@ -259,7 +281,10 @@ def of_evidence(found: Evidence) -> Subject:
 
 
 def of_case(case: Case) -> Subject:
-    """Return the subject for a case, which consists of calls or of the steps of a model."""
+    """Return a case file as a `Subject` that the explorer can open.
+
+    The case lists either frontend calls, or the steps of a scope's model.
+    """
     name, about = case.heading.name, case.heading.about
     refuse_long(len(case.steps))
     if isinstance(case, CallCase):
@@ -294,10 +319,10 @@ def refuse_long(steps: int) -> None:
 
 
 def with_run(subject: Subject, case: WorldCase) -> Subject:
-    """Play a case as `run` does, and return the subject with that run as its recorded one.
+    """Play a case file as `malachi-model run` does, and return `subject` with that run stored.
 
-    Results that need the whole run are attached to the steps concerned: outcomes that differ from
-    what the case expects, and progress goals that are never reached.
+    Some results need the whole run: outcomes that differ from what the case expects, and liveness
+    goals that are never reached. They are attached as notes to the steps concerned.
     """
     stage = subject.stage(subject.rule)
     assert isinstance(stage, WorldStage), "the case names a scope"

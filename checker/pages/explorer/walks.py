@@ -33,7 +33,7 @@ class Searched:
 
     words: str
     way: tuple[str, ...] = ()
-    """The tokens of the shortest path to the violation."""
+    """The ids of the choices on the shortest path to the violation."""
     labels: tuple[str, ...] = ()
     longer: int = 0
     """The time limit in seconds to offer next, if the search did not finish."""
@@ -64,7 +64,7 @@ def of_another_version(link: Link) -> str:
 
 
 class Walk:
-    """A run of a subject, and the position in it that the user is looking at."""
+    """A run that is open in the explorer, and the position in it that the user is looking at."""
 
     def __init__(self, link: Link) -> None:
         self.given, self.beside = link, link.beside
@@ -103,7 +103,7 @@ class Walk:
 
     @property
     def tokens(self) -> tuple[str, ...]:
-        """The tokens of all steps of the run."""
+        """The ids of all steps of the run, as a link writes them."""
         return tuple(each.token for each in self.path[1:])
 
     @property
@@ -215,9 +215,9 @@ class Walk:
         return Searched(said + see * bool(known))
 
     def _look_ahead(self) -> Searched:
-        """Look for a violation in the remaining steps of a case of calls.
+        """Look for a violation in the remaining steps of a case file that lists frontend calls.
 
-        Such a case has no bounds, so other runs cannot be searched.
+        Such a case has no bounds as a scope has, so other runs cannot be searched.
         """
         for each in broken_on(self.path).values():
             if each.step > self.at:

@@ -1,4 +1,4 @@
-"""The files of `findings --exunit`: one of tests for each hole, and their helper."""
+"""Generates the files of `findings --exunit`: a test file for each hole, and `holes_helper.exs`."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from importlib.resources import files
@@ -12,18 +12,25 @@ from malachi_model.checker.world.today import HOLES, STATUSES, VERSION, Status
 
 HELPER = "holes_helper.exs"
 WIDTH = 98
-"""That of `mix format`."""
+"""The maximum line length of the generated Elixir, which is that of `mix format`."""
 SEEN_AS = {each.name: each.seen_as for each in FINDINGS}
 IMITATED = {
     "recover-with-refresh": "BrokerServer",
     "fence-primary": "the heal coordinator",
     "keep-latch": "the stores",
 }
-"""For each switch of the helper, where its fix lies in Malachi."""
+"""For each fix that `holes_helper.exs` can switch on, the part of Malachi where it belongs.
+
+These fixes lie in code that the helper only imitates, such as `BrokerServer`.
+"""
 
 
 def exunit_files(runs: Mapping[str, Run]) -> dict[str, str]:
-    """Return the text of each file by its name, given the runs of findings that have a promise."""
+    """Return the text of each generated ExUnit file, by file name.
+
+    `runs` holds the shortest run of each finding for which `today.toml` names a test (its
+    `promise`).
+    """
     found = {
         f"{hole.name.replace('-', '_')}_test.exs": _file(hole, tested)
         for hole in HOLES

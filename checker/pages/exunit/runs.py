@@ -1,4 +1,4 @@
-"""Searches the script of a finding with today's callers, and returns its shortest run."""
+"""Finds the shortest run that shows a finding with the real callers of today's Malachi."""
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -20,30 +20,30 @@ from malachi_model.checker.world.causes import CAUSES
 from malachi_model.spec.answers import Answer
 
 WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
-"""It notes which holes open, and lets no breach pass."""
+"""A `Tolerance` that tracks which known holes a run triggers, but excuses no violation."""
 
 
 class Moment(NamedTuple):
-    """One step of a run."""
+    """One step of a run that is to become an ExUnit test: its action, and what was observed."""
 
     task: Task
     facts: tuple[Fact, ...]
     answers: tuple[Answer, ...]
-    """What clients were answered in it."""
+    """The answers that clients received in this step."""
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """The shortest run of a script that breaks an invariant of harm."""
+    """The shortest run of a script that breaks a promise to users (an invariant of harm)."""
 
     script: Script
     moments: tuple[Moment, ...]
     broken: Collection[str]
-    """The invariants that its last step breaks."""
+    """The names of the invariants that the run's last step breaks."""
 
 
 def shortest_run(scope: str) -> Run | None:
-    """Return the shortest run of a written script that harms a client; None if there is none."""
+    """Return the shortest run of a scope's fixed script that harms a client, or None."""
     world = world_named(scope)
     assert world is not None, f"{scope} names a world"
     assert world.script is not None, f"{scope} is a script"

@@ -1,4 +1,4 @@
-"""Says a run of the cluster in Elixir, as calls of `holes_helper.exs` and one assertion."""
+"""Translates a run of the cluster to Elixir: calls of `holes_helper.exs` and one assertion."""
 
 import json
 import re
@@ -12,28 +12,34 @@ from malachi_model.spec.vocabulary import RangeId, SegmentId
 from malachi_model.spec.vocabulary import Sequence as Seq
 
 FAILURES = ("no_request_fails_without_a_cause", "no_batch_goes_back_to_a_sealed_segment")
-"""The invariants that a failed produce breaks."""
+"""The invariants whose violation shows in a test as a produce request that fails."""
 PLAIN = {
     "restart": "restart",
     "seal_orphans": "seal_fenced_heads",
     "probes_are_answered": "recover",
 }
-"""The tasks that are one call of the helper on their node, with its name."""
+"""Maps a script's simple actions to the functions of `holes_helper.exs` that perform them.
+
+Each of these actions is a single call, whose argument is the acting node.
+"""
 FAULTY = frozenset({"produce", "refresh", "sweep_and_fence", "fail_over"})
-"""The tasks whose call has an option for a fault."""
+"""The script actions whose function in `holes_helper.exs` has an option to inject a fault."""
 SILENT = frozenset({"look_up", "fence_arrives"})
-"""The tasks that the line of an earlier task, or the assertion, stands for."""
+"""The script actions that get no line in a generated test.
+
+An earlier action's line, or the final assertion, already covers them.
+"""
 
 
 class UnsayableError(Exception):
-    """The helper has no call for a step of a run."""
+    """Raised if `holes_helper.exs` has no function that performs a step of a run."""
 
     def __init__(self, task: Task) -> None:
         super().__init__(f"holes_helper.exs has no call for {task.words or task.name!r} here")
 
 
 def node(name: str) -> str:
-    """Return the node of a frontend or a broker."""
+    """Return the Elixir atom of a frontend's or broker's node: `:node1` for `f1` or `b1`."""
     return f":node{name[1:]}"
 
 
@@ -43,17 +49,20 @@ def term(value: object) -> str:
 
 
 def call(function: str, *arguments: str) -> str:
-    """Return a call of the helper. Empty arguments are left out."""
+    """Return the Elixir source of a call into `holes_helper.exs`, leaving out empty arguments."""
     return f"{function}({', '.join(('cluster', *filter(None, arguments)))})"
 
 
 def listed(names: Sequence[str]) -> str:
-    """Return some frontends or brokers as a list of nodes."""
+    """Return the Elixir list of the nodes of some frontends or brokers: `[:node1, :node2]`."""
     return f"[{', '.join(map(node, names))}]"
 
 
 def lines_of(run: Run, hole: str) -> Iterator[str]:
-    """Yield the body of a test: the cluster, the steps of a run, and the promise that it breaks."""
+    """Yield the Elixir body of a test, which starts a cluster and replays a run.
+
+    The test ends by asserting the promise to clients that the run breaks.
+    """
     yield f"cluster = start_cluster({', '.join(_settings(run))})"
     yield ""
     openings = [
@@ -91,7 +100,10 @@ def _settings(run: Run) -> Iterator[str]:
 
 
 def _calls(run: Run, at: int) -> Iterator[str]:
-    """Yield the lines of one step. A command that is late or unanswered times out."""
+    """Yield the Elixir lines for the step of a run with the index `at`.
+
+    A control plane command that is late or unanswered is written as a timeout.
+    """
     task = run.moments[at].task
     fault = re.fullmatch(r"(\w+) (is late|gets no answer)", task.fault)
     if fault is None:
@@ -146,7 +158,7 @@ def _act(run: Run, at: int, task: Task) -> Iterator[str]:  # noqa: C901, PLR0912
 
 
 def _operation(task: Task) -> Iterator[str]:
-    """Yield the lines of what an operator does, or of what happens to a store."""
+    """Yield the Elixir lines for an operator's action, or for an event such as a store's stop."""
     own = node(task.front)
     match task.name, *task.given:
         case "create", "t", bits:
@@ -170,14 +182,21 @@ def _operation(task: Task) -> Iterator[str]:
 
 
 def _is_still(task: Task, later: Sequence[Task]) -> bool:
-    """Whether only consumers act between a question of a node and its answer."""
+    """Return whether a node's request is followed directly by the step that answers it.
+
+    Consumers' reads in `later` are ignored. A request after which no other step comes counts too.
+    """
     others = (each for each in later if each.name != "consume")
     answer = next(others, None)
     return answer is None or (answer.front == task.front and not answer.words)
 
 
 def _roll(run: Run, task: Task, later: Sequence[Task]) -> Iterator[str]:
-    """Yield a roll: in one line, unless its answer comes after other steps, or twice."""
+    """Yield the Elixir line for a roll of a segment.
+
+    It is one call of `roll`, unless the fence's answer arrives after other steps, or twice; then
+    the line only starts the roll.
+    """
     given = node(task.front), "unseen: true" if run.script.vnodes > 1 else ""
     following = [each.name for each in later[:2]]
     if task.fault == "the fence is answered twice":
@@ -192,7 +211,10 @@ def _roll(run: Run, task: Task, later: Sequence[Task]) -> Iterator[str]:
 
 
 def _reached(run: Run, task: Task) -> str:
-    """Return the option that says which followers a batch or a fence reaches, if not all."""
+    """Return the Elixir option `reaches:`, which lists the followers that a batch or fence reaches.
+
+    Return an empty string if it reaches all of them.
+    """
     if not task.fault:
         return ""
     if task.fault == "it misses every follower":
@@ -204,7 +226,7 @@ def _reached(run: Run, task: Task) -> str:
 
 
 def _promise(run: Run, lines: Sequence[str]) -> Iterator[str]:
-    """Yield the last step of a run, and the assertion of the promise that it breaks."""
+    """Yield the Elixir lines for a run's last step, with the assertion that this step violates."""
     last = run.moments[-1]
     if last.task.name == "produce" and any(each in run.broken for each in FAILURES):
         yield from ("", f"assert {lines[-1]} == :ok")
@@ -218,7 +240,7 @@ def _promise(run: Run, lines: Sequence[str]) -> Iterator[str]:
 
 
 def _lookup(moment: Moment) -> str:
-    """Return the comparison for the first setting that a node answers wrongly."""
+    """Return the Elixir comparison that checks the first topic setting a node reports wrongly."""
     (shown,) = (each for each in moment.facts if isinstance(each, facts.Shown))
     lookups = (each for each in moment.answers if isinstance(each, Lookup))
     setting, allowed = next(

@@ -1,6 +1,7 @@
-"""The steps that change the log or a copy, and the decisions of coordinators.
+"""The durability proof's steps for the control plane, the brokers and the coordinators.
 
-A message is never used up. So each may be lost, late, or delivered any number of times.
+Delivering a message never uses it up, so each message may be lost, late, or delivered any number of
+times. In this module "the log" is the control plane's Raft log.
 """
 
 from collections.abc import Iterator, Mapping
@@ -55,7 +56,7 @@ SegmentCommand = RegisterSegment | SealSegment | SetSegmentReplicas | DeleteSegm
 
 
 def initially(scene: Scene) -> None:
-    """The log lists no segment, no broker has a copy, and no message is under way."""
+    """Prove the invariant of the initial state: no segment, no copy and no message exists."""
     scene.require(not scene.judge_shape(FIRST_VIEW))
     never: dict[str, Any] = dict.fromkeys(FLAGS, False)
     it = replace(history_of(scene.segment_id("any").seq), copy_at=lambda _: NO_COPY, **never)
@@ -68,7 +69,10 @@ def initially(scene: Scene) -> None:
 
 
 def replies_to(command: Command) -> tuple[CommandReply, ...]:
-    """Return what the log may answer. `land` proves that it answers nothing else."""
+    """Return every reply that the control plane may give to a command.
+
+    `land` proves that it gives no other.
+    """
     if isinstance(command, RegisterSegment):
         kinds = replies.SegmentExists, replies.ActiveSegmentExists, replies.SegmentOverlap
         return Ok(), *(kind() for kind in kinds)
@@ -79,7 +83,10 @@ def replies_to(command: Command) -> tuple[CommandReply, ...]:
 
 
 def promise_of(command: Command, reply: CommandReply) -> tuple[Any, ...]:
-    """Return the part of the invariant that a reply vouches for, and then its arguments."""
+    """Return the invariant that the control plane's reply guarantees, followed by its arguments.
+
+    The result is empty if the reply guarantees nothing.
+    """
     if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
         replicas = numbers_of(command.replica_set)
         return invariant.a_head_is_as_it_was_opened, command.start_offset, replicas
@@ -89,7 +96,10 @@ def promise_of(command: Command, reply: CommandReply) -> tuple[Any, ...]:
 
 
 class TheLog:
-    """The control plane's listing, and one segment that a step is about: listed or not."""
+    """The control plane's symbolic segment list, and the one segment that a command concerns.
+
+    That segment, the target, may or may not be in the list.
+    """
 
     def __init__(self, scene: Scene) -> None:
         self.scene, self.listed = scene, scene.entries("log")
@@ -104,7 +114,7 @@ class TheLog:
         self.view = listing(self.listed)
         self.ids = [each for each, _ in self.listed] + ([self.target] if place is None else [])
         self.unlisted = history_of(scene.segment_id("unlisted").seq)
-        """It stands for every other segment."""
+        """An arbitrary segment that is neither listed nor the target; it represents them all."""
         self.newest = history_of(scene.segment_id("newest").seq)
         self._assume()
 
@@ -124,7 +134,11 @@ class TheLog:
         )
 
     def judge(self, after: View, *, has_expired: bool) -> History:
-        """Judge a new listing, in which only the target may differ; return the target's history."""
+        """Claim the invariant of the control plane's segment list after a command.
+
+        Only the segment that the command concerns may have changed. Return that segment's new
+        `History`.
+        """
         scene, old = self.scene, history_of(self.target.seq)
         now = Map(scene.judge_shape(after))
         others = [pair for pair in self.listed if pair[0] is not self.target]
@@ -163,7 +177,10 @@ class TheLog:
 
 
 def land(scene: Scene, log: TheLog, command: SegmentCommand) -> tuple[History, CommandReply]:
-    """Let the log judge a command, and return the target's new history and the reply."""
+    """Apply a command at the symbolic control plane, and claim the invariant afterwards.
+
+    Return the new `History` of the segment that the command concerns, and the reply.
+    """
     if not isinstance(command, RegisterSegment):
         part, *given = premise_of(command)
         scene.assume(part, log.target, *given)
@@ -176,31 +193,37 @@ def land(scene: Scene, log: TheLog, command: SegmentCommand) -> tuple[History, C
 
 
 def registration_lands(scene: Scene) -> None:
-    """A `register_segment` with any id, any start and any three brokers reaches the log."""
+    """Prove the step in which the control plane receives a `register_segment`.
+
+    The command has any id, any start offset and any three brokers.
+    """
     log, replicas = TheLog(scene), scene.brokers("command.replica")
     command = RegisterSegment(RANGE, log.target, replicas, any_integer("command.start"))
     scene.judge_change(history_of(log.target.seq), land(scene, log, command)[0])
 
 
 def any_seal(segment_id: SegmentId) -> SealSegment:
-    """Return a `seal_segment` with any numbers."""
+    """Return a `seal_segment` command whose length, byte size and time are unknown integers."""
     return SealSegment(segment_id, *(any_integer(f"seal.{n}") for n in ("length", "bytes", "at")))
 
 
 def seal_lands(scene: Scene) -> None:
-    """A `seal_segment` reaches the log."""
+    """Prove the step in which the control plane receives a `seal_segment`."""
     log = TheLog(scene)
     scene.judge_change(history_of(log.target.seq), land(scene, log, any_seal(log.target))[0])
 
 
 def deletion_lands(scene: Scene) -> None:
-    """A `delete_segment` of any segment reaches the log."""
+    """Prove the step in which the control plane receives a `delete_segment` of any segment."""
     log = TheLog(scene)
     scene.judge_change(history_of(log.target.seq), land(scene, log, DeleteSegment(log.target))[0])
 
 
 def move_lands(scene: Scene, *, is_active: bool) -> None:
-    """A new replica set reaches the log. Then a broker outside it may delete its copy."""
+    """Prove the step in which the control plane receives a new replica set for a segment.
+
+    Afterwards a broker outside that set may delete its copy.
+    """
     log, replicas = TheLog(scene), scene.brokers("command.replica")
     if is_active != (log.segment is not None and log.segment.length is None):
         raise ExcludedError("the other step has this case")
@@ -219,7 +242,11 @@ def move_lands(scene: Scene, *, is_active: bool) -> None:
 
 
 def log_is_read(scene: Scene) -> None:
-    """A refresh or a reply takes the log's listing, and a broker looks for copies that it lacks."""
+    """Prove the step in which the control plane's segment list is read.
+
+    A frontend gets the list as its view, by a refresh or with a reply. A broker reads it to find
+    copies that the list no longer has.
+    """
     log = TheLog(scene)
     scene.judge_view(log.view)
     (broker,) = scene.brokers("broker", 1)
@@ -234,7 +261,7 @@ def log_is_read(scene: Scene) -> None:
 
 
 class Some:
-    """Any set of brokers. Whether it has one is picked when somebody asks."""
+    """An arbitrary subset of some brokers; each one's membership is chosen when first tested."""
 
     def __init__(self, scene: Scene, name: str, among: tuple[Broker, ...]) -> None:
         self.scene, self.name, self.among = scene, name, among
@@ -253,7 +280,7 @@ class Some:
 
 
 def batch_arrives(scene: Scene) -> None:
-    """The primary takes a batch, and copies it to any of its followers."""
+    """Prove the step in which a primary takes a batch, and copies it to any of its followers."""
     written = any_integer("written before")
     sent = scene.dispatch(scene.batch(written))
     it = scene.know(sent.segment_id)
@@ -276,7 +303,7 @@ def batch_arrives(scene: Scene) -> None:
 
 
 def fence_arrives(scene: Scene) -> None:
-    """Any broker is fenced, by a roll or by a coordinator."""
+    """Prove the step in which any broker's copy is fenced, for a roll or by a coordinator."""
     segment_id, (broker,) = scene.segment_id("fence"), scene.brokers("broker", 1)
     it, start = scene.know(segment_id), any_integer("fence.start")
     scene.assumed += (it.is_opened, equal(start, it.start))
@@ -293,14 +320,14 @@ def _any_copy(scene: Scene, segment_id: SegmentId) -> tuple[History, Broker, Log
 
 
 def broker_restarts(scene: Scene) -> None:
-    """A broker comes back with its disk."""
+    """Prove the step in which a broker restarts with its disk intact."""
     it, broker, log = _any_copy(scene, scene.segment_id("segment"))
     if log is not None:
         scene.judge_change(it, scene.with_copies(it, {broker: scene.rules.come_back(log)}))
 
 
 def copy_is_removed(scene: Scene) -> None:
-    """A broker deletes its copy for retention, or as an orphan."""
+    """Prove the step in which a broker deletes a copy, for retention or as an unlisted leftover."""
     segment_id = scene.segment_id("segment")
     scene.assume(invariant.only_expired_records_are_removed, segment_id)
     it, broker, log = _any_copy(scene, segment_id)
@@ -321,7 +348,10 @@ def _one_of(scene: Scene, metadata: Metadata) -> Listed:
 
 
 def overrun_is_cut(scene: Scene) -> None:
-    """A copy is cut at the edge that a view lists, whatever end was reported for it."""
+    """Prove the step in which a copy is truncated to the sealed end that a view lists.
+
+    The end that the copy's broker had reported is arbitrary.
+    """
     metadata = _viewed(scene)
     segment_id, _ = _one_of(scene, metadata)
     (reporter,) = scene.brokers("reporter", 1)
@@ -332,7 +362,11 @@ def overrun_is_cut(scene: Scene) -> None:
 
 
 def judge_plan(scene: Scene, metadata: Metadata, plan: tuple[Command, ...], it: History) -> None:
-    """Claim what `plan_is_sent` assumes: a seal, a move or both, of a segment that the view has."""
+    """Claim that a coordinator's planned commands have the form that `plan_is_sent` assumes.
+
+    They must be a seal, a new replica set, or both, for a segment that the coordinator's view
+    lists.
+    """
     kinds = tuple(map(type, plan))
     scene.require(kinds in {(), *PLANS})
     for command in cast("tuple[SealSegment | SetSegmentReplicas, ...]", plan):
@@ -351,7 +385,10 @@ PLANS = ((SealSegment,), (SetSegmentReplicas,), (SealSegment, SetSegmentReplicas
 def premise_in(
     scene: Scene, segment: Segment, command: SealSegment | SetSegmentReplicas
 ) -> tuple[Any, ...]:
-    """Return what holds of a planned command. A move is for the segment as the view lists it."""
+    """Return the invariant that a coordinator's command must satisfy, followed by its arguments.
+
+    A new replica set is checked against `segment` as the coordinator's view lists it.
+    """
     if isinstance(command, SetSegmentReplicas) and scene.counts_moves:
         replicas = numbers_of(command.replica_set)
         return invariant.a_move_keeps_a_majority, replicas, entry_of(segment).moves
@@ -359,13 +396,19 @@ def premise_in(
 
 
 def _failing(scene: Scene, segment_id: SegmentId, brokers: tuple[Broker, ...]) -> tuple[Any, Any]:
-    """Draw whom a coordinator takes for alive, and which copies for failed: rightly or not."""
+    """Choose any brokers that a coordinator believes alive, and any copies it believes failed.
+
+    Its beliefs may be wrong.
+    """
     failed = tuple((segment_id, each) for each in Some(scene, "failed is replica", brokers))
     return Some(scene, "alive is replica", brokers), failed
 
 
 def failover_begins(scene: Scene) -> None:
-    """A coordinator chooses segments to fence. It takes their starts from its view."""
+    """Prove the step in which a coordinator chooses the segments to fence for a failover.
+
+    It takes their start offsets from its view.
+    """
     metadata, segment_id, segment = scene.lone_segment()
     live, failed = _failing(scene, segment_id, segment.replica_set)
     for each, _ in scene.rules.failover_candidates(metadata, live, failed):
@@ -375,7 +418,11 @@ def failover_begins(scene: Scene) -> None:
 
 
 def failover_is_decided(scene: Scene) -> None:
-    """A coordinator plans a seal from the answers of any replicas, and of one other broker."""
+    """Prove the step in which a coordinator plans a failover's seal from its fences' answers.
+
+    The answers come from any subset of the replicas, and possibly from one broker that is not a
+    replica.
+    """
     metadata, segment_id, segment = scene.lone_segment()
     (stray,), replicas = scene.brokers("stray", 1), segment.replica_set
     scene.assumed.append(invariant.are_different(numbers_of((stray, *replicas))))
@@ -396,7 +443,7 @@ def failover_is_decided(scene: Scene) -> None:
 
 
 class _Again:
-    """Values that are drawn only if somebody loops over them."""
+    """An iterable that calls a generator function anew for each loop, and never before a loop."""
 
     def __init__(self, values: Any) -> None:  # noqa: ANN401 - a generator function
         self._values = values
@@ -406,7 +453,10 @@ class _Again:
 
 
 def orphaned_fence_is_sealed(scene: Scene) -> None:
-    """A coordinator asks the primary of an active segment whether it is fenced."""
+    """Prove the step in which a coordinator seals an active segment whose primary is fenced.
+
+    The coordinator first asks the primary whether it is fenced, and then plans the seal.
+    """
     metadata = _viewed(scene)
     live = tuple(each for one in metadata.segments.values() for each in one.replica_set)
     for primary, asked in coordinating.orphaned_fence_candidates(metadata, live[::-1]):
@@ -421,7 +471,10 @@ def orphaned_fence_is_sealed(scene: Scene) -> None:
 
 
 def segment_is_healed(scene: Scene) -> None:
-    """A coordinator copies a sealed segment to any other broker, and plans to list that one."""
+    """Prove the step in which a coordinator copies a sealed segment to another broker.
+
+    It then plans the command that lists that broker as a replica.
+    """
     rules, segment_id = scene.rules, scene.segment_id("segment")
     _, segment = scene.seen(segment_id, scene.segment("segment", is_active=False))
     *_, spare = brokers = scene.brokers("segment.replica", invariant.REPLICAS + 1)

@@ -7,11 +7,11 @@ from malachi_model.checker.prove.integers import Atom, Number, Parts, atom_of, i
 
 Formula = bool | str
 TERM = "@"
-"""An unknown whose name begins with this is the SMT-LIB term that follows."""
+"""The prefix that marks an unknown integer whose name, after the prefix, is an SMT-LIB term."""
 
 
 def term(text: str) -> int:
-    """Return the integer that an SMT-LIB term stands for."""
+    """Return a symbolic integer whose value is the given SMT-LIB term."""
     return unknown(TERM + text)
 
 
@@ -30,7 +30,7 @@ def written(formula: Formula) -> str:
 
 @lru_cache(maxsize=1 << 16)
 def formula_of(atom: Atom | bool) -> Formula:
-    """Return a condition of a path as a formula."""
+    """Convert a linear constraint, or a bool, to an SMT-LIB formula."""
     if isinstance(atom, bool):
         return atom
     text = f"({atom.kind.replace('==', '=')} {_sum(atom.parts)} {_constant(atom.bound)})"
@@ -38,18 +38,18 @@ def formula_of(atom: Atom | bool) -> Formula:
 
 
 def ascending(*numbers: int) -> Formula:
-    """Return that each integer is at most the next."""
+    """Return a formula that is true if each of the integers is at most the next."""
     pairs = zip(numbers, numbers[1:], strict=False)  # noqa: RUF007 - as short as `pairwise`
     return all_of(*(formula_of(atom_of(low - high, "<=")) for low, high in pairs))
 
 
 def equal(one: int, other: int) -> Formula:
-    """Return that two integers are equal."""
+    """Return a formula that is true if two integers are equal."""
     return formula_of(atom_of(one - other, "=="))
 
 
 def all_equal(some: tuple[int, ...], others: tuple[int, ...]) -> Formula:
-    """Return that two tuples of integers are equal."""
+    """Return a formula that is true if two tuples of integers are equal."""
     return len(some) == len(others) and all_of(*map(equal, some, others))
 
 
@@ -59,35 +59,35 @@ def negation(formula: Formula) -> Formula:
 
 
 def all_of(*formulas: Formula) -> Formula:
-    """Return that all formulas hold."""
+    """Return the conjunction of the given formulas."""
     return False if False in formulas else _joined("and", formulas, empty=True)
 
 
 def any_of(*formulas: Formula) -> Formula:
-    """Return that at least one formula holds."""
+    """Return the disjunction of the given formulas."""
     return True if True in formulas else _joined("or", formulas, empty=False)
 
 
 def implies(premise: Formula, *conclusions: Formula) -> Formula:
-    """Return that the conclusions hold if the premise does."""
+    """Return a formula that is true if `premise` implies all the conclusions."""
     conclusion = all_of(*conclusions)
     return premise == conclusion or any_of(negation(premise), conclusion)
 
 
 def same(one: Formula, other: Formula) -> Formula:
-    """Return that two formulas both hold, or neither does."""
+    """Return a formula that is true if two formulas both hold, or neither does."""
     return all_of(implies(one, other), implies(other, one))
 
 
 def choice(condition: Formula, then: int, otherwise: int) -> int:
-    """Return one of two integers."""
+    """Return a symbolic integer that is `then` if `condition` holds, and else `otherwise`."""
     if isinstance(condition, bool):
         return then if condition else otherwise
     return term(f"(ite {condition} {text_of(then)} {text_of(otherwise)})")
 
 
 def either(condition: Formula, then: Formula, otherwise: Formula) -> Formula:
-    """Return one of two formulas."""
+    """Return a formula that equals `then` if `condition` holds, and else `otherwise`."""
     if isinstance(condition, bool):
         return then if condition else otherwise
     return then if then == otherwise else f"(ite {condition} {written(then)} {written(otherwise)})"

@@ -1,8 +1,10 @@
-"""The calls of a frontend. None changes the log or a copy: it only sends messages.
+"""The durability proof's steps for a frontend's calls, which only send messages.
 
-A command is judged when it is sent. Its reply is any that the log can give, with any view that the
-invariant allows, or there is none. `cluster_steps.land` proves that the real replies are among
-these, and `reply_brings_a_view` that the real views are.
+No such step changes the control plane or a copy.
+
+The invariant of a command is checked when it is sent. The command then gets no reply, or any reply
+that the control plane can give, with any view that the invariant allows. `cluster_steps.land`
+proves that this covers the real replies, and `reply_brings_a_view` that it covers the real views.
 """
 
 from collections.abc import Callable, Mapping
@@ -70,7 +72,11 @@ TIMEOUT = Failed("timeout")
 
 
 class _Brought(LazyMap[VnodeId, Metadata]):
-    """The vnodes of any view that the invariant allows, and that differs from the one held."""
+    """The content of a view that a reply brings, chosen when it is first read.
+
+    It is any content that the invariant allows, and never equals that of the view that the frontend
+    held.
+    """
 
     def __init__(self, scene: Scene, name: str, held: View) -> None:
         super().__init__(
@@ -85,7 +91,7 @@ class _Brought(LazyMap[VnodeId, Metadata]):
 
 
 class Caller:
-    """Any frontend that the invariant allows. Each field is drawn when the call reads it."""
+    """A symbolic frontend: any that the invariant allows. Each field is chosen on first use."""
 
     def __init__(self, scene: Scene, view: View | None = None) -> None:
         self.scene = scene
@@ -111,7 +117,7 @@ class Caller:
         return late(name, RANGE, lambda _: make() if self.scene.may(f"it has {name}") else None)
 
     def head(self, name: str = "head") -> Head:
-        """Draw a cached head."""
+        """Return an arbitrary cached active segment (`Head`) that satisfies the invariant."""
         scene, start = self.scene, any_integer(f"{name}.start")
         segment_id, replicas = scene.segment_id(name), scene.brokers(f"{name}.replica")
         scene.assume(invariant.a_head_is_as_it_was_opened, segment_id, start, numbers_of(replicas))
@@ -124,7 +130,7 @@ class Caller:
         return owed(self.scene.roll("owed"), "owed.sent_at", sent_at)
 
     def tell(self, held: View, command: Any) -> tuple[View, CommandReply]:  # noqa: ANN401 - of a segment
-        """Send a command, and return any view and reply that can come back."""
+        """Claim that a command may be sent, and return an arbitrary possible view and reply."""
         scene, name = self.scene, f"reply {len(self.heard) + 1}"
         scene.judge_command(command)
         unheard = (TIMEOUT, Unexpected("garbled"))
@@ -141,7 +147,7 @@ class Caller:
         return replace(FIRST_VIEW, vnodes=cast("Any", _Brought(scene, name, held))), reply
 
     def judge(self, after: Frontend) -> None:
-        """Claim that the frontend after a call is one that can be drawn."""
+        """Claim that the frontend after a call still satisfies all that was assumed of it."""
         scene, before = self.scene, self.front
         changed = {}
         for each in fields(Frontend):
@@ -174,9 +180,10 @@ def _any_commands(scene: Scene, name: str) -> tuple[SegmentCommand, ...]:
 
 
 def reply_brings_a_view(scene: Scene) -> None:
-    """A reply leaves the caller's view as it is, or brings another that the invariant allows.
+    """Prove that a command's reply leaves its caller's view as it is, or brings a valid one.
 
-    Within a produce, the caller's view may be one that the log never had.
+    A view is valid if the invariant allows it. The view before the reply need not be: in the middle
+    of a produce, the caller may hold one that the control plane never had.
     """
     held = listing(scene.entries("view")) if scene.may("it is made up") else scene.view("view")
     command = scene.pick("the command", *_any_commands(scene, "command"))
@@ -194,7 +201,7 @@ def reply_brings_a_view(scene: Scene) -> None:
 
 
 def produce_is_planned(scene: Scene) -> None:
-    """A frontend plans a batch, and opens or adopts a head for it."""
+    """Prove the step in which a frontend plans a batch, opening or adopting a segment for it."""
     caller, batch = Caller(scene), scene.batch()
     after, reply = scene.rules.produce_plan(caller.front, TOPIC, batch, caller.tell)
     caller.judge(after)
@@ -204,7 +211,10 @@ def produce_is_planned(scene: Scene) -> None:
 
 
 def produce_waits(scene: Scene) -> None:
-    """A frontend sends a batch by itself, and acknowledges it at the primary's offsets."""
+    """Prove the step in which a frontend sends a batch and waits for the answer, in one call.
+
+    The call must acknowledge the batch at the offsets that the primary assigned.
+    """
     caller, batch, answers = Caller(scene), scene.batch(), list[ReplicateReply]()
 
     def replicate(sent: Dispatch) -> ReplicateReply:
@@ -226,7 +236,7 @@ def produce_waits(scene: Scene) -> None:
 
 
 def batch_is_answered(scene: Scene) -> None:
-    """A frontend hears any answer to a batch, or none."""
+    """Prove the step in which a frontend receives any answer to a batch, or gives the batch up."""
     rules, caller, sent = scene.rules, Caller(scene), scene.dispatch(scene.batch())
     end, kind = any_integer("answer.offset"), scene.pick("it hears", Appended, Sealed, Failed)
     if kind is Appended:
@@ -241,14 +251,17 @@ def batch_is_answered(scene: Scene) -> None:
 
 
 def rolls_are_requested(scene: Scene) -> None:
-    """A frontend owes a roll of what is too old, by any view and any clock."""
+    """Prove the step in which a frontend requests rolls of the segments that are too old.
+
+    Their age is judged by an arbitrary view and an arbitrary clock.
+    """
     caller, listed = Caller(scene), vnodes.merged(scene.view("swept"))
     old = coordinating.age_rolls(listed, {TOPIC: any_integer("max_age")}, any_integer("now"))
     caller.judge(scene.rules.request_rolls(caller.front, old))
 
 
 def fences_are_sent(scene: Scene) -> None:
-    """A frontend sends the fences that are due, at any time."""
+    """Prove the step in which a frontend sends the fences that are due, at an arbitrary time."""
     caller, now, window = Caller(scene), any_integer("now"), any_integer("window")
     after, rolls = scene.rules.fences_to_send(caller.front, now, window)
     caller.judge(after)
@@ -260,19 +273,25 @@ def fences_are_sent(scene: Scene) -> None:
 
 
 def head_is_closed_by_hand(scene: Scene) -> None:
-    """An operator asks which fence closes the range, as before a split."""
+    """Prove the step in which an operator gets the fence for a range's active segment.
+
+    An operator asks a frontend for that fence before a split, for example.
+    """
     if (roll := scene.rules.active_roll(Caller(scene).front, RANGE)) is not None:
         scene.judge_roll(roll)
 
 
 def fence_fails(scene: Scene) -> None:
-    """A frontend hears that its fence has failed."""
+    """Prove the step in which a frontend learns that its fence has failed."""
     caller = Caller(scene)
     caller.judge(scene.rules.forget_fence(caller.front, scene.roll("fence")))
 
 
 def answer_is_recorded(scene: Scene, *, is_owed: bool) -> None:
-    """A frontend sends the seal for a fence that was answered: its own, or an operator's."""
+    """Prove the step in which a frontend sends the seal for an answered fence.
+
+    The fence is the frontend's own if `is_owed` is set, and else an operator's.
+    """
     caller, roll = Caller(scene), scene.roll("fence")
     end, size, now = (any_integer(name) for name in ("answer.end", "answer.bytes", "now"))
     scene.know(roll.segment_id)
@@ -286,7 +305,10 @@ def answer_is_recorded(scene: Scene, *, is_owed: bool) -> None:
 
 
 def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
-    """A frontend sends what a coordinator has just planned on its view."""
+    """Prove the step in which a frontend sends the commands that a coordinator has planned.
+
+    The coordinator has just planned them on that frontend's view.
+    """
     view = scene.view("view")
     caller, listed = Caller(scene, view), [*metadata_of(view, TOPIC).segments.items()]
     if not listed:
@@ -310,13 +332,16 @@ def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
 
 
 def nothing_is_planned(scene: Scene) -> None:
-    """A frontend is handed an empty plan."""
+    """Prove the step in which a coordinator gives a frontend no commands to send."""
     caller = Caller(scene)
     caller.judge(scene.rules.apply_heal_reply(caller.front, (), caller.tell)[0])
 
 
 def segment_expires(scene: Scene) -> None:
-    """Retention deletes any segment that was ever opened, and then maybe its copies."""
+    """Prove the step in which retention deletes any segment that was ever opened.
+
+    It may then delete the segment's copies.
+    """
     rules, caller, segment_id = scene.rules, Caller(scene), scene.segment_id("expiring")
     scene.assume(invariant.only_an_opened_segment_is_deleted, segment_id)
     after, reply = rules.delete_segment(caller.front, segment_id, caller.tell)
@@ -329,7 +354,10 @@ def segment_expires(scene: Scene) -> None:
 
 
 def read_is_installed(scene: Scene) -> None:
-    """A frontend installs a read of any age, or one that its vnode did not answer."""
+    """Prove the step in which a frontend installs a read of the control plane as its view.
+
+    The read may be of any age, or lack the answer of the control plane's shard (vnode).
+    """
     caller, commands = Caller(scene), _any_commands(scene, "journaled")
     journal = scene.pick("its journal has", (), *((each,) for each in commands))
     since = journal if journal and scene.may("that is newer than the read") else ()
@@ -344,20 +372,23 @@ def read_is_installed(scene: Scene) -> None:
 
 
 def ends_are_recovered(scene: Scene) -> None:
-    """A frontend is told any end of its range, or none."""
+    """Prove the step in which a frontend is told an arbitrary end offset of its range, or none."""
     caller, last = Caller(scene), SegmentId(RANGE, any_integer("last.seq"))
     end = scene.pick("the end is", None, any_integer("end"))
     caller.judge(scene.rules.recover(caller.front, ((last, end),)))
 
 
 def frontend_restarts(scene: Scene) -> None:
-    """A frontend starts, or starts again, on a read of any age."""
+    """Prove the step in which a frontend starts or restarts, with a view of any age."""
     caller = Caller(scene)
     caller.judge(scene.rules.restart(caller.front, scene.view("read")))
 
 
 def helper_is_called(scene: Scene) -> None:
-    """A helper does no more than the other steps assume of it."""
+    """Prove that the reference's helper functions do only what the other steps assume of them.
+
+    The module `lemma` lists these helpers, and what each may change.
+    """
     caller = Caller(scene)
     prove_lemma(scene, caller.front, partial(caller.head, "given"))
 
@@ -384,4 +415,8 @@ STEPS: Mapping[str, Step] = {
     "ends are recovered": ends_are_recovered,
     "a frontend restarts": frontend_restarts,
 }
-"""Those with the most paths come first, so that all processes end together."""
+"""The proof's steps, by name.
+
+Those with the most execution paths come first, so that parallel processes end at about the same
+time.
+"""

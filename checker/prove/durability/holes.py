@@ -1,16 +1,16 @@
-"""At which steps the proof fails without each repair that the theorem needs."""
+"""Lists the repairs that the durability proof needs, and the steps that fail without each."""
 
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 
 class Need(NamedTuple):
-    """Why the theorem needs a repair."""
+    """Why the durability proof needs one repair: the hole it closes, and the steps that need it."""
 
     hole: str
-    """The hole that it closes, as `findings` names it."""
+    """The name of the hole that the repair closes, as the command `findings` prints it."""
     steps: tuple[str, ...]
-    """The steps that fail if this repair alone is left out."""
+    """The names of the proof steps that fail if only this repair is left out."""
 
 
 NEEDED: Mapping[str, Need] = {
@@ -30,5 +30,5 @@ NEEDED: Mapping[str, Need] = {
 
 
 def lacking(step: str, repairs: Collection[str]) -> list[str]:
-    """Return the repairs that a step needs, and that are not among these."""
+    """Return the repairs that a step of the proof needs, and that are missing from `repairs`."""
     return [name for name, need in NEEDED.items() if name not in repairs and step in need.steps]

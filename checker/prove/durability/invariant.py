@@ -1,8 +1,9 @@
-"""The inductive invariant: what holds of each segment, and of all that names a segment.
+"""The durability proof's inductive invariant, about segments and all that refers to them.
 
-Each function is one part of it, and its name is its sentence. It returns a formula for unknown
-integers and a bool for plain ones, so the proof and the search judge by the same text. Brokers are
-numbers here: b2 is 2.
+Each function is one conjunct (a "part"), and its name says what it states. It returns a formula for
+unknown integers and a bool for concrete ones, so the proof and the search check the same code.
+Brokers are numbers here: b2 is 2. "The log" is the control plane's Raft log, and a segment's "edge"
+is its sealed end.
 """
 
 from collections.abc import Callable, Iterator
@@ -41,14 +42,14 @@ NO_COPY = Copy(is_stored=False, start=0, end=0, is_fenced=False)
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """All that is true of one segment id, also what the cluster has forgotten."""
+    """The full truth about one segment id, including what the cluster has since forgotten."""
 
     seq: int
     is_opened: Formula
-    """Whether the log has ever registered it."""
+    """Whether the control plane has ever registered the segment."""
     start: int
     first_replicas: Brokers
-    """The replicas that it was opened with, the primary first."""
+    """The replicas that the segment was opened with, the primary first."""
     written: int
     """The offset after the last record that its primary has stored."""
     acknowledged: int
@@ -56,7 +57,7 @@ class History:
     is_sealed: Formula
     edge: int
     is_expired: Formula
-    """Whether the log has accepted a `delete_segment` for it."""
+    """Whether the control plane has accepted a `delete_segment` for the segment."""
     is_listed: Formula
     replicas: Brokers
     moves: int
@@ -64,11 +65,11 @@ class History:
 
 
 class Entry(NamedTuple):
-    """A segment as the log or a view lists it."""
+    """A segment as the control plane or a frontend's view lists it."""
 
     start: int
     edge: int | None
-    """None while it is active."""
+    """The offset at which the sealed segment ends; None while the segment is active."""
     replicas: Brokers
     moves: int
 
@@ -81,12 +82,15 @@ Claim = tuple[Part, Formula]
 
 
 def acknowledged_records_stay_on_a_majority(it: History) -> Formula:
-    """[ROL-32] Until a segment expires, two of its three listed replicas hold all of them."""
+    """[ROL-32] Until a segment expires, two of its three replicas hold all acknowledged records."""
     return implies(_is_kept(it), _majority_holds(it, it.replicas))
 
 
 def acknowledged_records_are_listed_below_the_edge(it: History) -> Formula:
-    """[ROL-35] The log lists a segment until it expires, and seals it above those records."""
+    """[ROL-35] The control plane lists a segment from its opening until it expires.
+
+    If the segment is sealed, all its acknowledged records lie below its sealed end.
+    """
     return all_of(
         implies(_is_kept(it), it.is_listed),
         implies(it.is_sealed, ascending(it.acknowledged, it.edge)),
@@ -94,13 +98,13 @@ def acknowledged_records_are_listed_below_the_edge(it: History) -> Formula:
 
 
 def segments_share_no_offset(one: History, other: History) -> Formula:
-    """[RNG-16] A segment begins at or above the edge of each earlier one, expired or not."""
+    """[RNG-16] A segment starts at or above the sealed end of each earlier one, expired or not."""
     is_earlier = all_of(one.is_opened, other.is_opened, ascending(one.seq + 1, other.seq))
     return implies(is_earlier, one.is_sealed, ascending(one.edge, other.start))
 
 
 def a_batch_is_acknowledged_where_it_was_written(written: int, count: int, last: int) -> Formula:
-    """[PRD-27] An acknowledgement names the offsets after all that the primary wrote before."""
+    """[PRD-27] A batch is acknowledged at the offsets right after its primary's earlier records."""
     return equal(last, written + count - 1)
 
 
@@ -116,12 +120,18 @@ THEOREM = (
 
 
 def a_sealed_segment_acknowledges_no_batch(it: History) -> Formula:
-    """[ROL-35] Its primary is fenced, or both followers are; also after it has expired."""
+    """[ROL-35] A sealed segment's primary is fenced, or both its followers are.
+
+    So no batch can reach a majority. That also holds after the segment has expired.
+    """
     return implies(it.is_sealed, _is_closed(it))
 
 
 def a_segment_keeps_its_replicas_until_it_is_sealed(it: History) -> Formula:
-    """[REP-13] So a failover asks the same brokers that acknowledged."""
+    """[REP-13] A segment's replica set does not change while the segment is active.
+
+    So a failover asks the same brokers that acknowledged its records.
+    """
     is_unmoved = equal(it.moves, 0)
     return implies(
         it.is_opened,
@@ -131,7 +141,10 @@ def a_segment_keeps_its_replicas_until_it_is_sealed(it: History) -> Formula:
 
 
 def a_history_is_in_order(it: History) -> Formula:
-    """[RNG-19] A segment is opened, sealed and expired in turn, and its edge is within its log."""
+    """[RNG-19] A segment is opened, sealed and expired in that order.
+
+    Its sealed end lies within what its primary has written.
+    """
     return all_of(
         implies(any_of(it.is_listed, it.is_sealed), it.is_opened),
         implies(it.is_expired, it.is_sealed),
@@ -147,14 +160,17 @@ def a_history_is_in_order(it: History) -> Formula:
 
 
 def the_primary_has_all_that_was_written(it: History) -> Formula:
-    """[ROL-31] Only a fenced primary of a sealed segment may have less."""
+    """[ROL-31] A primary holds all that it wrote, unless it is fenced and the segment is sealed."""
     primary = it.copy_at(it.first_replicas[0])
     is_whole = equal(choice(primary.is_stored, primary.end, it.start), it.written)
     return implies(it.is_opened, any_of(all_of(it.is_sealed, primary.is_fenced), is_whole))
 
 
 def a_copy_lies_within_its_segment(it: History, broker: int) -> Formula:
-    """[ROL-34] It begins at the segment's start, unless it is a fenced rest of a sealed one."""
+    """[ROL-34] A broker's copy lies within its segment, and begins at the segment's start.
+
+    Only a fenced copy of a sealed segment may begin elsewhere.
+    """
     copy = it.copy_at(broker)
     return all_of(
         implies(copy.is_fenced, copy.is_stored),
@@ -168,12 +184,18 @@ def a_copy_lies_within_its_segment(it: History, broker: int) -> Formula:
 
 
 def the_newest_segment_stays_listed(it: History, newest: History) -> Formula:
-    """[REP-10] So the log always knows the highest id and the highest edge."""
+    """[REP-10] The control plane always lists the newest segment of the range.
+
+    So it always knows the highest segment id and the highest sealed end.
+    """
     return implies(it.is_opened, ascending(it.seq, newest.seq), newest.is_listed)
 
 
 def the_log_lists_a_segment_as_it_is(it: History, entry: Entry) -> Formula:
-    """[RNG-19] Its start and its edge never change. An expired one is listed as empty."""
+    """[RNG-19] The control plane lists a segment's true start, sealed end and replicas.
+
+    The start and the sealed end never change, except that an expired segment is listed as empty.
+    """
     return all_of(
         it.is_listed,
         equal(entry.start, choice(it.is_expired, it.edge, it.start)),
@@ -185,7 +207,10 @@ def the_log_lists_a_segment_as_it_is(it: History, entry: Entry) -> Formula:
 
 
 def of_segment(it: History, brokers: Brokers = ()) -> Iterator[Claim]:
-    """Yield what holds of a segment, and of its copies at its replicas and at these brokers."""
+    """Yield each invariant of one segment, as (function, formula).
+
+    That includes the invariants of its copies at its replicas and at `brokers`.
+    """
     for part in (
         acknowledged_records_stay_on_a_majority,
         acknowledged_records_are_listed_below_the_edge,
@@ -203,7 +228,7 @@ def of_segment(it: History, brokers: Brokers = ()) -> Iterator[Claim]:
 
 
 def a_view_lists_what_the_log_has_listed(it: History, entry: Entry) -> Formula:
-    """[REP-1] Each segment of a view is as the log had it at some time."""
+    """[REP-1] A view lists each segment as the control plane listed it at some time."""
     if entry.edge is None:
         opened = a_head_is_as_it_was_opened(it, entry.start, entry.replicas)
         return all_of(opened, equal(entry.moves, 0))
@@ -219,31 +244,41 @@ def a_view_lists_what_the_log_has_listed(it: History, entry: Entry) -> Formula:
 
 
 def a_head_is_as_it_was_opened(it: History, start: int, replicas: Brokers) -> Formula:
-    """[REP-14] A cached head, and each batch for it, has the first start and the first replicas."""
+    """[REP-14] A frontend's cached active segment has the start and replicas it was opened with.
+
+    The same holds for each batch that is sent to the segment.
+    """
     return all_of(it.is_opened, equal(start, it.start), all_equal(replicas, it.first_replicas))
 
 
 def a_roll_names_the_primary(it: History, start: int, primary: int) -> Formula:
-    """[ROL-1] An owed roll, and its fence, has the segment's start and its first primary."""
+    """[ROL-1] An owed roll and its fence name the segment's start and its original primary."""
     return all_of(it.is_opened, equal(start, it.start), equal(primary, it.first_replicas[0]))
 
 
 def a_fence_answers_the_end_of_a_closed_copy(it: History, broker: int, end: int) -> Formula:
-    """[ROL-33] The copy stays fenced, and keeps that end until the segment is sealed."""
+    """[ROL-33] A copy that has answered a fence stays fenced.
+
+    Until the segment is sealed, the copy also keeps the end offset that it answered.
+    """
     copy = it.copy_at(broker)
     return all_of(copy.is_fenced, any_of(it.is_sealed, equal(end, copy.end)))
 
 
 def a_seal_covers_all_that_can_be_acknowledged(it: History, length: int) -> Formula:
-    """[HEA-10] A seal is sent only for a closed segment, above what that has acknowledged."""
+    """[HEA-10] A seal covers all acknowledged records, and no more can be acknowledged.
+
+    It is sent only once the segment's primary is fenced, or both its followers are.
+    """
     is_right = all_of(_is_closed(it), ascending(it.acknowledged, it.start + length, it.written))
     return all_of(it.is_opened, any_of(it.is_sealed, is_right))
 
 
 def a_move_keeps_a_majority(it: History, replicas: Brokers, moves: int | None) -> Formula:
-    """[REP-15] While the log would accept a new replica set, two of it hold all records.
+    """[REP-15] Two brokers of a proposed replica set hold all acknowledged records.
 
-    `moves` is the count that the command names; None if it names none.
+    That must hold for as long as the control plane would accept the proposal. `moves` is the number
+    of earlier replica changes that the command expects; None if the command gives no such number.
     """
     is_current = moves is None or equal(moves, it.moves)
     return all_of(
@@ -256,7 +291,10 @@ def a_move_keeps_a_majority(it: History, replicas: Brokers, moves: int | None) -
 
 
 def only_an_opened_segment_is_deleted(it: History) -> Formula:
-    """[HEA-23] So the answer `no_such_segment` means that it has expired."""
+    """[HEA-23] A `delete_segment` is sent only for a segment that was once opened.
+
+    So the reply `no_such_segment` means that the segment has expired.
+    """
     return it.is_opened
 
 
@@ -269,22 +307,25 @@ def only_expired_records_are_removed(it: History) -> Formula:
 
 
 def a_copy_holds_what_the_primary_wrote(offset: int, serial: int, place: int) -> Formula:
-    """[ROL-32] A record has the offset of its place, and is the one that was written there."""
+    """[ROL-32] Each record of a copy is the one that the primary wrote at that position.
+
+    The record's own offset also equals that position.
+    """
     return all_of(equal(offset, place), equal(serial, place))
 
 
 def a_step_ends_in_a_state_of_the_assumed_shape(is_so: Formula) -> Formula:
-    """[RNG-2] All that the proof fixes when it draws a state is still true after the step."""
+    """[RNG-2] All that the proof assumes of a start state's form still holds after the step."""
     return is_so
 
 
 def are_replicas(brokers: Brokers) -> Formula:
-    """Return that these are three different brokers."""
+    """Return a formula that is true if `brokers` are three different brokers."""
     return len(brokers) == REPLICAS and are_different(brokers)
 
 
 def are_different(numbers: tuple[int, ...]) -> Formula:
-    """Return that no two integers are equal."""
+    """Return a formula that is true if no two of the integers are equal."""
     return all_of(*(negation(equal(*pair)) for pair in combinations(numbers, 2)))
 
 

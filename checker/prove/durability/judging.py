@@ -1,4 +1,4 @@
-"""Asks Z3 whether what a path assumes implies what it claims."""
+"""Asks Z3 whether the assumptions on an execution path of a proof step imply its claims."""
 
 import re
 from collections import defaultdict
@@ -17,7 +17,7 @@ Valuation = Callable[[str], int]
 
 
 def unknowns_in(texts: Iterable[str]) -> list[str]:
-    """Return the quoted names in some SMT-LIB terms."""
+    """Return the sorted names of the unknowns, written as `|name|`, in some SMT-LIB terms."""
     return sorted({name for text in texts for name in re.findall(r"\|[^|]*\|", text)})
 
 
@@ -27,7 +27,10 @@ def _script(formulas: Collection[str]) -> str:
 
 
 class Judge:
-    """Remembers from which facts each claim has followed, as most paths share them."""
+    """Asks Z3 whether claims follow from facts, and caches which facts each claim needed.
+
+    Most execution paths share those facts, so the solver need not be asked again.
+    """
 
     def __init__(self, timeout: float, hear: Hearer | None = None) -> None:
         self._solver = z3.SimpleSolver()

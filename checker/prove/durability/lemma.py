@@ -1,8 +1,11 @@
-"""A lemma: some helpers of the reference only change counters, and forget heads and rolls.
+"""A lemma that summarises some helper functions of the reference for the durability proof.
 
-Each call of one would triple the paths of its caller. So one step runs them on any frontend, and
-proves the lemma. In the other steps they may then do all that the lemma allows, which includes
-what they really do.
+It says that they only change a frontend's counters and similar fields, and drop its cached segments
+and owed rolls.
+
+Each call of such a helper would triple the execution paths of its caller. So one step runs the
+helpers on an arbitrary frontend, and proves the lemma. The other steps replace each helper by a
+stub that may do anything the lemma allows, which includes what the helper really does.
 """
 
 import sys
@@ -29,12 +32,15 @@ AFTER_A_SEAL = ("offsets", "guessed", "heads", "rolling")
 
 
 class Helper(NamedTuple):
-    """What the lemma says of one function."""
+    """The summary of one helper function of the reference: what it takes, and may change."""
 
     takes: tuple[str, ...]
-    """The kinds of its arguments, after the frontend."""
+    """The kinds of the helper's arguments after the frontend, such as `range` or `integer`."""
     changes: tuple[str, ...]
-    """The fields that it may change: a free one to any value, another only to no entry."""
+    """The names of the frontend's fields that the helper may change.
+
+    A field in `FREE` may get any value; any other field may only be emptied.
+    """
     reads_view: bool = False
 
 
@@ -53,16 +59,19 @@ HELPERS: Mapping[str, Helper] = {
 
 
 class _AnyCounter(LazyMap[RangeId, int]):
-    """Any integer or none. With a default, that is any integer."""
+    """A map whose entry for the only range is an arbitrary integer, or is missing.
+
+    A lookup with a default returns an arbitrary integer, which covers both cases in one path.
+    """
 
     def get(self, key: RangeId, default: int | None = None) -> int | None:
-        """Look a range up."""
+        """Return the entry of a range; with a default, an arbitrary integer for the only range."""
         is_any = default is not None and key == self.key
         return any_integer(self.name) if is_any else super().get(key, default)
 
 
 class MaybeForgotten(LazyMap[RangeId, Any]):
-    """The entry of another map, or none."""
+    """A map that has either kept or dropped another map's only entry; both cases are explored."""
 
     def __init__(self, name: str, source: Mapping[RangeId, Any]) -> None:
         def make(draw: Draw) -> object:
@@ -76,7 +85,10 @@ class MaybeForgotten(LazyMap[RangeId, Any]):
 
 
 def any_value(field: str, name: str) -> Any:  # noqa: ANN401 - of any field
-    """Return any value of a free field. It is drawn when somebody reads it."""
+    """Return an arbitrary value for a frontend's field that the invariant does not constrain.
+
+    The value is chosen when it is first read.
+    """
     if field in {"unrecovered", "guessed"}:
         marks = LazyRanges()
         marks.name = name
@@ -93,7 +105,7 @@ def any_value(field: str, name: str) -> Any:  # noqa: ANN401 - of any field
 
 
 def is_of_the_range(value: Iterable[RangeId]) -> bool:
-    """Return whether a field of a frontend has no entry for another range."""
+    """Return whether a frontend's field has entries only for the proof's single range."""
     return isinstance(value, LazyMap | LazyRanges) or all(each == RANGE for each in value)
 
 
@@ -104,7 +116,10 @@ def _function(name: str) -> Callable[..., Frontend]:
 
 
 def prove_lemma(scene: Scene, front: Frontend, head: Callable[[], object]) -> None:
-    """Run a helper on a frontend, and claim that it does no more than `HELPERS` says."""
+    """Run any one function of `HELPERS` on a frontend, and claim that it keeps to its summary.
+
+    The summary in `HELPERS` says which fields of the frontend the function may change.
+    """
     name = scene.pick("the helper", *HELPERS)
     helper = HELPERS[name]
     unread = ("options", "journal", *(() if helper.reads_view else ("view",)))
@@ -148,7 +163,10 @@ def _stand_in(helper: Helper, front: Frontend, *given: Any) -> Frontend:  # noqa
 
 @contextmanager
 def summarised() -> Iterator[None]:
-    """Let the helpers do all that the lemma allows, until the block ends."""
+    """Within the block, replace each reference function in `HELPERS` by a stub.
+
+    The stub makes arbitrary changes to the frontend's fields that the function may change.
+    """
     places = [
         (vars(module), word, value, helper)
         for name, helper in HELPERS.items()

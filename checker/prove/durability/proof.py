@@ -1,4 +1,4 @@
-"""Runs a step on all its paths, and judges what each path claims."""
+"""Runs one step of the durability proof on all execution paths, and checks each path's claims."""
 
 import time
 from collections import defaultdict
@@ -46,12 +46,12 @@ Plain = dict[str, object]
 
 
 def command_at_any_time(view: View, request: Command) -> tuple[View, CommandReply]:
-    """[RNG-43] Apply a command in the log, whatever its clock shows."""
+    """[RNG-43] Apply a command at the control plane in the mode `raft`, at an arbitrary time."""
     return commanding.raft_reply(view, request, any_integer("log.now"))
 
 
 def rules_with(repairs: Collection[str], defect: Changes | None = None) -> Rules:
-    """Return the rules of the mode `raft` with exactly these repairs, and a defect around them."""
+    """Return the rules of the mode `raft` with exactly these repairs, and then `defect` seeded."""
     return exchanged(repaired(replace(RAFT, command=command_at_any_time), repairs), defect or {})
 
 
@@ -69,7 +69,10 @@ def functions_of_reference() -> dict[str, FunctionType]:
 
 @contextmanager
 def _noting(ran: set[str]) -> Iterator[None]:
-    """Note which functions of the reference run. Generators cannot be watched, so none counts."""
+    """Within the block, record in `ran` which functions of the reference are called.
+
+    Generator functions cannot be watched, so they are never recorded.
+    """
     functions = functions_of_reference().items()
     undo = [watch(each, name, ran) for name, each in functions if not isgeneratorfunction(each)]
     try:
@@ -81,17 +84,17 @@ def _noting(ran: set[str]) -> Iterator[None]:
 
 @dataclass(slots=True)
 class _Judged:
-    """What came of one step."""
+    """The results collected so far for one step of the durability proof."""
 
     judge: Judge
     paths: dict[Part, int] = field(default_factory=lambda: defaultdict(int))
-    """On how many each part of the invariant was claimed."""
+    """For each conjunct of the invariant, the number of execution paths that claimed it."""
     refuted: dict[Part, Plain] = field(default_factory=dict)
     is_taken: bool = False
-    """Whether some state that fulfils the invariant takes the step."""
+    """Whether the step is enabled in some state that satisfies the invariant."""
 
     def take(self, name: str, path: Path[tuple[Scene, Exception | None]]) -> None:
-        """Judge the claims of one path."""
+        """Check the claims of one execution path with the solver, and record any counterexample."""
         scene, error = path.outcome
         facts = _facts(path, scene)
         if isinstance(error, NotSymbolicError | TypeError):
@@ -123,7 +126,10 @@ class _Judged:
 
 
 def _run(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
-    """Take a step. An error counts only if some state takes the path that raises it."""
+    """Run a proof step; return its scene, and the exception that it raised or None.
+
+    An exception fails the proof only if some valid state takes the path that raises it.
+    """
     try:
         step(scene)
     except (
@@ -153,7 +159,7 @@ def prove_step(
     *,
     stops_at_first: bool = False,
 ) -> Plain:
-    """Return what came of one step, in the form of the command's JSON."""
+    """Prove one step of the durability proof, and return the result as a dict for JSON."""
     explorer, judged = Explorer(Solver(timeout, hear)), _Judged(Judge(timeout, hear))
     started, judging, count = time.process_time(), 0.0, 0
     shapes, ran, unknown = set(), set[str](), None
@@ -197,7 +203,10 @@ def prove_step(
 
 
 def _law(judged: _Judged, unknown: str | None, seconds_each: float, part: Part) -> Plain:
-    """Return what came of one part. The solver judges all at once, so its time is shared out."""
+    """Return the proof result of one conjunct of the invariant, as a dict for JSON.
+
+    The solver checks all conjuncts at once, so its time is divided among them.
+    """
     refuted = judged.refuted.get(part)
     return {
         "law": part.__name__,
@@ -211,7 +220,7 @@ def _law(judged: _Judged, unknown: str | None, seconds_each: float, part: Part) 
 
 
 def _shown(label: str, path: Path[Any], formulas: list[str], value_of: Valuation) -> Plain:
-    """Return a counterexample: the segments that it mentions, and the values that were drawn."""
+    """Return a failed proof step as a dict for JSON: its segments, and its unknowns' values."""
     scene: Scene = path.outcome[0]
     values = {name.strip("|"): value_of(name) for name in unknowns_in(formulas)}
     groups: dict[str, list[str]] = defaultdict(list)

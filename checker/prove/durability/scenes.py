@@ -1,7 +1,8 @@
-"""One step's part of a state: it is drawn under the invariant, and judged by it afterwards.
+"""The symbolic state of one proof step: assumed to satisfy the invariant, and checked afterwards.
 
-Each method that draws a value assumes what the invariant says of it. Each `judge_` method claims
-the same of a value that a step has made, and also that the value is one that could be drawn.
+To "draw" a value is to create an arbitrary symbolic one. Each method that draws a value assumes
+what the invariant says of it. Each `judge_` method claims the same of a value that a step has
+produced, and also that the value has a form that could be drawn.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -70,7 +71,7 @@ Listed = tuple[SegmentId, Segment]
 
 FIRST_VIEW = first_view()
 EMPTY = metadata_of(FIRST_VIEW, TOPIC)
-"""One topic with one range, and no segment."""
+"""The control plane's initial metadata: one topic with one range, and no segment."""
 FLAGS = ("is_opened", "is_sealed", "is_expired", "is_listed")
 INTEGERS = ("start", "written", "acknowledged", "edge", "moves")
 FUNCTIONS = (
@@ -80,11 +81,14 @@ FUNCTIONS = (
     *(f"(declare-fun {name} (Int Int) Int)" for name in ("copy_start", "copy_end")),
     *(f"(declare-fun {name} (Int Int) Bool)" for name in ("is_stored", "is_fenced")),
 )
-"""The state before a step, as functions of a segment's sequence, and of a place or a broker."""
+"""The SMT-LIB declarations of the functions that describe the state before a step.
+
+Each takes a segment's sequence number; some also take a replica's index or a broker.
+"""
 
 
 def history_of(seq: int) -> History:
-    """Return the history of a segment before the step."""
+    """Return the symbolic `History`, before the step, of the segment with this sequence number."""
     at = text_of(seq)
 
     def copy_at(broker: int) -> Copy:
@@ -111,7 +115,7 @@ def listing(segments: Iterable[Listed]) -> View:
 
 
 def _spelled(value: object) -> object:
-    """Return a value with unknowns as one that can be hashed; `_unspelled` is the inverse."""
+    """Convert a value that holds symbolic integers to a hashable form; `_unspelled` reverses it."""
     if type(value) is Number:
         return (Number, value.parts, value.rest)
     return (type(value), *map(_spelled, value)) if isinstance(value, tuple) else value
@@ -139,47 +143,50 @@ def _brokers(name: str, count: int) -> tuple[tuple[Broker, ...], Formula]:
 
 
 class Scene:
-    """What one path of a step assumes and claims."""
+    """The assumptions and the claims that one execution path of a proof step collects.
+
+    The path is proved if its assumptions imply its claims.
+    """
 
     def __init__(self, draw: Draw, rules: Rules, segments: int) -> None:
         self.draw, self.rules = draw, rules
         draw.made["scene"] = self
         self.segments = segments
-        """The most that the log lists at one time."""
+        """The maximum number of segments that the control plane lists at one time."""
         self.assumed: list[Formula] = []
         self.claims: list[Claim] = []
         self.named: dict[str, int] = {}
-        """The sequences of the segments that were drawn, for a counterexample."""
+        """The sequence number of each symbolic segment, by name, to show in a counterexample."""
         self._picks: list[tuple[str, object]] = []
         self._seen: list[Listed] = []
         self._views: list[Metadata] = []
 
     @property
     def picked(self) -> list[str]:
-        """The options that were picked, in words, for a counterexample."""
+        """A description of each choice made on this execution path, for a counterexample."""
         return [f"{name}: {_in_words(option)}" for name, option in self._picks]
 
     def pick(self, name: str, *options: Value) -> Value:
-        """Return one of some options; each is explored."""
+        """Return one of the options; the proof explores a separate execution path for each."""
         option = self.draw.pick(name, options)
         self._picks.append((name, option))
         return option
 
     def may(self, name: str) -> bool:
-        """Return False and True; both are explored."""
+        """Return an arbitrary bool; the proof explores one execution path for each value."""
         return self.pick(name, False, True)
 
     def assume(self, part: Part, segment_id: SegmentId, *given: object) -> None:
-        """Assume a part of the invariant, of a segment before the step."""
+        """Assume that `part`, a conjunct of the invariant, holds for a segment before the step."""
         self.assumed.append(_applied(part, _spelled((segment_id.seq, *given))))
 
     def claim(self, part: Part, segment_id: SegmentId, *given: object) -> None:
-        """Claim a part of the invariant, of a segment that the step does not change."""
+        """Claim that `part`, a conjunct of the invariant, holds for a segment left unchanged."""
         self.require(segment_id.range_id == RANGE)
         self.claims.append((part, _applied(part, _spelled((segment_id.seq, *given)))))
 
     def conclude(self, part: Part, *given: object) -> None:
-        """Claim a part of the invariant, of exactly these values."""
+        """Claim that `part`, a conjunct of the invariant, holds for exactly these arguments."""
         self.claims.append((part, part(*given)))
 
     def require(self, *formulas: Formula) -> None:
@@ -189,28 +196,31 @@ class Scene:
     # Segments, views and messages
 
     def segment_id(self, name: str) -> SegmentId:
-        """Draw any id."""
+        """Return a segment id with an unknown sequence number."""
         self.named[name] = unknown(f"{name}.seq")
         return SegmentId(RANGE, any_integer(f"{name}.seq"))
 
     def brokers(self, name: str, count: int = REPLICAS) -> tuple[Broker, ...]:
-        """Draw so many different brokers."""
+        """Return `count` symbolic brokers, and assume that they are all different."""
         brokers, are_different = _brokers(name, count)
         self.assumed.append(are_different)
         return brokers
 
     def know(self, segment_id: SegmentId, brokers: Iterable[Broker] = ()) -> History:
-        """Return a segment's history, and assume the invariant of it and of these copies."""
+        """Return a segment's `History`, and assume the invariant of it.
+
+        The invariant is also assumed of the segment's copies at `brokers`.
+        """
         it = history_of(segment_id.seq)
         self.assumed += _known(_spelled((segment_id.seq, *numbers_of(brokers))))
         return it
 
     def segment(self, name: str, *, is_active: bool) -> Segment:
-        """Draw a segment with any numbers, as the log or a view might list it."""
+        """Return a segment with unknown numbers, as the control plane or a view might list it."""
         return _segment(name, self.brokers(f"{name}.replica"), is_active=is_active)
 
     def entries(self, name: str) -> list[Listed]:
-        """Draw what a listing has, by ascending id: at most the last segment is active."""
+        """Return an arbitrary list of segments, by ascending id; only the last may be active."""
         count = self.pick(f"{name} lists", *range(self.segments + 1))
         has_head = count > 0 and self.may(f"{name} has an active segment")
         found: list[Listed] = []
@@ -223,19 +233,22 @@ class Scene:
         return found
 
     def seen(self, segment_id: SegmentId, segment: Segment) -> Listed:
-        """Assume that a view lists a segment so."""
+        """Assume that a valid view lists `segment` under this id, and return the pair."""
         self.assume(invariant.a_view_lists_what_the_log_has_listed, segment_id, entry_of(segment))
         self._seen.append((segment_id, segment))
         return segment_id, segment
 
     def view(self, name: str) -> View:
-        """Draw any view that the invariant allows, however old."""
+        """Return an arbitrary view that the invariant allows, however old."""
         view = listing([self.seen(*each) for each in self.entries(name)])
         self._views.append(view.vnodes[DEFAULT_VNODE])
         return view
 
     def judge_shape(self, view: View) -> list[Listed]:
-        """Claim that a view is of the shape that `entries` draws, and return what it lists."""
+        """Claim that a view has the form that `entries` produces; return its segments.
+
+        In that form, ids ascend and only the last segment may be active.
+        """
         self.require(view.ring == FIRST_VIEW.ring, [*view.vnodes] == [DEFAULT_VNODE])
         metadata = metadata_of(view, TOPIC)
         rest = (each.name for each in fields(Metadata) if each.name != "segments")
@@ -258,13 +271,16 @@ class Scene:
         return listed
 
     def lone_segment(self) -> tuple[Metadata, SegmentId, Segment]:
-        """Draw one segment of a view, active or sealed, and a listing that has no other."""
+        """Return metadata that lists one arbitrary segment, the segment's id and the segment.
+
+        The segment may be active or sealed.
+        """
         segment = self.segment("segment", is_active=self.may("the view has it active"))
         listed = self.seen(self.segment_id("segment"), segment)
         return metadata_of(listing([listed]), TOPIC), *listed
 
     def judge_view(self, view: View) -> None:
-        """Claim that a frontend may hold a view."""
+        """Claim that a view satisfies the invariant, so that a frontend may hold it."""
         if view.ring == FIRST_VIEW.ring and isinstance(cast("object", view.vnodes), LazyMap):
             return  # it is drawn by `view` when somebody reads it
         if view.ring == FIRST_VIEW.ring and [*view.vnodes] == [DEFAULT_VNODE]:
@@ -281,24 +297,24 @@ class Scene:
         self.require(len(listed) <= self.segments)
 
     def roll(self, name: str) -> Roll:
-        """Draw an owed roll, or its fence."""
+        """Return an arbitrary roll that satisfies the invariant; it also represents its fence."""
         segment_id, (primary,) = self.segment_id(name), self.brokers(f"{name}.primary", 1)
         start = any_integer(f"{name}.start")
         self.assume(invariant.a_roll_names_the_primary, segment_id, start, number_of(primary))
         return Roll(RANGE, segment_id, primary, start)
 
     def judge_roll(self, roll: Roll) -> None:
-        """Claim that a roll may be owed, and its fence sent."""
+        """Claim that a roll satisfies the invariant, so that it may be owed and its fence sent."""
         self.require(roll.range_id == RANGE)
         given = roll.start_offset, number_of(roll.primary)
         self.claim(invariant.a_roll_names_the_primary, roll.segment_id, *given)
 
     def batch(self, serial: int = 0) -> Any:  # noqa: ANN401 - it stands for a tuple of records
-        """Draw one record or more."""
+        """Return a symbolic batch of one or more records, identified by the offset `serial`."""
         return Stored(written(serial, self.draw.integer("batch.count", 1), None))
 
     def dispatch(self, records: Any) -> Dispatch:  # noqa: ANN401 - as above
-        """Draw a batch on its way, planned at any offsets."""
+        """Return an arbitrary batch on its way to a primary, planned at any offsets."""
         segment_id, replicas = self.segment_id("batch"), self.brokers("batch.replica")
         base, first, last = (any_integer(f"batch.{each}") for each in ("base", "first", "last"))
         self.assume(invariant.a_head_is_as_it_was_opened, segment_id, base, numbers_of(replicas))
@@ -306,7 +322,7 @@ class Scene:
         return Dispatch(RANGE, replicas[0], segment_id, replicas, base, records, first, last, count)
 
     def judge_dispatch(self, sent: Dispatch, records: object) -> None:
-        """Claim that a batch of exactly these records may be sent."""
+        """Claim that a batch being sent satisfies the invariant, and holds exactly `records`."""
         replicas, count = numbers_of(sent.replica_set), measured(records)
         self.claim(
             invariant.a_head_is_as_it_was_opened, sent.segment_id, sent.base_offset, replicas
@@ -319,7 +335,7 @@ class Scene:
             place += run.count
 
     def judge_command(self, command: Command) -> None:
-        """Claim that a command may be sent, and so may land at any later time."""
+        """Claim that a command satisfies the invariant, so that it may arrive at any later time."""
         if isinstance(command, RegisterSegment):
             self.require(command.range_id == command.segment_id.range_id == RANGE)
             self.require(invariant.are_replicas(numbers_of(command.replica_set)))
@@ -337,13 +353,17 @@ class Scene:
 
     @property
     def counts_moves(self) -> bool:
-        """Whether a new replica set names the one that it replaces."""
+        """Whether the repair `expected-replicas` is on.
+
+        With it, a command that changes a segment's replicas says which replica set it expects to
+        replace.
+        """
         return "expected-replicas" in self.rules.repairs
 
     # Copies
 
     def copy(self, it: History, broker: Broker, name: str) -> Log | None:
-        """Draw what a broker keeps of a segment."""
+        """Return an arbitrary copy of a segment at a broker: open, fenced, or None."""
         held, kind = it.copy_at(number_of(broker)), self.pick(name, "none", "open", "fenced")
         self.assumed.append(invariant.a_copy_lies_within_its_segment(it, number_of(broker)))
         if kind == "none":
@@ -356,7 +376,10 @@ class Scene:
         return Log(start, cast("Any", Stored(written(start, count, start))), latch)
 
     def with_copies(self, it: History, logs: Mapping[Broker, Log | None]) -> History:
-        """Return a history in which some brokers keep other copies, and judge their shape."""
+        """Return a segment's `History` with the copies of some brokers replaced by `logs`.
+
+        Also claim that each new copy has the form that the proof assumes of copies.
+        """
         changed = [(number_of(broker), self._judged_copy(log)) for broker, log in logs.items()]
 
         def copy_at(broker: int) -> Copy:
@@ -388,10 +411,13 @@ class Scene:
     # Changes
 
     def judge_change(self, old: History, new: History) -> None:
-        """Claim the invariant of a changed segment, and of every frontend and message beside it.
+        """Claim that the invariant survives a segment's change from `old` to `new`.
 
-        Those are any number, so one of each kind with any values stands for them all. What holds
-        of two segments mentions no copy, so only the steps of the log have to judge that.
+        That covers the segment itself, and every frontend and message that refers to it. There may
+        be any number of those, so one of each kind with arbitrary values represents them all.
+
+        The invariants that relate two segments mention no copy, so they are checked only in the
+        control plane's steps.
         """
         brokers = tuple(unknown(f"other.broker.{place}") for place in range(REPLICAS))
         self.assumed += (formula for _, formula in invariant.of_segment(old, brokers))
@@ -401,7 +427,7 @@ class Scene:
             self.claims.append((part, implies(part(old, *given), part(new, *given))))
 
     def _others(self, brokers: tuple[int, ...]) -> Iterator[tuple[Any, ...]]:
-        """Yield each part of the invariant that is about a frontend or a message."""
+        """Yield each invariant about a frontend or a message, followed by unknown arguments."""
         start, end, moves = (unknown(f"other.{each}") for each in ("start", "end", "moves"))
         yield invariant.a_view_lists_what_the_log_has_listed, Entry(start, None, brokers, moves)
         yield invariant.a_view_lists_what_the_log_has_listed, Entry(start, end, brokers, moves)
@@ -418,7 +444,7 @@ Step = Callable[[Scene], None]
 
 
 def premise_of(command: SealSegment | SetSegmentReplicas | DeleteSegment) -> tuple[Any, ...]:
-    """Return the part of the invariant that is about a command, and then its arguments."""
+    """Return the invariant that a command under way must satisfy, followed by its arguments."""
     if isinstance(command, SealSegment):
         return invariant.a_seal_covers_all_that_can_be_acknowledged, command.length
     if isinstance(command, DeleteSegment):

@@ -1,4 +1,4 @@
-"""Values on which the reference runs while brokers, ids and the records of a log are unknown."""
+"""Symbolic brokers, segment ids and log records, on which the reference runs in the proof."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -19,7 +19,7 @@ _CACHE_IGNORES = ("hash", "id", "vars")  # they place keys, tell listings apart,
 
 
 class AnyBroker:
-    """A broker whose name is an unknown number. Two of one group are known to differ."""
+    """A broker identified by an unknown integer. Brokers created together are known to differ."""
 
     __slots__ = ("group", "number")
 
@@ -63,9 +63,10 @@ def entry_of(segment: Segment) -> Entry:
 
 
 class AnyMetadata(Metadata):
-    """A listing that may or may not equal another of its size: both ways are explored.
+    """Control plane metadata whose equality with other metadata of its size is left open.
 
-    That covers the real answer, and takes two paths where a comparison by fields takes dozens.
+    The proof explores both answers. That covers the real one, and takes two execution paths where a
+    comparison of the fields takes dozens.
     """
 
     __slots__ = ()
@@ -84,9 +85,10 @@ class AnyMetadata(Metadata):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Written(Run):
-    """Records in a row, which the primary wrote from the offset `serial` on.
+    """Consecutive records as one value, which the primary wrote from the offset `serial` on.
 
-    The serial is their identity: the reference does not know of it, and so cannot change it.
+    `serial` identifies the records: the reference does not know this field, and so cannot change
+    it.
     """
 
     serial: int = 0
@@ -96,27 +98,28 @@ class Written(Run):
 
 
 def written(serial: int, count: int, offset: int | None) -> Written:
-    """Return so many records of any size."""
+    """Return `count` consecutive records of unknown byte size, as one `Written` value."""
     size = Blob(unknown(f"bytes of {count} records from {serial}"))
     return Written(None, size, offset=cast("Offset", offset), count=Count(count), serial=serial)
 
 
 def first_offset(run: Record) -> int | None:
-    """Return the offset of the first record of a run."""
+    """Return the first offset of the consecutive records that `run` represents."""
     offset: object = run.offset
     return offset.first if isinstance(offset, _Consecutive) else run.offset
 
 
 class _Consecutive:
-    """The offsets or the places of the run that a loop is at.
+    """The offsets or indexes of a run of records, as one value inside a loop over records.
 
-    A comparison that would divide the run shortens it, and the loop goes on with the rest.
+    One pass of the loop handles a whole run of consecutive records. If a comparison would differ
+    within the run, the run is shortened, and the next pass handles the rest.
     """
 
     def __init__(self, run: Written, first: int, loop: list[Written]) -> None:
         self.run, self.first = run, first
         self.loop = loop
-        """It holds the run that the loop is at."""
+        """A list that holds the run of records that the loop is currently handling."""
 
     def __add__(self, more: int) -> "_Consecutive":
         return _Consecutive(self.run, self.first + more, self.loop)
@@ -151,7 +154,10 @@ class _Consecutive:
 
 
 class Stored(Counted):
-    """The records of a log, as runs of unknown length. Slices and loops split the runs."""
+    """The records of a log, as runs: values that each represent many consecutive records.
+
+    A run's length is an unknown integer. Slicing and looping split the runs where necessary.
+    """
 
     def __init__(self, *runs: Written) -> None:
         self.runs = runs
@@ -170,7 +176,7 @@ class Stored(Counted):
         return (run for _, run in self.enumerated(0))
 
     def enumerated(self, place: int) -> Iterator[tuple[_Consecutive, Written]]:
-        """Yield each run with the places of its records."""
+        """Yield each run of consecutive records with its indexes, as `enumerate` would."""
         loop: list[Written] = []
         for run in self.runs:
             done = 0
@@ -201,7 +207,7 @@ class Stored(Counted):
 
 
 def runs_of(records: object) -> tuple[Written, ...]:
-    """Return the runs that make up the records of a log or of a batch."""
+    """Return a log's or batch's records as runs: values that each represent many records."""
     return records.runs if isinstance(records, Stored) else tuple(cast("list[Written]", records))
 
 
@@ -221,7 +227,10 @@ def _enumerate(values: Iterable[object], start: int = 0) -> object:
 
 @contextmanager
 def unknown_records() -> Iterator[None]:
-    """Let `tuple` and `enumerate` know that a run is many records, where records are handled."""
+    """Within the block, patch `tuple` and `enumerate` to treat a `Written` run as many records.
+
+    Only the reference's modules `producing` and `store` are patched.
+    """
     for module in (producing, store):
         vars(module).update(tuple=_tuple, enumerate=_enumerate)
     try:
@@ -233,7 +242,10 @@ def unknown_records() -> Iterator[None]:
 
 @contextmanager
 def unknown_ids() -> Iterator[None]:
-    """Hash segment ids by their range alone, so that maps compare their unknown sequences."""
+    """Within the block, hash segment ids by their range alone.
+
+    A symbolic sequence number cannot be hashed, so maps then have to compare the ids instead.
+    """
     kind: Any = SegmentId
     kind.__hash__ = lambda segment_id: hash(segment_id[0])
     try:

@@ -16,10 +16,11 @@ from malachi_model.checker.search.compiled.memory import FULL_WORD
 
 
 def skipped_after(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]]) -> list[int]:
-    """Return a two-word bit mask for each step: the arrivals after which the step is skipped.
+    """Return for each step a 128-bit mask, as two words, that says when the step can be skipped.
 
-    A state's arrival is the step that first reached it. Nothing is skipped after arrival 0, which
-    means unknown, nor after the last arrival, which several steps share.
+    Bit n + 1 is set if the step need not be taken in a state that was first reached by step n,
+    because the two commute. Bit 0 stands for an unknown step and bit 127 for all later steps
+    together, so neither is ever set.
     """
     written = [sum(1 << part for part in set(parts)) for parts in writes]
     touched = [sum(1 << part for part in {*a, *b}) for a, b in zip(reads, writes, strict=True)]

@@ -1,17 +1,19 @@
 """The inner loops (kernels) of the compiled search.
 
-A kernel works on rows: states packed into WORDS 64-bit words. It finds them through a context: an
-array of words that holds addresses and counts at the indices named below. Kernels allocate nothing
-and raise nothing; a kernel that runs out of room stops and records how far it came.
+A kernel works on rows: states packed into WORDS 64-bit words. Its one argument is the address of a
+context: an array of words that holds addresses and counts at the indices named below. Kernels
+allocate nothing and raise nothing; a kernel that runs out of room stops and records how far it
+came.
 
-A table maps a key to an information word. The key is an asker (a step, guard, invariant or goal)
-and the bits of a row that it reads. A slot holds the words read, then the information word. That
-word holds the asker, counted from 1, in its upper 16 bits, then the number of outcomes in 16 bits,
-then the index of the first outcome in 32. An empty slot is 0.
+A hash table caches the results of the model's Python functions. Its key is an asker (the number of
+a step, guard, invariant or goal) and the bits of a row that the asker reads. A slot holds these
+bits, then an information word. That word holds the asker, counted from 1, in its upper 16 bits,
+then the number of outcomes in 16 bits, then the index of the first outcome in 32. An empty slot is
+0.
 
-Each known row is stored once, in a log. The log's hash index has entries of 32 bits: the position
-of a row in the log, counted from 1, and above it some bits of the row's hash, which save most
-comparisons. A row counts as known only when all its words were compared.
+Each visited row is stored once, in an array called the log. The log's hash index has entries of 32
+bits: the position of a row in the log, counted from 1, and above it some bits of the row's hash,
+which save most comparisons. A row counts as visited only when all its words were compared.
 
 Besides its state, a row records the step that first reached it: its arrival. The arrival is neither
 hashed nor compared; the module `arrivals` explains its use.
@@ -31,106 +33,163 @@ from malachi_model.checker.search.compiled.memory import (
 WORDS = 2
 """The number of words in a row. Separate machine code is compiled for each width."""
 SLOT = 4
-"""The number of words in a table slot: WORDS + 1, rounded up to a power of two."""
+"""The words in a slot of the result cache: WORDS + 1, rounded up to a power of two."""
 
 # Places in a context.
 ROWS, FIRST, LAST, NEXT = 0, 1, 2, 3
-"""Context fields: the input rows, the index range to process, and where the kernel stopped."""
-ASKERS, MASKS = 4, 5
-"""Context fields: the number of askers, and for each a mask of the row bits that it reads."""
-TABLE, TABLE_SHIFT, TABLE_LAST = 6, 7, 8
-"""Context fields: the hash table, the shift from a hash to a slot index, and the last index."""
-OUTCOMES, KEEPS = 9, 10
-"""Context fields: the outcomes, and for each step a mask of the row bits that it keeps.
+"""Indices in a kernel's argument array, for the states to process.
 
-An outcome is WORDS words to set, followed by its step.
+They hold the states' address, the range of indices to process, and where the kernel stopped.
+"""
+ASKERS, MASKS = 4, 5
+"""Indices in a kernel's argument array, for the steps or predicates to look up.
+
+They hold how many there are, and the address of masks that select the bits of a state which each
+one reads.
+"""
+TABLE, TABLE_SHIFT, TABLE_LAST = 6, 7, 8
+"""Indices in a kernel's argument array, for the hash table of cached results.
+
+They hold its address, the shift that turns a hash into a slot index, and the last slot index.
+"""
+OUTCOMES, KEEPS = 9, 10
+"""Indices in a kernel's argument array, for applying the outcomes of steps.
+
+OUTCOMES points to the outcomes, each WORDS words to set and then its step. KEEPS points to a mask
+for each step, of the bits of a state that the step leaves unchanged.
 """
 OUT, OUT_COUNT, OUT_ROOM, OUT_MARGIN = 11, 13, 15, 16
-"""Context fields: one successor buffer per partition, with their counts and capacity.
+"""Indices in a kernel's argument array, for the buffers of successor states.
 
-OUT_MARGIN is the maximum number of successors of one row.
+They hold the addresses and counts of two buffers, one for each partition of the visited set, and
+their capacity. OUT_MARGIN is the maximum number of successors of one state.
 """
 MISSES, MISS_COUNT, MISS_ROOM = 17, 18, 19
-"""Context fields: the list of table misses, each a row's index in ROWS and an asker."""
+"""Indices in a kernel's argument array: address, length and capacity of the cache misses.
+
+A miss is the index of a state and the number of the step or predicate that has no cached result for
+it.
+"""
 TRANSITIONS = 20
 SEEN, SEEN_SHIFT, SEEN_LAST, SEEN_LIMIT = 21, 22, 23, 24
-"""Context fields: the hash index of the visited rows.
+"""Indices in a kernel's argument array, for the hash index of the visited states.
 
-These are its address, the shift from a hash to a position, the last position, and the number of
-rows at which it must grow.
+They hold its address, the shift that turns a hash into a position, the last position, and the
+number of states at which it must grow.
 """
 IN, IN_COUNT = 25, 26
-"""Context fields: a buffer of rows to add to the visited set, and their count."""
+"""Indices in a kernel's argument array: address and count of states to add as visited."""
 LOG, LOG_COUNT = 27, 28
-"""Context fields: all rows of one partition in order of discovery, and their count."""
+"""Indices in a kernel's argument array: address and count of the visited states.
+
+These are the states of one partition of the visited set, in order of discovery.
+"""
 KEYS, KEY_COUNT, KEY_ROOM = 30, 31, 32
-"""Context fields: the list of new table keys, each an asker, its slot and a row with the key."""
+"""Indices in a kernel's argument array: address, length and capacity of the new cache keys.
+
+Each item has the number of a step or predicate, its slot in the cache, and a state that has the
+key. Python then computes the results.
+"""
 TABLE_COUNT, TABLE_LIMIT = 33, 34
 HITS, HIT_COUNT = 35, 36
-"""Context fields: the list of hits, each a row and a question that had an outcome for it."""
-FIELDS, FIELD_COUNT = 37, 38
-"""Context fields: the bit fields to copy when the row layout changes, and their count.
+"""Indices in a kernel's argument array: address and length of the list of states found.
 
-Each has its word, shift, width as a mask, new word and new shift.
+A kernel lists here each state that it looks for, such as one that breaks an invariant.
+"""
+FIELDS, FIELD_COUNT = 37, 38
+"""Indices in a kernel's argument array: address and count of the bit fields to copy.
+
+They are used to repack states in a new bit layout. Each field has its word, shift, width as a mask,
+new word and new shift.
 """
 STRIDE, TO, TO_STRIDE = 39, 40, 41
-"""Context fields for a change of layout: source stride, target address and target stride."""
-ACTIVE = 42
-"""Context field: the numbers of the askers to look up. ASKERS holds their count."""
-GUARDS, MOVED = 43, 44
-"""Context fields: GUARDS is the offset from a step's asker number to that of its guard.
+"""Indices in a kernel's argument array, for repacking states in a new bit layout.
 
-MOVED equals that offset while guards are looked up, and is 0 otherwise.
+They hold the source's stride, the target's address and the target's stride.
+"""
+ACTIVE = 42
+"""Index in a kernel's argument array: the list of steps or predicates to look up.
+
+ASKERS holds its length.
+"""
+GUARDS, MOVED = 43, 44
+"""Indices in a kernel's argument array, for finding a step's guard in the result cache.
+
+GUARDS holds what is added to a step's number to get its guard's. MOVED holds the same while guards
+are looked up, and 0 otherwise.
 """
 HASHES = 45
-"""Context field: scratch space for the hashes of a batch of rows and their index positions."""
+"""Index in a kernel's argument array: scratch space for states' hashes and index positions."""
 KEY = 46
-"""Context field: the key that `match` compares with each row under the first mask."""
+"""Index in a kernel's argument array: the bit pattern that `match` looks for in each state."""
 SUCCESSORS = 47
-"""Context field: scratch space for successors before they are sent to their partitions."""
+"""Index in a kernel's argument array: scratch space for newly generated successor states."""
 ENTRIES = 48
-"""Context field: scratch space for the table entries and slots of a block of rows."""
+"""Index in a kernel's argument array: scratch space for cache look-ups of a block of states."""
 MEMBERS = 29
-"""Context field: an array with each asker group's offset and member count, then the members."""
-MADE, MADE_COUNT, MADE_ROOM, MOST = 49, 50, 51, 52
-"""Context fields: the combined outcomes of asker groups, with their count and capacity.
+"""Index in a kernel's argument array: the groups of steps that share one cache look-up.
 
-MOST holds, for each group, the largest number of outcomes of any of its keys.
+It points to each group's offset and size, followed by the steps of all groups.
+"""
+MADE, MADE_COUNT, MADE_ROOM, MOST = 49, 50, 51, 52
+"""Indices in a kernel's argument array, for groups of steps that share one cache look-up.
+
+They hold the address, count and capacity of the groups' combined outcomes. MOST points to the
+largest number of outcomes that each group has had in one state.
 """
 PORTION, PORTION_SHIFT = 53, 54
-"""Context fields that select the rows to insert now: those whose top hash bits are PORTION."""
-CANONICAL, CANONICAL_COUNT = 56, 58
-"""Context fields: a second pair of successor buffers, for the canonical rows."""
-EXCHANGES, EXCHANGE_COUNT, EXCHANGE_WORDS = 60, 61, 62
-"""Context fields: the symmetry permutations, their count, and the words that each takes.
+"""Indices in a kernel's argument array that restrict insertion into the visited set.
 
-A permutation holds the number of fields that it renames, then WORDS mask words of the bits that it
-keeps. Then for each field: where its id is (word, shift, width as mask), the words that ids become,
-and where these belong (word, mask, shift). Fields are in the order in which renamed rows are
-compared.
+Only states whose top hash bits equal PORTION are inserted, so that one pass touches only a slice of
+the index.
+"""
+CANONICAL, CANONICAL_COUNT = 56, 58
+"""Indices in a kernel's argument array: addresses and counts of two more successor buffers.
+
+Under symmetry reduction they receive the canonical form of each successor.
+"""
+EXCHANGES, EXCHANGE_COUNT, EXCHANGE_WORDS = 60, 61, 62
+"""Indices in a kernel's argument array: address, count and size of the symmetry permutations.
+
+A permutation begins with the number of bit fields that it renames, and a mask (WORDS words) of the
+bits that it keeps. For each field follow its place in the source state (word, shift, width as a
+mask), the address of a table from old ids to shifted new ids, and its place in the result (word,
+mask, shift). Fields are in the order in which renamed states are compared.
 """
 IMAGE = 63
-"""Context field: scratch space for a row renamed by a symmetry."""
+"""Index in a kernel's argument array: scratch space for a state renamed by a symmetry."""
 TALLIES = 55
-"""Context field: for each asker, the number of rows for which it had an outcome."""
+"""Index in a kernel's argument array: a counter for each invariant and goal.
+
+It counts the states that break the invariant or reach the goal.
+"""
 SKIPPED = 64
-"""Context field: two mask words per step, of the arrivals after which the step is skipped."""
+"""Index in a kernel's argument array: the masks that say when a step can be skipped.
+
+Each step has two words, with a bit for each step that may have led to the state: see `arrivals`.
+"""
 PLACES = 65
-"""The number of words in a context."""
+"""The length, in words, of a kernel's argument array (its context)."""
 
 BLOCK = 64
-"""The number of rows looked up together for one asker; a subset of them fits a 64-bit mask."""
+"""The number of states for which one step or predicate is looked up at a time.
+
+It is 64, so that a subset of them fits into one word as a bit mask.
+"""
 AHEAD = 24
 """The prefetch distance, in rows."""
 BATCH = 128
 """The number of row hashes held at a time: a power of two, and more than twice AHEAD."""
 WHO, COUNT, COUNT_MASK, START_MASK = 48, 32, 0xFFFF, 0xFFFFFFFF
 PENDING = START_MASK
-"""The placeholder for a slot's first outcome index, until its outcomes are computed."""
-ARRIVAL, ARRIVALS = 56, 127
-"""The bit offset of the arrival in a row's first word, and its largest value.
+"""Marks a slot of the result cache whose outcomes Python has not computed yet.
 
-The arrival is the step that first reached the row, counted from 1.
+It takes the place of the index of the first outcome.
+"""
+ARRIVAL, ARRIVALS = 56, 127
+"""The bit offset and maximum of the field that says which step first reached a state.
+
+The field is in the state's first word, and counts steps from 1.
 """
 MIX, MIX_AGAIN = -0x61C8864680B583EB, -0x3D4D51C2D82B14B1
 
@@ -142,7 +201,7 @@ def factor(word: int) -> int:
 
 
 def finished(mixed: int) -> int:
-    """Return a row's final hash, given the combined terms of its words."""
+    """Return a state's final hash, by mixing the XOR of the hashes of its words."""
     mixed = product(mixed ^ shifted(mixed, 32), MIX_AGAIN)
     return mixed ^ shifted(mixed, 32)
 
@@ -158,7 +217,11 @@ def state_in(row: int, place: int) -> int:
 
 
 def hash_of(row: int) -> int:
-    """Return the hash of a row; the lowest bit selects its partition, the upper bits its slot."""
+    """Return the hash of a packed state.
+
+    Its lowest bit selects one of the two partitions of the visited set, and its upper bits the
+    slot.
+    """
     mixed = 0
     for j in range(WORDS):
         mixed ^= term(state_in(row, j), j)
@@ -166,7 +229,10 @@ def hash_of(row: int) -> int:
 
 
 def key_hash(row: int, masks: int, who: int) -> int:
-    """Return the hash of a table key: the asker `who` and the row bits selected by `masks`."""
+    """Return the hash of a cache key: the step or predicate `who`, and the bits that it reads.
+
+    `masks` selects these bits from the packed state `row`.
+    """
     mixed = product(who, MIX)
     for j in range(WORDS):
         mixed += product(load(row, j) & load(masks, j), factor(j))
@@ -174,7 +240,7 @@ def key_hash(row: int, masks: int, who: int) -> int:
 
 
 def difference(slot: int, row: int, masks: int) -> int:
-    """Return 0 if and only if the key in a slot equals the masked row."""
+    """Return 0 if and only if a cache slot's key equals the bits of `row` under `masks`."""
     different = 0
     for j in range(WORDS):
         different |= load(slot, j) ^ (load(row, j) & load(masks, j))
@@ -182,13 +248,19 @@ def difference(slot: int, row: int, masks: int) -> int:
 
 
 def find(table: int, shift: int, last: int, row: int, masks: int, who: int) -> int:
-    """Return the address of the slot of a key, or of the empty slot where it would go."""
+    """Return the address of the cache slot for the step or predicate `who` in the state `row`.
+
+    If no result is cached, return the empty slot where it would go.
+    """
     place = shifted(key_hash(row, masks, who), shift)
     return find_from(place, table, last, row, masks, who)
 
 
 def find_from(place: int, table: int, last: int, row: int, masks: int, who: int) -> int:
-    """Probe the table from index `place`; return the address of the key's slot or an empty one."""
+    """Probe the result cache from index `place`, for the step or predicate `who` in `row`.
+
+    Returns the address of the slot with that key, or of the first empty slot.
+    """
     while True:
         slot = table + place * (SLOT * 8)
         information = load(slot, WORDS)
@@ -200,7 +272,11 @@ def find_from(place: int, table: int, last: int, row: int, masks: int, who: int)
 
 
 def emit(context: int, row: int, information: int, target: int) -> int:
-    """Write a row's successors for one table entry at `target`, and return the end address."""
+    """Apply the outcomes of one cache entry to a state, and write the successors at `target`.
+
+    `information` is the entry's word that locates its outcomes. Returns the address after the last
+    successor.
+    """
     count = shifted(information, COUNT) & COUNT_MASK
     outcome = load(context, OUTCOMES) + (information & START_MASK) * ((WORDS + 1) * 8)
     keeps, arrival = load(context, KEEPS), shifted(load(row, 0), ARRIVAL) & ARRIVALS
@@ -217,7 +293,10 @@ def emit(context: int, row: int, information: int, target: int) -> int:
 
 
 def hand_on(context: int, row: int, end: int) -> None:
-    """Copy each row between two addresses to the output buffer of its partition."""
+    """Copy each state from address `row` up to `end` to one of two output buffers, by its hash.
+
+    There is one buffer for each partition of the visited set.
+    """
     while row < end:
         size, odd = min(BLOCK, (end - row) // (WORDS * 8)), 0
         for number in range(size):
@@ -239,7 +318,10 @@ def room_left(context: int) -> int:
 
 
 def rows_that_fit(context: int) -> int:
-    """Return how many more rows can be expanded without overflowing the output or miss buffers."""
+    """Return how many more states can be expanded before a buffer may overflow.
+
+    The buffers are those for successors and for cache misses.
+    """
     misses = load(context, MISS_ROOM) - load(context, MISS_COUNT)
     return min(
         room_left(context) // max(1, load(context, OUT_MARGIN)),
@@ -248,7 +330,10 @@ def rows_that_fit(context: int) -> int:
 
 
 def note(context: int, pairs: int, count: int, index: int, who: int) -> None:
-    """Append (index, who) to the list whose address and count are in the given context fields."""
+    """Append the pair (index, who) to one of the kernel's output lists.
+
+    `pairs` and `count` are the indices in `context` of the list's address and length.
+    """
     number = load(context, count)
     place = load(context, pairs) + number * 16
     store(place, 0, index)
@@ -257,10 +342,10 @@ def note(context: int, pairs: int, count: int, index: int, who: int) -> None:
 
 
 def expand(context: int) -> int:
-    """Expand rows: look up each step's cached outcomes, emit successors and record the misses.
+    """Generate the successors of a range of states from cached outcomes, and list cache misses.
 
-    One asker processes a whole block of rows before the next asker does: neighbouring rows share
-    most of their keys, so the slots stay in the processor's cache.
+    Each group of steps is looked up for a whole block of states before the next group is:
+    neighbouring states share most of their keys, so the slots stay in the processor's cache.
     """
     rows, last, entries = load(context, ROWS), load(context, LAST), load(context, ENTRIES)
     index, made = load(context, FIRST), load(context, SUCCESSORS)
@@ -279,10 +364,10 @@ def expand(context: int) -> int:
 
 
 def look_up(context: int, first: int, size: int, who: int) -> int:
-    """Look up one asker for a block of rows, and return a bit mask of the rows with outcomes.
+    """Look up the cached results of the step or predicate `who` for a block of states.
 
-    Records the entries found and the misses. Most keys are in the first slot that is tried, and are
-    found without a branch.
+    Returns a bit mask of the states in which it has outcomes, and records the cache entries found
+    and the misses. Most keys are in the first slot that is tried, and are found without a branch.
     """
     rows = load(context, ROWS) + first * (WORDS * 8)
     mask, entries = load(context, MASKS) + who * (WORDS * 8), load(context, ENTRIES)
@@ -318,12 +403,15 @@ def look_up(context: int, first: int, size: int, who: int) -> int:
 
 
 def has_outcomes(information: int) -> bool:
-    """Return whether a table entry has at least one outcome."""
+    """Return whether a cached result has at least one outcome, given its information word."""
     return information & (COUNT_MASK << COUNT) != 0
 
 
 def answer_misses(context: int) -> int:
-    """Emit the successors for the recorded misses, from FIRST on, now that the table has them."""
+    """Generate the successors that cache misses had left out, now that their outcomes are cached.
+
+    Begins at the miss with index FIRST.
+    """
     rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     index, last = load(context, FIRST), load(context, MISS_COUNT)
@@ -341,7 +429,10 @@ def answer_misses(context: int) -> int:
 
 
 def collect(context: int) -> int:
-    """Insert the keys of the misses into the table, from FIRST on, and list the new keys."""
+    """Reserve a cache slot for each distinct miss, and list these keys for Python to evaluate.
+
+    Begins at the miss with index FIRST.
+    """
     rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     index, last = load(context, FIRST), load(context, MISS_COUNT)
@@ -360,9 +451,9 @@ def collect(context: int) -> int:
 def enter(
     table: int, shift: int, last: int, row: int, masks: int, who: int, keys: int, count: int
 ) -> int:
-    """Insert an asker's key for a row into the table, and list it at index `count` of `keys`.
+    """Reserve a cache slot for the step or predicate `who` in the state `row`.
 
-    Return 1, or 0 if the key was already there.
+    The new key is listed at index `count` of `keys`. Returns 1, or 0 if the key already had a slot.
     """
     mask = masks + who * (WORDS * 8)
     slot = find(table, shift, last, row, mask, who)
@@ -379,10 +470,11 @@ def enter(
 
 
 def take_in(context: int) -> int:
-    """Add the unseen input rows, from FIRST on, to the log of visited rows and to its index.
+    """Add the input states that are new to the visited set, beginning at index FIRST.
 
-    Three rows are pipelined, to hide memory latency: the index is prefetched for one, the log for
-    another, and the third is compared. Rows outside PORTION are skipped.
+    Three states are pipelined, to hide memory latency: the hash index is prefetched for one, the
+    stored state for another, and the third is compared. States whose top hash bits differ from
+    PORTION are left to another pass.
     """
     rows, last = load(context, IN), load(context, IN_COUNT)
     seen, shift = load(context, SEEN), load(context, SEEN_SHIFT)
@@ -430,12 +522,18 @@ def prefetch_entries(context: int, rows: int, count: int) -> None:
 
 
 def tag_of(mixed: int, last: int) -> int:
-    """Return a hash's tag: the bits of it that fit into an entry of the visited index."""
+    """Return the bits of a hash that an entry of the visited set's index stores as a tag.
+
+    The tag lets most other states be ruled out without comparing them.
+    """
     return mixed & (START_MASK ^ last)
 
 
 def candidate(seen: int, place: int, last: int, tag: int) -> int:
-    """Return the first index position, from `place` on, that is empty or has the given tag."""
+    """Probe the visited set's index from `place`, for an entry that is empty or has this tag.
+
+    The tag is some bits of a state's hash. Returns the entry's position.
+    """
     entry = load_half(seen, place)
     while (entry ^ tag) * (entry != 0) > last:
         place = (place + 1) & last
@@ -444,7 +542,7 @@ def candidate(seen: int, place: int, last: int, tag: int) -> int:
 
 
 def probe(seen: int, place: int, last: int, log: int, mixed: int, row: int) -> int:
-    """Return the empty index position where a row belongs, or -1 if the row was visited."""
+    """Look a state up in the visited set; return -1 if it is there, else a free index position."""
     tag = tag_of(mixed, last)
     while True:
         entry = load_half(seen, place)
@@ -466,9 +564,10 @@ def put(target: int, row: int) -> None:
 
 
 def ask(context: int) -> int:
-    """Look up the invariants and goals for every row, and record the misses and the hits.
+    """Look up the cached results of the invariants and goals for a range of states.
 
-    A hit is a row for which the entry has an outcome. Hits are also counted per asker.
+    Lists the cache misses, and the states that break an invariant or reach a goal. These states are
+    also counted for each invariant and goal.
     """
     index, last, entries = load(context, FIRST), load(context, LAST), load(context, ENTRIES)
     while index < last:
@@ -484,13 +583,16 @@ def ask(context: int) -> int:
 
 
 def tally(context: int, information: int) -> None:
-    """Increment the hit count of the asker that a table entry belongs to."""
+    """Count one more state for the invariant or goal that a cache entry belongs to."""
     tallies, who = load(context, TALLIES), shifted(information, WHO) - 1
     store(tallies, who, load(tallies, who) + 1)
 
 
 def tally_misses(context: int) -> int:
-    """Add the recorded misses to the askers' hit counts, now that the table has their keys."""
+    """Count the states that missed the cache and turned out to break an invariant or reach a goal.
+
+    Call this once Python has filled in their results.
+    """
     rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     for index in range(load(context, MISS_COUNT)):
@@ -504,14 +606,20 @@ def tally_misses(context: int) -> int:
 
 
 def deal(context: int) -> int:
-    """Copy the rows from FIRST to LAST to the output buffers of their partitions."""
+    """Distribute the states from index FIRST to LAST over two output buffers, by their hashes.
+
+    There is one buffer for each partition of the visited set.
+    """
     rows, first, last = load(context, ROWS), load(context, FIRST), load(context, LAST)
     hand_on(context, rows + first * (WORDS * 8), rows + last * (WORDS * 8))
     return 0
 
 
 def index_log(context: int) -> int:
-    """Insert the log's rows from FIRST to LAST into its index, skipping those outside PORTION."""
+    """Insert the visited states from index FIRST to LAST into a new hash index.
+
+    States whose top hash bits differ from PORTION are left to another pass.
+    """
     seen, shift = load(context, SEEN), load(context, SEEN_SHIFT)
     seen_last, hashes = load(context, SEEN_LAST), load(context, HASHES)
     portion, portion_shift = load(context, PORTION), load(context, PORTION_SHIFT)
@@ -531,7 +639,10 @@ def index_log(context: int) -> int:
 
 
 def rebuild(context: int) -> int:
-    """Rehash the slots of an old table (at ROWS, up to LAST) into a new, empty table."""
+    """Rehash the entries of an old result cache into a new, empty one.
+
+    ROWS holds the old cache's address, and LAST its number of slots.
+    """
     old, table = load(context, ROWS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
     masks = load(context, MASKS)
@@ -547,7 +658,7 @@ def rebuild(context: int) -> int:
 
 
 def match(context: int) -> int:
-    """Record as a hit each row whose bits under the first mask equal KEY."""
+    """List each state whose bits, under the mask at MASKS, equal the pattern at KEY."""
     rows, mask, key = load(context, ROWS), load(context, MASKS), load(context, KEY)
     for index in range(load(context, FIRST), load(context, LAST)):
         row = rows + index * (WORDS * 8)
@@ -557,7 +668,10 @@ def match(context: int) -> int:
 
 
 def trace_back(context: int) -> int:
-    """Record as a hit each row that has a successor among the target rows in LOG."""
+    """List each state that has a successor in a set of target states, to rebuild a trace.
+
+    The targets are passed in place of the visited set.
+    """
     rows, masks = load(context, ROWS), load(context, MASKS)
     table, shift = load(context, TABLE), load(context, TABLE_SHIFT)
     table_last, active = load(context, TABLE_LAST), load(context, ACTIVE)
@@ -574,7 +688,10 @@ def trace_back(context: int) -> int:
 
 
 def leads_to_target(context: int, row: int, information: int) -> bool:
-    """Return whether any outcome of a table entry turns a row into one of the target rows."""
+    """Return whether any outcome of a cache entry leads from the state `row` to a target state.
+
+    The targets are passed in place of the visited set.
+    """
     outcome = load(context, OUTCOMES) + (information & START_MASK) * ((WORDS + 1) * 8)
     keeps, made = load(context, KEEPS), load(context, TO)
     seen, shift, last = load(context, SEEN), load(context, SEEN_SHIFT), load(context, SEEN_LAST)
@@ -590,7 +707,7 @@ def leads_to_target(context: int, row: int, information: int) -> bool:
 
 
 def lay_out(context: int) -> int:
-    """Copy the fields of rows, STRIDE words apart, to rows of a new layout."""
+    """Repack states in a new bit layout, by copying each of their bit fields."""
     rows, last = load(context, ROWS), load(context, LAST)
     fields, count = load(context, FIELDS), load(context, FIELD_COUNT)
     stride, to, width = load(context, STRIDE), load(context, TO), load(context, TO_STRIDE)
@@ -607,10 +724,10 @@ def lay_out(context: int) -> int:
 
 
 def split(context: int) -> int:
-    """For each new key (IN) of an asker group, insert its members' keys and list the new ones.
+    """For each new cache key of a group of steps, list the keys that its single steps lack.
 
-    Runs first for the guards, then for the steps whose guards hold. Stops at a key whose members
-    may not all fit.
+    The keys of the groups are at IN. This runs first for the steps' guards, and then for the steps
+    whose guards hold. It stops at a group whose keys may not all fit.
     """
     table, masks = load(context, TABLE), load(context, MASKS)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
@@ -637,9 +754,10 @@ def split(context: int) -> int:
 
 
 def compose(context: int) -> int:
-    """Build the outcomes of each new key (IN) of an asker group from those of its members.
+    """Fill each new cache entry of a group of steps by joining the outcomes of its single steps.
 
-    Stops at a key whose outcomes do not fit into the reserved space.
+    The keys of these entries are at IN. Stops at an entry whose outcomes do not fit into the
+    reserved space.
     """
     table, masks = load(context, TABLE), load(context, MASKS)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
@@ -678,7 +796,10 @@ def compose(context: int) -> int:
 
 
 def canonicalise(context: int) -> int:
-    """Replace each successor by its canonical row, and move it to that row's partition."""
+    """Replace each buffered successor by the canonical state of its symmetry class.
+
+    That state goes to the output buffer that its own hash selects.
+    """
     for taker in range(2):
         store(context, CANONICAL_COUNT + taker, 0)
     for partition in range(2):

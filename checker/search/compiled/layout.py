@@ -57,17 +57,17 @@ class Layout:
         return ids_in(words, self.fields(parts))
 
     def holds(self, counts: Sequence[int]) -> bool:
-        """Return whether each part's bit field is wide enough for its number of ids."""
+        """Return whether each part's bit field is wide enough for its number of distinct values."""
         return all(count <= 1 << width for count, width in zip(counts, self.width, strict=True))
 
 
 def layout_for(
     counts: Sequence[int], before: Sequence[int] | None = None, least_words: int = 1
 ) -> Layout:
-    """Return a row layout with room for `counts[i]` ids of each part `i`.
+    """Return a bit layout for packed states, with room for `counts[i]` values of each part `i`.
 
-    `before` has the counts at an earlier time. Spare bits go to the parts that grew, the fastest
-    first.
+    `before` has the counts at an earlier time. Spare bits go to the parts whose counts grew, the
+    fastest first.
     """
     needs = [max(1, (count - 1).bit_length()) for count in counts]
     words = least_words
@@ -94,7 +94,10 @@ def _room(words: int) -> list[int]:
 
 
 def _placed(widths: Sequence[int], words: int) -> list[int] | None:
-    """Assign each part to a word, widest part first into the emptiest word; None if too full."""
+    """Return for each part the word of a packed state that holds it; None if they do not fit.
+
+    The widest part is placed first, each into the word with the most free bits.
+    """
     free = _room(words)
     placed = [0] * len(widths)
     for part in sorted(range(len(widths)), key=lambda part: -widths[part]):

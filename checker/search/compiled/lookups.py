@@ -23,13 +23,16 @@ from malachi_model.checker.search.tables import Change, Row, Tables, ids_of, key
 Words = Sequence[int]
 """The words of a packed row or of a table key."""
 Records = list[int]
-"""A flat list of outcomes: for each, the words to set and then the step."""
+"""Outcomes as a flat list of integers.
+
+Each outcome is the packed words that it writes into a state, followed by the index of its step.
+"""
 NOTHING: Records = []
 """The empty list of outcomes. It is shared, and must not be modified."""
 
 
 class Rules:
-    """Runs the steps' rules and guards in Python for the keys that the compiled tables lack."""
+    """Runs the steps' rules and guards in Python when the compiled search misses its cache."""
 
     def __init__(self, begun: Search, layout: Layout) -> None:
         self.tables: Tables = begun.tables
@@ -40,7 +43,10 @@ class Rules:
             for look in begun.successors.looks
             for key, entry in look.table.items()
         }
-        """Outcomes that are computed but not in any compiled table, by step and ids read."""
+        """Outcomes that Python has computed, but that the compiled search has not cached yet.
+
+        The key is the step and the ids of the values that it read.
+        """
         self.is_noting = False
         """Whether rule calls and their results are recorded, as checkpoints need."""
         self.calls = array("q")
@@ -55,7 +61,10 @@ class Rules:
         return [*self.tables.step_reads, *map(self.tables.positions_of, guards)]
 
     def answer(self, who: int, words: Words) -> Records:
-        """Return the packed outcomes of a step; for a guard, a single outcome if it holds."""
+        """Evaluate the step or guard number `who` on a packed state, and return packed outcomes.
+
+        A guard gives one dummy outcome if it holds, and none otherwise.
+        """
         is_guard, who = divmod(who, len(self._fields))
         ids = ids_in(words, self._fields[who])
         if is_guard:
@@ -118,7 +127,10 @@ class Rules:
         return True
 
     def fits(self) -> bool:
-        """Return whether all ids fit the layout; if not, keep the new results for a wider one."""
+        """Return whether every value id still fits its bit field in a packed state.
+
+        If not, the latest outcomes are saved, to be packed again in a wider layout.
+        """
         fits = self.layout.holds([len(values) for values in self.tables.values])
         if not fits:
             self._known |= {(step, ids): changes for step, ids, changes in self._fresh}
@@ -127,9 +139,9 @@ class Rules:
 
 
 class Questions:
-    """Evaluates invariants, goals and limits for the compiled tables.
+    """Evaluates invariants, goals and limits in Python when the compiled search misses its cache.
 
-    An entry has an outcome if an invariant is broken or a goal is reached.
+    A broken invariant or a reached goal is encoded as one dummy outcome, anything else as none.
     """
 
     def __init__(self, judges: Judges, layout: Layout) -> None:
@@ -149,7 +161,11 @@ class Questions:
         self._outcome = [0] * (layout.words + 1)
 
     def answer(self, who: int, words: Words) -> Records:
-        """Evaluate a group of invariants or a goal on a key, unless it was evaluated before."""
+        """Evaluate a group of invariants, or a goal, on the packed state `words`.
+
+        Returns one dummy outcome if an invariant is broken or the goal is reached, and otherwise
+        none. Nothing is evaluated twice on the same values.
+        """
         ids = ids_in(words, self._fields[who])
         key, goal, found = key_of(ids), who - len(self.laws), NOTHING
         if goal < 0:
@@ -171,34 +187,38 @@ class Questions:
         return self._outcome
 
     def fits(self) -> bool:
-        """Return True: evaluating invariants and goals creates no new ids."""
+        """Return True: predicates create no new values, so the bit layout stays wide enough."""
         return True
 
 
 HASH_BITS = 64
 FIRST_BITS = 12
 MOST_KEYS = 1 << 14
-"""The maximum number of new keys that are evaluated in one batch."""
+"""The maximum number of cache misses that Python evaluates in one batch."""
 FULL = 0.5
 """The maximum load factor of a table."""
 
 
 class Answers(Protocol):
-    """The interface that computes the outcomes for keys that a table lacks."""
+    """The interface through which Python computes the results that the compiled cache lacks."""
 
     def answer(self, who: int, words: Words) -> Records:
         """Return the outcomes of the step or predicate number `who` for the key `words`."""
 
     def fits(self) -> bool:
-        """Return whether the ids created since the last call fit the row layout."""
+        """Return whether the ids of all values created so far fit into a packed state."""
 
 
 class LayoutFullError(Exception):
-    """A part has more ids than its bit field can hold, so a wider layout is needed."""
+    """A part has more distinct values than its bit field can number; a wider layout is needed."""
 
 
 class Lookups:
-    """A hash table of cached results for the kernels, with its outcomes and its key masks."""
+    """The hash table in which compiled code looks up cached results of steps or predicates.
+
+    It also holds the outcomes, and for each step or predicate a mask of the state bits that it
+    reads.
+    """
 
     def __init__(
         self,
@@ -230,7 +250,7 @@ class Lookups:
             self._masks.put(who * words, self.layout.mask(parts))
 
     def attach(self, context: Block) -> None:
-        """Write the addresses and sizes of this table into a kernel context."""
+        """Write this table's addresses and sizes into `context`, the argument array of a kernel."""
         view, size = context.view, 1 << self._bits
         self._active.put(0, self.active)
         view[k.ASKERS], view[k.ACTIVE] = len(self.active), self._active.address
@@ -240,10 +260,10 @@ class Lookups:
         view[k.TABLE_LIMIT] = int(FULL * size) - self._count
 
     def learn(self, context: Block) -> None:
-        """Compute and insert the entries for all table misses listed in a kernel context.
+        """Compute and cache the results for all misses that a kernel listed in `context`.
 
-        Raises LayoutFullError if the ids of a part outgrow the layout. Pass the same misses again
-        after moving to a wider layout.
+        Raises LayoutFullError if a part gets more values than its bit field can number. Pass the
+        same misses again after moving to a wider layout.
         """
         view, start = context.view, 0
         while start < view[k.MISS_COUNT]:
@@ -255,7 +275,7 @@ class Lookups:
             self.grow_where_full(context)
 
     def tally_misses(self, context: Block) -> None:
-        """Add each missed row that turned out to have an outcome to its predicate's count."""
+        """Count the states that missed the cache and then broke an invariant or reached a goal."""
         self.attach(context)
         self.machine.tally_misses(context.address)
 
@@ -333,12 +353,15 @@ class Lookups:
 
 
 SAMPLE = 400
-"""The number of rows that are sampled to choose the groups of steps."""
+"""The number of states that are sampled to decide which steps share a cache look-up."""
 MOST_SAMPLED_KEYS = 160
-"""Groups of steps are merged while they have at most this many distinct keys in the sample."""
+"""The most distinct keys that a group of steps may have in a sample of states.
+
+Groups that share one cache look-up are merged up to this limit.
+"""
 
 Group = tuple[tuple[int, ...], tuple[int, ...]]
-"""A group of steps: the parts that they read, and the steps, both sorted."""
+"""Steps that share one cache look-up: the parts that they read, and the steps, both sorted."""
 
 
 def groups_for(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Group]:
@@ -393,7 +416,10 @@ def _with_subsets(
 
 
 class Grouped(Lookups):
-    """A table with one entry for a group of steps, filled from the table of single steps."""
+    """A result cache with one entry for a whole group of steps, which saves look-ups.
+
+    It is filled from the cache of single steps.
+    """
 
     def __init__(self, steps: Lookups, groups: Sequence[Group]) -> None:
         self._steps = steps

@@ -33,7 +33,10 @@ llvm.initialize_native_asmprinter()
 
 
 class Machine:
-    """Kernels in machine code, each called with the address of a context."""
+    """The compiled inner loops (kernels) of the search, as callable attributes.
+
+    Each takes the address of an array that holds its arguments.
+    """
 
     def __init__(self, code: bytes) -> None:
         target = llvm.Target.from_default_triple().create_target_machine()
@@ -65,7 +68,7 @@ def machine_for(words: int, warn: Callable[[str], None] | None = None) -> Machin
 
 
 def slot_words(words: int) -> int:
-    """Return a table slot's size in words: the key plus one word, rounded up to a power of two."""
+    """Return the words in a cache slot: a packed state plus one, rounded up to a power of two."""
     return 1 << words.bit_length()
 
 

@@ -47,7 +47,10 @@ def fields_between(old: Layout, new: Layout, beside: int = 0) -> list[Field]:
 
 
 def fields_from_ids(new: Layout) -> list[Field]:
-    """Return the bit fields to copy to pack rows that have one id per word and a final word 1."""
+    """Return the bit fields to copy in order to pack states that are not packed yet.
+
+    Such a state has one word for each part's id, and a last word that is 1.
+    """
     parts = [(part, 0, FULL_WORD, word, new.shift[part]) for part, word in enumerate(new.word)]
     return [*parts, (len(parts), 0, 1, 0, BITS - 1)]
 
@@ -77,17 +80,21 @@ FIRST_ROWS = 1 << FIRST_BITS
 FULL = 0.7
 """The maximum load factor of a partition's hash index."""
 MOST_BITS = 32
-"""The maximum number of bits that an index entry has for a row's position."""
+"""The most bits that an entry of the visited set's index has for a state's position."""
 PARTITIONS = 2
 MOST_PORTION_BITS = 10
 UNEVEN = 1.1
 """The assumed maximum size of a partition, as a multiple of an even share of the rows."""
 PORTION = 1 << 16
-"""The number of rows inserted into a new index between two releases of memory."""
+"""The number of states inserted into a rebuilt hash index before memory is released."""
 
 
 class Buffers:
-    """The output buffers of one worker thread: successors by partition, table misses and hits."""
+    """The buffers into which one thread's kernels write.
+
+    They hold successors for each partition of the visited set, cache misses, and the states that a
+    kernel was looking for.
+    """
 
     def __init__(self, words: int, rows: int, askers: int) -> None:
         self.rows = rows
@@ -118,16 +125,16 @@ class Buffers:
         return view[k.OUT + partition], view[k.OUT_COUNT + partition]
 
     def hits(self) -> list[int]:
-        """Return the indices of the rows that the kernel recorded as hits."""
+        """Return the indices of the states that the last kernel found, such as violating ones."""
         return self._hits.view[: 2 * self.context.view[k.HIT_COUNT] : 2].tolist()
 
     def tallied(self, who: int) -> int:
-        """Return the number of rows for which the predicate number `who` had an outcome."""
+        """Return how many states broke the invariant, or reached the goal, with number `who`."""
         return self._tallies.view[who]
 
 
 class Partition:
-    """One partition of the visited set: a log of rows, and a hash index of that log."""
+    """One half of the visited set: an array of packed states (the log), and its hash index."""
 
     def __init__(self, words: int, bits: int = FIRST_BITS) -> None:
         self.words = words
@@ -145,7 +152,11 @@ class Partition:
         return self._log.address
 
     def take_in(self, machine: Machine, rows: tuple[int, int]) -> None:
-        """Add the unseen rows among `rows` to the partition, one portion of the index at a time."""
+        """Add the states that are new to this half of the visited set.
+
+        `rows` is their address and count. If memory is short, this takes several passes, each over
+        one slice of the hash index.
+        """
         view = self._context.view
         view[k.IN], view[k.IN_COUNT] = rows
         self.make_room(rows[1])
@@ -155,7 +166,7 @@ class Partition:
                 self.rest()
 
     def make_room(self, rows: int) -> None:
-        """Enlarge the log now, so that its address is stable while `rows` more rows are added."""
+        """Enlarge the array of visited states now, so that adding `rows` more cannot move it."""
         self._log.ensure((self.count + rows) * self.words)
 
     def _take_in(self, machine: Machine, last: int, portion: int) -> None:
@@ -173,7 +184,10 @@ class Partition:
         self._portion_bits = min(MOST_PORTION_BITS, (2 * self.growth // size).bit_length())
 
     def attach(self, view: memoryview, portion: int = 0) -> None:
-        """Put the addresses of the log and its index into a context."""
+        """Write the addresses and sizes of the stored states and their index into `view`.
+
+        `view` is the argument array of a kernel.
+        """
         size = 1 << self._bits
         view[k.SEEN], view[k.SEEN_SHIFT] = self._seen.address, WORD_BITS - self._bits
         view[k.SEEN_LAST], view[k.SEEN_LIMIT] = size - 1, int(FULL * size)
@@ -181,7 +195,7 @@ class Partition:
         view[k.PORTION], view[k.PORTION_SHIFT] = portion, WORD_BITS - 1 - self._portion_bits
 
     def _grow(self, machine: Machine) -> None:
-        """Double the size of the index, and rebuild it from the log."""
+        """Double the size of the hash index, and rebuild it from the stored states."""
         if self._bits == MOST_BITS:
             raise MemoryError(f"a search holds about {PARTITIONS * self.count:,} states at most")
         view = self._context.view
@@ -206,7 +220,7 @@ class Partition:
         return self.growth if self.count + rows > int(FULL * (1 << self._bits)) else 0
 
     def bytes_for(self, rows: int) -> int:
-        """Return the bytes that the log and index need for this partition's share of `rows`."""
+        """Return the bytes that this partition needs if the search has `rows` states in all."""
         return int(rows / PARTITIONS * (self.words * WORD + 2 * HALF / FULL))
 
     def reserve(self, rows: int) -> None:
@@ -217,12 +231,12 @@ class Partition:
         self._seen.ensure(size * HALF // WORD)
 
     def spill(self, folder: Path, name: str) -> None:
-        """Move the log and the index into files in `folder`."""
+        """Move the stored states and their hash index into files in `folder`."""
         self._log = self._log.moved(self.count * self.words, folder / f"{name}-log")
         self._seen = self._seen.moved(self.growth // WORD, folder / f"{name}-seen")
 
     def rest(self) -> None:
-        """Release the resident pages of the log and the index, if they are backed by files."""
+        """Free the memory that the stored states and their index use, if files back them."""
         self._log.rest()
         self._seen.rest()
 
@@ -242,7 +256,7 @@ def deal(
     move: Move,
     source: tuple[int, int, int],
 ) -> None:
-    """Convert rows to a new layout, and add each to the partition that it belongs to."""
+    """Repack states in a new bit layout, and add them to the partitions of the visited set."""
     address, stride, count = source
     words = partitions[0].words
     copied = Block(min(count, buffers.rows) * words)
@@ -265,9 +279,9 @@ MOST_EXPECTED = 10_000_000
 NEARLY = 0.75
 """The fraction of the memory budget at which the pages of file-backed rows are released."""
 AT_HAND = 16
-"""The memory budget divided by this is reserved for what a round needs besides rows."""
+"""One part in this many of the memory budget is kept for working data, not visited states."""
 LEAST_ROOM = 1 << 20
-"""The minimum size in bytes of a portion of the index, however little memory is left."""
+"""The least bytes of the hash index that one insertion pass covers, even if memory is short."""
 
 
 SPARED = 1 / 16
@@ -308,7 +322,10 @@ class Budget:
             self._first_bits = max(FIRST_BITS, bits)
 
     def new_partitions(self, words: int, rows: int) -> list[Partition]:
-        """Return empty partitions for `rows` expected rows, backed by files if memory is short."""
+        """Return the empty partitions of a visited set that is expected to hold `rows` states.
+
+        They are backed by files if memory is short.
+        """
         partitions = [Partition(words, self._first_bits) for _ in range(PARTITIONS)]
         if self.folder is None:
             return partitions
@@ -334,9 +351,10 @@ class Budget:
             partition.spill(self.folder, f"rows-{os.getpid()}-{number}")
 
     def passed(self, partitions: Sequence[Partition], rows: int) -> Stop | None:
-        """Move rows to files if memory is short, and return a `Stop` if that is not enough.
+        """Check the memory budget: return why the search must stop, or None if it can go on.
 
-        `rows` is the most rows that will be added before the next call.
+        If memory is short, the visited states are first moved to files. `rows` is the most states
+        that will be added before the next call.
         """
         if self.folder is None:
             needed = resident() + sum(partition.growth_with(rows) for partition in partitions)

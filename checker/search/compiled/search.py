@@ -44,18 +44,24 @@ from malachi_model.checker.search.tables import Row
 from malachi_model.checker.search.traces import Marks, first_trace
 
 CHUNK = 1 << 14
-"""The number of rows that a partition expands in one round."""
+"""The number of states that each of the two threads expands before they synchronise."""
 ROOM = 1 << 17
-"""The maximum number of successors that a worker produces for a partition in one round."""
+"""The most successors that a thread buffers for each half of the visited set at a time."""
 SMALL = 256
-"""A round with fewer rows than this runs without a second thread."""
+"""A batch with fewer states than this is processed without a second thread."""
 LARGE = 200_000
-"""The number of states from which it pays to choose the groups of steps by sampling."""
+"""The number of states above which steps are regrouped to share more cache look-ups.
+
+The groups are then chosen from a sample of the states.
+"""
 YOUNGER = 4
-"""A part is expected to keep growing if it gained ids since the search was 1/YOUNGER as large."""
+"""How far back to look when guessing which parts will get more values, and need spare bits.
+
+A part counts as growing if it gained values since the search had 1/YOUNGER of its present states.
+"""
 
 Bounds = tuple[int, ...]
-"""For each partition, an index into its log of rows."""
+"""A position in the visited set: for each of its two partitions, an index into its states."""
 
 
 class Compiled:
@@ -75,7 +81,10 @@ class Compiled:
         self.bounds: list[Bounds] = []
         """For each layer, the index of its first row in each partition."""
         self.foreign = len(begun.layers) - 1
-        """The number of layers that plain Python or another process expanded with other tables."""
+        """The number of initial layers whose outcomes may be missing from the current cache.
+
+        Plain Python or an earlier process expanded them, or the cache was rebuilt since.
+        """
         self._lookups, self._misses = begun.successors.lookups, begun.tables.rule_calls
         """The numbers of look-ups and of misses in the steps' tables."""
         self._warn = warn
@@ -83,7 +92,10 @@ class Compiled:
         self._pool = ThreadPoolExecutor(1) if workers > 1 else None
         some = begun.rows[: max(1, len(begun.rows) // YOUNGER)]
         self._ages = [(len(some), [max(ids) + 1 for ids in zip(*some, strict=True)])]
-        """A history of pairs: the number of known states, and each part's id count then."""
+        """How the search has grown, to guess which parts need spare bits.
+
+        Each pair has the number of states at some time, and each part's number of values then.
+        """
         self.layout = self._new_layout(k.WORDS, len(begun.rows))
         self.machine = machine_for(self.layout.words, warn)
         groups = groups_for(self.tables.step_reads, ())
@@ -98,7 +110,7 @@ class Compiled:
         self._keeper: Keeper | None = None
         self._budget = budget
         self.is_torn = False
-        """Whether a change of the layout failed midway, which leaves the tables unusable."""
+        """Whether repacking the states in a wider layout failed midway, so the data is unusable."""
         self._skipped = Block(2 * len(self.tables.step_reads))
         if not begun.is_reduced:
             self._skipped.put(0, skipped_after(self.tables.step_reads, self.tables.step_writes))
@@ -214,7 +226,11 @@ class Compiled:
         ends: Bounds,
         prepare: Callable[[int, memoryview], None] | None = None,
     ) -> Bounds:
-        """Run a kernel on a chunk of each partition's rows; return where the next chunks start."""
+        """Run a compiled loop (`kernel`) on the next batch of states in both partitions.
+
+        The batches begin at `firsts` and stop before `ends`. Returns the indices at which the next
+        batches begin.
+        """
         stops_in_time = kernel == self._expand
         most = CHUNK if stops_in_time else min(CHUNK, self._room // (len(lookups.active) + 1))
         self._budget.let_go(self.partitions)
@@ -237,7 +253,7 @@ class Compiled:
         return tuple(each.context.view[k.NEXT] for each in self.buffers)
 
     def _regroup(self) -> None:
-        """Merge the steps into larger look-up groups, chosen by a sample of the last layer."""
+        """Let more steps share each cache look-up, in groups chosen from a sample of states."""
         first, end, parts = self.bounds[-1][0], self._to[0], range(len(self.tables.names))
         if end - first < SAMPLE:
             return
@@ -283,7 +299,10 @@ class Compiled:
             self._firsts, self._to = self._widen(self._firsts, self._to)
 
     def _stop(self) -> bool:
-        """Write a checkpoint if enabled, close the current layer as it is, and return False."""
+        """End an unfinished search: write a checkpoint if enabled, and return False.
+
+        The current layer is closed as it is.
+        """
         if self._keeper is not None and not self.is_torn:
             try:
                 self._keep()
@@ -310,13 +329,14 @@ class Compiled:
         self.machine.answer_misses(context)
 
     def images(self, row: Sequence[int]) -> Sequence[Sequence[int]]:
-        """Return the rows that a row represents: without symmetry, only the row itself."""
+        """Return the states symmetric to a packed state; without symmetry, only that state."""
         return (row,)
 
     def _learn_and_take_in(self) -> bool:
-        """Run the rules for the table misses while the partitions add the other successors.
+        """Run the rules for the cache misses, while the known successors join the visited set.
 
-        Return whether all ids fit the layout. If not, the round must be repeated.
+        Returns whether all new values fit the bit layout of a state. If not, this batch of states
+        must be expanded again in a wider layout.
         """
         fits, waiting = True, list(range(PARTITIONS))
         self._make_room()
@@ -339,14 +359,17 @@ class Compiled:
         return fits
 
     def _make_room(self) -> None:
-        """Enlarge the logs in advance, since misses are read from them while rows are added."""
+        """Enlarge the arrays of visited states before successors are added to them.
+
+        They must not move meanwhile, because the states of cache misses are read from them.
+        """
         for number, partition in enumerate(self.partitions):
             partition.make_room(sum(each.out(number)[1] for each in self.buffers))
         for partition, each in zip(self.partitions, self.buffers, strict=True):
             each.context.view[k.ROWS] = partition.log
 
     def _finish_round(self) -> None:
-        """Generate the successors for the resolved table misses, and add them to the partitions."""
+        """Generate the successors that cache misses had left out, and store the new ones."""
         waiting, counts = (
             [0] * PARTITIONS,
             [each.context.view[k.MISS_COUNT] for each in self.buffers],
@@ -371,7 +394,10 @@ class Compiled:
             self.partitions[number].take_in(self.machine, each.out(number))
 
     def _widen(self, firsts: Bounds, ends: Bounds) -> tuple[Bounds, Bounds]:
-        """Switch to a layout in which all ids fit, and return the new `firsts` and `ends`."""
+        """Repack all states in a bit layout that is wide enough for every part's values.
+
+        Returns the positions `firsts` and `ends` as they are after repacking.
+        """
         old, partitions, bounds = self.layout, self.partitions, self.bounds
         try:
             self._move(self._new_layout(old.words, self.states))
@@ -383,9 +409,10 @@ class Compiled:
     def _relaid(
         self, old: Layout, partitions: Sequence[Partition], places: Sequence[Bounds]
     ) -> tuple[Bounds, Bounds]:
-        """Copy the rows between the bounds in `places` to the new layout.
+        """Copy all visited states from the old partitions into the new bit layout.
 
-        Return the new positions of the last two bounds.
+        `places` are the starts of the layers, and then the start and end of the states still to
+        expand. Returns the new positions of these last two.
         """
         move, self.bounds = Move(fields_between(old, self.layout)), []
         for start, end in pairwise([*places, tuple(partition.count for partition in partitions)]):
@@ -397,7 +424,7 @@ class Compiled:
         return firsts, ends
 
     def _move(self, layout: Layout) -> None:
-        """Convert the tables to another layout, and allocate storage for its rows."""
+        """Convert the result caches to another bit layout, and allocate a visited set for it."""
         self._transitions = self.transitions
         if layout.words != self.layout.words:
             self.machine = machine_for(layout.words, self._warn)
@@ -471,12 +498,15 @@ class Compiled:
 
 
 Hits = tuple[list[int], ...]
-"""For each partition, the indices of selected rows in its log."""
+"""A selection of visited states: for each partition of the visited set, their indices."""
 NO_HITS: Hits = ([],) * PARTITIONS
 
 
 def trace_of(search: Compiled) -> Trace | None:
-    """Return the first of the shortest counterexamples, or None if no invariant is broken."""
+    """Return a shortest counterexample, or None if no invariant is broken.
+
+    Ties are broken by the order of the steps.
+    """
     breaches = tuple(search.tables.breaches)
     if search.is_torn or (not search.judges.violations and not breaches):
         return None
@@ -495,7 +525,10 @@ def trace_of(search: Compiled) -> Trace | None:
 
 
 def _look_up(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
-    """Fill the steps' table for the rows of a layer that another engine expanded."""
+    """Cache the steps' outcomes for all states of a layer, so that a trace can be rebuilt.
+
+    This is needed for layers that were expanded before the current cache existed.
+    """
     firsts, ends = layer
     while firsts != ends:
         firsts = search.sweep(search.steps, search.machine.ask, firsts, ends)
@@ -532,7 +565,7 @@ def _leading(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> H
 
 
 def _reading(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read_ids: Row) -> Hits:
-    """Return the rows of a layer in which `step` reads the ids that break a step invariant."""
+    """Return the states of a layer in which `step` reads exactly the values `read_ids`."""
     words, reads = search.layout.words, search.tables.step_reads[step]
     both = Block(2 * words)
     both.put(0, search.layout.mask(reads))

@@ -13,7 +13,7 @@ from malachi_model.checker.search.compiled.search import Compiled
 from malachi_model.checker.search.symmetry import ClosedTables, Exchange, Symmetric
 
 FIELD = 7
-"""The number of words that describe one renamed field of a permutation."""
+"""The number of words that tell compiled code how a symmetry renames one part of a state."""
 
 
 class CompiledSymmetric(Compiled):
@@ -59,9 +59,10 @@ class CompiledSymmetric(Compiled):
 
 
 class SecondBuffers:
-    """A worker's second pair of successor buffers, for the canonical rows.
+    """One thread's second pair of successor buffers, used under symmetry reduction.
 
-    Either pair can hold all of the worker's successors.
+    They receive the canonical form of each successor. Either pair can hold all of the thread's
+    successors.
     """
 
     def __init__(self, buffers: Buffers, words: int) -> None:
@@ -75,7 +76,11 @@ class SecondBuffers:
 
 
 class Renaming:
-    """Tables for the kernels that map each id to its packed image under each permutation."""
+    """The tables by which compiled code applies symmetries to packed states.
+
+    For each permutation they map a value's id to the id of the renamed value, shifted to its bit
+    field.
+    """
 
     def __init__(self, tables: ClosedTables, layout: Layout) -> None:
         self._exchanges, self._layout = tables.exchanges, layout
@@ -85,7 +90,7 @@ class Renaming:
         self._ids = [Block(sum(self._sizes)) for _ in self._exchanges]
         self._firsts = [sum(self._sizes[:part]) for part in self._parts]
         self._entered = [0] * len(self._parts)
-        """For each part, how many of its ids are in the tables."""
+        """For each part, how many of its values the renaming tables cover so far."""
         self._stays = [True] * len(self._parts)
         """For each part, whether every permutation has mapped all its ids to themselves."""
         self._words = 1 + layout.words + FIELD * len(self._parts)

@@ -72,7 +72,7 @@ def _is_sent_to(broker: Broker, slot: Hashable) -> bool:
 
 
 def _stopping(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
-    """Yield the steps in which a broker stops, with nothing half done, and comes back.
+    """Yield the steps in which a broker stops and comes back; it never stops mid-operation.
 
     A message on its way to the broker may find it down, or arrive once it is back.
     """
@@ -107,8 +107,9 @@ def _stopping(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
 class _Append:
     """The steps in which a batch reaches the primary of one segment, and is replicated.
 
-    The append and the copying to any subset of the followers are one step. A fence between the two
-    would find the same logs as an earlier fence that the follower missed.
+    The append and the copying to any subset of the followers are one atomic step. That hides no
+    state: a fence between the two would see the same logs as a fence that came earlier, with the
+    batch missing that follower.
     """
 
     world: World
@@ -122,7 +123,7 @@ class _Append:
         return f"s{self.segment_id.seq}"
 
     def steps(self) -> Iterator[Step]:
-        """Yield the normal append step, and the fault step in which followers are missed."""
+        """Yield two append steps: the normal one, and a fault in which some followers miss out."""
         slot, brokers = self.slot, self.world.brokers
         writes = (slot, *(copy_named(broker, self.segment_id.seq) for broker in brokers))
         reads, name, sent = (*writes, *brokers), f"{slot} reaches {self.place}", {slot: self.takes}
@@ -207,7 +208,10 @@ class _Bounce:
 
 @dataclass(frozen=True, slots=True)
 class _Close:
-    """The steps in which a frontend's fence of a segment reaches the broker that its roll names."""
+    """The steps in which a frontend's fence of one segment reaches one broker.
+
+    They apply if the frontend takes that broker for the segment's primary.
+    """
 
     rules: Rules
     name: str
@@ -242,7 +246,10 @@ class _Close:
 
 
 def serving(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps in which a consumer reads, through a frontend, the copies in its view."""
+    """Yield the steps in which a consumer reads a segment's copy through a frontend.
+
+    The frontend chooses the copy by its own view.
+    """
     for seq in range(world.segments if world.reads else 0):
         copies = (copy_named(broker, seq) for broker in world.brokers)
         reads = (world.frontends[0], "consumer", *copies, *world.brokers)
@@ -263,7 +270,10 @@ def _has_more(consumer: Reader) -> bool:
 
 
 class _ElsewhereError(Exception):
-    """The page needs another segment, so it belongs to another step."""
+    """Raised when a read needs another segment than the one that the running step covers.
+
+    The step of that other segment makes the read instead.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -93,7 +93,11 @@ CALL_OF: Mapping[type, str] = {
 
 
 def calling(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps for the frontends' calls, for operators' commands, and for late commands."""
+    """Yield the steps of a world without stores that send commands to the control plane.
+
+    These are the frontends' calls, an operator's commands, and commands that arrive after their
+    sender gave up.
+    """
     for slot, order in world.calls.items():
         yield from _Call(world, rules, slot.partition(".")[0], slot, order).steps()
     for number, command in enumerate(world.operator, start=1):
@@ -124,7 +128,7 @@ def took(reply: CommandReply | Refusal) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class _Call:
-    """The steps of one prescribed call (an `Order`) of one frontend."""
+    """The steps in which a frontend makes one of the calls listed in `World.orders`."""
 
     world: World
     rules: Rules
@@ -215,7 +219,7 @@ class _Call:
 def run(  # noqa: PLR0911 - one case for each call
     world: World, rules: Rules, order: Order, front: Frontend, tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
-    """Make the frontend call that an `Order` prescribes; return the new frontend and the reply."""
+    """Make the frontend call that `order` describes; return the new frontend and the reply."""
     match order:
         case Create(topic, bits):
             return rules.create_topic(front, topic, bits, tell)
@@ -307,7 +311,7 @@ class _Refresh:
         return [Outcome(f"{self.name} reads the control plane", (reads.begin(PendingRead(view)),))]
 
     def part(self, reads: Reads, view: View) -> Outcomes:
-        """Begin a read of the control plane in which one vnode does not answer."""
+        """Begin a read of the control plane in which one vnode (a shard of it) does not answer."""
         label = f"{self.name} reads the control plane, and"
         blank = {vnode: view.vnodes.set(vnode, Metadata()) for _, vnode in view.ring}
         return [
@@ -342,11 +346,14 @@ class _Refresh:
 
 
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), (1 << 32) - 1))
-"""The hash ring, which puts the topic `u` on v1 and the topic `t` on v2."""
+"""The hash ring of the control plane's two shards (vnodes): topic `u` is on v1, `t` on v2."""
 
 
 def first_calls(world: World) -> dict[str, Hashable]:
-    """Return the initial parts of a world without stores: two vnodes, and the topic `t`."""
+    """Return the initial state of a world without stores, by the name of each part.
+
+    Its control plane has two shards (vnodes), and lists the topic `t`.
+    """
     view = vnodes.sharded(RING)
     for command in (CreateTopic(TOPIC, 1), *world.earlier):
         view, _ = vnodes.command(view, command, NOW)
@@ -366,7 +373,7 @@ P, Q, R = PolicyName("p"), PolicyName("q"), PolicyName("r")
 
 
 def at(offset: int) -> Commit:
-    """Return an order to commit the group's position at an offset of the topic."""
+    """Return the `Commit` call that commits the consumer group's position at this offset."""
     return Commit(Cursor(0, Offset(offset)))
 
 
@@ -375,7 +382,7 @@ FAULTS_OF_CALLS = frozenset(
 )
 """The kinds of faults that can happen in a world without stores."""
 commanded = partial(World, batches=(), refreshes=(1, 0), kinds=FAULTS_OF_CALLS)
-"""Makes the settings of a world in which frontends make single calls."""
+"""Makes the settings of a world without stores, whose frontends only make listed calls."""
 
 FOUR = (*BROKERS, Broker("b4"))
 MOVE = SetSegmentReplicas(segment_of(0), BROKERS[1:])
@@ -467,4 +474,7 @@ COMMANDED: Mapping[str, World] = {
         kinds=frozenset({Fault.LATENESS}),
     ),
 }
-"""The worlds in which frontends make single calls; each also exists in the mode `raft`."""
+"""The worlds without stores, whose frontends only make listed calls, by name.
+
+Each also exists in the mode `raft`.
+"""

@@ -144,7 +144,10 @@ class _Reading:
                 return [Outcome("c1 hears of an error", (replace(consumer, asked=None),))]
 
     def move(self, front: Frontend, consumer: Consumer) -> Outcomes:
-        """Move the consumer to a child of its retired range, once the frontend lists the child."""
+        """Move the consumer from a range that was split or merged to one of its child ranges.
+
+        The frontend's view must already list that child.
+        """
         blocks = dict(blocks_of(front.view))
         block = blocks.get(consumer.range_id)
         if block is None or block.state is State.ACTIVE:
@@ -158,7 +161,7 @@ class _Reading:
         ]
 
     def refresh(self, front: Frontend, view: View, logs: Logs) -> Outcomes:
-        """Install the control plane's state as the frontend's view, and recover its ranges."""
+        """Refresh the frontend's view from the control plane, and let it learn its ranges' ends."""
         calls = self._recorder()
         installed = calls.install(front, view)
         if self.world.is_recovered_at_once:
@@ -223,7 +226,11 @@ class _Reading:
         logs: Logs,
         fails_at: int | None = None,
     ) -> tuple[PageUnderWay, tuple[Consumer | Frontend, ...], Recorder]:
-        """Serve one page; return it, the consumer and any changed frontend, and the events."""
+        """Serve one page of records to the consumer.
+
+        Return the page, a tuple of the new consumer and (if it changed) the new frontend, and the
+        recorder of the events.
+        """
         stores = serving(logs, fails_at, Eof() if self.world.is_absence_eof else FAILING)
         calls = self._recorder()
         answer = calls.read_consume(front, consumer.range_id, consumer.cursor, budget, stores)

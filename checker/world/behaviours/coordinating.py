@@ -1,7 +1,12 @@
-"""The steps of the coordinator: failover, orphaned fences, overruns, self-healing, retention.
+"""The steps of the coordinator, the background task that fixes and removes segments.
 
-The coordinator does one pass at a time. A pass begins with a read of the control plane, which the
-coordinator's frontend installs. Changes that others make meanwhile leave the pass stale.
+It fails over segments whose primary is dead, seals segments that were fenced but never sealed,
+truncates copies that extend past the sealed end, replaces dead replicas, and removes expired
+segments.
+
+The coordinator does one pass (one such job on one segment) at a time. A pass begins with a read of
+the control plane, which the coordinator's frontend installs. Changes that others make meanwhile
+leave the pass stale.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
@@ -97,7 +102,7 @@ def is_active(front: Frontend, segment_id: SegmentId) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class _Task:
-    """The base class for one duty of the coordinator on one segment."""
+    """The base class for the steps of one coordinator duty, such as failover, on one segment."""
 
     world: World
     rules: Rules
@@ -119,7 +124,7 @@ class _Task:
 
     @property
     def own(self) -> tuple[str, str]:
-        """The names of the state parts for the coordinator's pass and for its frontend."""
+        """The names of two state parts: the coordinator's work in progress, and its frontend."""
         return ("coordinator", self.world.coordinator)
 
     def recorder(self) -> Recorder:
@@ -127,7 +132,7 @@ class _Task:
         return Recorder(self.rules, self.world.coordinator)
 
     def busy(self, kind: type[Pass]) -> Conditions:
-        """Return the step condition that a pass of this kind is under way for this segment."""
+        """Return the step condition that the coordinator does `kind` of work on this segment."""
         return {"coordinator": partial(self._is_busy, kind)}
 
     def _is_busy(self, kind: type[Pass], held: Pass) -> bool:
@@ -140,9 +145,10 @@ class _Task:
     def sending(
         self, rule_name: str, kind: type[Pass], decide: Decide, finish: Finish | None = None
     ) -> Iterator[Step]:
-        """Yield a pass's last steps: its commands succeed, or a command or its answer is lost.
+        """Yield the steps that end a coordinator pass by sending its commands.
 
-        The next pass finds again whatever did not succeed.
+        In one step all commands are answered; in the other a command or its answer is lost. The
+        next pass finds again whatever did not succeed.
         """
         name, parts, busy = f"{self.place}: {rule_name}", (*self.own, "control"), self.busy(kind)
         send = _Sending(self.rules, self.world.coordinator, decide, finish)
@@ -248,7 +254,10 @@ class _Failover(_Task):
     def begin(
         self, front: Frontend, view: View, live: list[Broker], failed: tuple[Broker, ...] = ()
     ) -> Outcomes:
-        """[HEA-8, HEA-25] Read the control plane; begin a failover if a majority can be asked."""
+        """[HEA-8, HEA-25] Read the control plane, and begin a failover of the segment if possible.
+
+        That needs a majority of the segment's replicas among the `live` brokers that can be fenced.
+        """
         calls = self.recorder()
         installed = calls.install(front, view)
         metadata = metadata_of(installed.view, TOPIC)
@@ -544,7 +553,10 @@ class _SelfHealing(_Removal):
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
 
     def after_naming(self, held: Healing, reply: CommandReply) -> Pass:
-        """[HEA-7] Return the rest of the pass: deleting the old copy if allowed, or else None."""
+        """[HEA-7] Return what is left to do after the command that lists the new replica.
+
+        That is to delete the old copy if `reply` allows it, or else None.
+        """
         may_go = self.rules.may_clear_old_copy(reply)
         return Scrubbing(held.segment_id, held.dead) if may_go else None
 
@@ -642,7 +654,7 @@ class _Retention(_Removal):
         return [self.removed(label, held.without(broker), broker, copy)]
 
     def _is_in_it(self, slot: Hashable) -> bool:
-        """Return whether a batch is stored in the segment: acknowledged, or about to be."""
+        """Return whether a batch is stored in this segment, and acknowledged or about to be."""
         match slot:
             case Acknowledged(segment_id) | Answered(Dispatch(segment_id=segment_id), Appended()):
                 return segment_id == self.segment_id

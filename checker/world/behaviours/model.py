@@ -68,10 +68,11 @@ def model_of(
     findings: Collection[str] = (),
     tempting: Collection[str] = (),
 ) -> Model:
-    """Return the model of a scope, run by the given rules.
+    """Return the model of a scope, whose steps run the given rules.
 
-    Its invariants tolerate `findings`. The invariants in `tempting` are checked too, although they
-    are known to be false, or are normally left out of this scope.
+    A violation of an invariant is tolerated if one of `findings` explains it. The invariants named
+    in `tempting` are checked too, although they are known to be false, or are normally left out of
+    this scope.
     """
     if world.script is not None:
         for line, reason in mistakes_in(world.script):
@@ -98,7 +99,10 @@ def model_of(
 
 
 def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
-    """Refuse a script with a line `..., but FAULT` whose fault happens in no run."""
+    """Raise an error if a scope's script asks for a fault that can happen in no run.
+
+    A script asks for a fault with a line of the form `..., but FAULT`.
+    """
     for task, possible in unmet_faults(world.script or Script(), world.faults, rules).items():
         listed = ", ".join(map(repr, sorted(possible))) or "no fault"
         said = f"{task.words!r} happens in no run: this act can meet {listed}"
@@ -106,7 +110,7 @@ def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
 
 
 def _watched(step: Step, parts: tuple[str, ...]) -> Step:
-    """Add `parts` to a step's reads if the step changes what a consumer would read.
+    """Make a step also read the state parts `parts`, if it changes what a consumer would see.
 
     The invariants need these parts to check the step.
     """
@@ -163,7 +167,11 @@ def first_view(world: World = PLAIN) -> View:
 
 
 def first_frontend(world: World, view: View, is_reader: bool) -> Frontend:
-    """Return a frontend in its initial state. With `is_reader` it refreshes and keeps a journal."""
+    """Return a frontend in its initial state.
+
+    Set `is_reader` for a frontend that refreshes its view: it then keeps a journal of the commands
+    that it sends.
+    """
     brokers = BROKERS[:1] if world.is_reshaped else BROKERS
     front = open_frontend(
         brokers=brokers,

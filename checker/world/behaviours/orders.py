@@ -1,4 +1,4 @@
-"""Orders: the calls that frontends make, once each, in a world without stores."""
+"""The calls ("orders") that a world without stores tells its frontends to make, once each."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -33,7 +33,7 @@ OTHER = TopicName("u")
 
 @dataclass(frozen=True, slots=True)
 class Create:
-    """An order to create a topic."""
+    """A call that a frontend is to make: create a topic."""
 
     topic: TopicName = OTHER
     bits: int = 1
@@ -41,7 +41,7 @@ class Create:
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """An order to commit a group's position in the root range of a topic."""
+    """A call that a frontend is to make: commit a group's position in a topic's first range."""
 
     position: CommittedPosition
     topic: TopicName = TOPIC
@@ -49,7 +49,7 @@ class Commit:
 
 @dataclass(frozen=True, slots=True)
 class Bind:
-    """An order to bind a topic to a policy name."""
+    """A call that a frontend is to make: bind a topic to a policy name."""
 
     policy: PolicyName | None
     topic: TopicName = TOPIC
@@ -57,40 +57,43 @@ class Bind:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """An order to remove a segment."""
+    """A call that a frontend is to make: remove a segment."""
 
     segment_id: SegmentId
 
 
 @dataclass(frozen=True, slots=True)
 class Heal:
-    """An order to send the commands of a coordinator."""
+    """A call that a frontend is to make: send the commands that a coordinator has planned."""
 
     commands: tuple[Command, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Open:
-    """An order to plan a one-record batch, which opens a segment if none is cached or listed."""
+    """A call that a frontend is to make: plan a batch of one record.
+
+    That opens a segment if the frontend has none cached or listed.
+    """
 
     topic: TopicName = TOPIC
 
 
 @dataclass(frozen=True, slots=True)
 class Sweep:
-    """An order to request a roll of each segment that is too old in the frontend's view."""
+    """A call that a frontend is to make: request a roll of each too old segment in its view."""
 
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """An order that tells the frontend the current list of brokers."""
+    """A call that tells a frontend the current list of brokers."""
 
     brokers: tuple[Broker, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Racks:
-    """An order that tells the frontend the brokers' attributes, such as their racks."""
+    """A call that tells a frontend the brokers' attributes, such as their racks."""
 
     attributes: Map[Broker, Attributes]
 
@@ -109,7 +112,7 @@ def racks(places: Mapping[str, str]) -> Map[Broker, Attributes]:
 
 
 def in_words(order: Order | Command) -> str:  # noqa: C901, PLR0911, PLR0912 # one case for each
-    """Describe an order or a command as a verb phrase, to follow a participant's name."""
+    """Describe a frontend's call or a command as a verb phrase, to follow the sender's name."""
     match order:
         case Create(topic, bits) | CreateTopic(topic, bits):
             return f"creates {topic} with {1 << bits} positions"

@@ -71,7 +71,10 @@ class Sent:
 
     dispatch: Dispatch
     is_again: bool
-    """Whether this is the batch's second plan, after which it is not held again."""
+    """Whether the batch is a retry after its frontend's own fence refused it.
+
+    Such a batch is not held for another retry.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +88,10 @@ class Answered:
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """A batch that its frontend's own fence refused, waiting to be planned again after the seal."""
+    """A batch that its segment refused because the batch's own frontend had fenced it.
+
+    The frontend holds the batch, and plans it again once the segment is sealed.
+    """
 
     segment_id: SegmentId
 
@@ -143,7 +149,7 @@ class Reading:
     view: View | None = None
     """The view that the frontend has read and not installed yet."""
     is_recovering: bool = False
-    """Whether the frontend has installed a read, and has not recovered its range since."""
+    """Whether the frontend has installed a new view, and has yet to learn its range's end."""
 
 
 def record_of(frontend: str, batch: int, record: int) -> Record:
@@ -154,7 +160,10 @@ def record_of(frontend: str, batch: int, record: int) -> Record:
 Logs = Map[SegmentId, Log]
 """The primary's log of each segment that a batch or a fence has reached."""
 PRIMARY: tuple[Broker, ...] = BROKERS[:1]
-"""A replica set of one broker. Other worlds cover what a failover does to a retired range."""
+"""The one-broker replica set of worlds that split or merge ranges.
+
+Other worlds cover what a failover does to a range that was split or merged.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,9 +173,9 @@ class Reshaping:
     left: int
     """The number of tries that are left."""
     ready: tuple[RangeId, ...] = ()
-    """The parents that have no head, or whose head's seal is recorded."""
+    """The ranges to split or merge that are ready for it: they have no unsealed segment."""
     fence: Fence | None = None
-    """The fence of the next parent: the request, or the answer on its way back."""
+    """The fence under way for the next range to split or merge: the request, or its answer."""
     is_under_way: bool = False
     is_done: bool = False
     """Whether the control plane has confirmed the split or merge."""
@@ -236,7 +245,7 @@ class FailingOver:
 
 @dataclass(frozen=True, slots=True)
 class Probed:
-    """A coordinator pass that has found the primary of an active segment fenced."""
+    """The coordinator's state after it found the primary of an active segment fenced."""
 
     segment_id: SegmentId
     end: Offset
@@ -245,7 +254,10 @@ class Probed:
 
 @dataclass(frozen=True, slots=True)
 class Expiring:
-    """A retention pass: whether the expired segment is still listed, and which copies remain."""
+    """The coordinator's progress in removing an expired segment.
+
+    It holds whether the control plane still lists the segment, and which brokers still have a copy.
+    """
 
     segment_id: SegmentId
     brokers: tuple[Broker, ...]
@@ -260,7 +272,7 @@ class Expiring:
 
 @dataclass(frozen=True, slots=True)
 class Scrubbing:
-    """A coordinator pass that still has to delete the copy of a former replica."""
+    """The coordinator's state while it still has to delete the copy of a former replica."""
 
     segment_id: SegmentId
     broker: Broker
@@ -320,9 +332,9 @@ def past_of(past: Past, range_id: RangeId) -> tuple[Record, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Left:
-    """The budget of changes that may still happen to the topic.
+    """How many changes of each kind may still happen to a topic while a consumer reads it.
 
-    Different kinds come in any order.
+    Changes of different kinds may come in any order.
     """
 
     keys: tuple[int, ...] = ()
@@ -333,7 +345,7 @@ class Left:
     shapes: tuple[tuple[int, ...], ...] = ()
     """The ranges still to be split, or pairs of ranges to be merged, in this order."""
     own: tuple[tuple[int, ...], ...] = ()
-    """The splits and merges, as in `shapes`, that the reading frontend runs itself."""
+    """The splits and merges that the consumer's frontend runs itself, written as in `shapes`."""
     expiries: int = 0
     shortages: int = 0
     """The number of batches that reach their primary but no majority."""
@@ -375,7 +387,7 @@ class Troubles:
     """The number of reads that a store answers with an error."""
     restarts: int = 0
     mutes: int = 0
-    """The number of recoveries in which the primaries of open segments do not answer."""
+    """How often primaries may stay silent when the frontend asks where open segments end."""
     commits: int = 0
     crashes: int = 0
     """The number of times that the consumer restarts from its committed cursor."""
@@ -393,7 +405,7 @@ def less(left: Counts, count: str) -> Counts:
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """The result of a prescribed call: each command with its reply, and the reply to the caller."""
+    """The result of a frontend's call: each command it sent with the reply, and its own reply."""
 
     heard: tuple[tuple[Command, CommandReply], ...]
     reply: CommandReply
@@ -413,6 +425,9 @@ class Reads:
         return Reads(self.left - 1, (*self.begun, begun))
 
     def after(self, commands: tuple[Command, ...]) -> "Reads":
-        """Return these reads with the frontend's successful commands added to each pending read."""
+        """Return these reads of the control plane, with `commands` noted in each one under way.
+
+        They are the frontend's own commands that succeeded after the read began.
+        """
         later = tuple(replace(each, since=each.since + commands) for each in self.begun)
         return Reads(self.left, later)

@@ -44,7 +44,10 @@ def producing(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def overflows(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
-    """Yield for each batch the parts its plan reads, and a test for hitting the segment bound."""
+    """Yield for each batch a test of whether only the bound on segments keeps it from being sent.
+
+    Each test comes after the names of the state parts that it reads.
+    """
     for slot, records in world.records.items():
         batch = Producing(world, rules, slot, records)
         yield batch.told, batch.overflows
@@ -66,7 +69,7 @@ class Producing:
 
     @property
     def told(self) -> tuple[str, ...]:
-        """The names of the parts read by a plan that may open a segment."""
+        """The names of the state parts read by the step that opens a segment for this batch."""
         number = int(self.slot.partition(".")[2])
         before = (f"{self.name}.{number - 1}",) if number > 1 else ()
         return (self.name, self.slot, "control", *before)
@@ -121,7 +124,10 @@ class Producing:
             )
 
     def plan(self, front: Frontend, slot: Batch, *earlier: Batch) -> Outcomes:
-        """Plan the batch on a head segment that is cached or listed, with no control plane call."""
+        """Plan the batch for an active segment that the frontend already knows.
+
+        No command is sent to the control plane.
+        """
         if not self._is_next(front, slot, earlier):
             return ()
         plane = out_of_reach(self.rules, front.view)
@@ -131,9 +137,10 @@ class Producing:
         return [done(self._phrase(sent.dispatch, "sends"), (planned, sent), calls)]
 
     def open(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
-        """Plan the batch with the control plane in reach, so that a segment can be registered.
+        """Plan the batch, and let the frontend register a new segment at the control plane.
 
-        In worlds that split or merge ranges, this step also plans on an existing head segment.
+        In worlds that split or merge ranges, this step also covers plans for an existing active
+        segment.
         """
         if not self._is_next(front, slot, earlier):
             return ()
@@ -200,7 +207,7 @@ class Producing:
         return [done(label, (heard, fate), calls)]
 
     def let_go(self, front: Frontend, slot: Held) -> Outcomes:
-        """[ROL-42] Fail a held batch whose fence did not lead to a seal in time."""
+        """[ROL-42] Fail a batch that waits for its segment's seal, if the seal comes too late."""
         waits = self._is_waiting(front, slot.segment_id)
         if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
             return ()

@@ -1,7 +1,7 @@
-"""The progress goals of worlds: whether pending work is done in the end, once faults stop.
+"""The progress goals (liveness properties): pending work is done in the end, once faults stop.
 
-Such a world is small, and its settings say which goals are checked. Fairness is assumed for the
-steps that do the work, and never for a loss or a failure.
+They are checked in small worlds, whose setting `settles` says which goals apply. Fairness is
+assumed for the steps that do the work, and never for a loss or a failure.
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
@@ -51,11 +51,14 @@ FAIR: Mapping[str, frozenset[str]] = {
         }
     ),
 }
-"""For each kind of progress that a world is checked for, the names of the fair rules."""
+"""For each value of `World.settles`, the names of the rules for which fairness is assumed.
+
+That setting chooses the liveness properties that a world is checked for.
+"""
 
 
 def with_progress(model: Model, world: World, findings: Collection[str] = ()) -> Model:
-    """Return the model with its world's progress goals added, tolerating the given findings."""
+    """Return the model with its world's liveness goals added, tolerating the given findings."""
     if world.settles is None:
         return model
     if world.settles not in FAIR:
@@ -80,7 +83,10 @@ def of_rolls(world: World) -> Iterator[ProgressGoal]:
 
 
 def of_held_batches(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-42] Yield the goal that no batch is held for ever. A batch is held at most once."""
+    """[ROL-42] Yield the liveness goal that no batch waits for ever for its segment's seal.
+
+    A batch waits (is held) after its frontend's own fence refused it, and does so at most once.
+    """
     yield _inevitable(
         "no_batch_is_held_for_ever",
         "ROL-42",
@@ -91,7 +97,11 @@ def of_held_batches(world: World) -> Iterator[ProgressGoal]:
 
 
 def of_refreshes(world: World) -> Iterator[ProgressGoal]:
-    """[RFR-30, RFR-32] Yield the goals that a stale head is dropped, and a range is recovered."""
+    """[RFR-30, RFR-32] Yield the liveness goals of frontends that refresh their views.
+
+    Each frontend eventually stops writing to a sealed segment, and eventually learns its range's
+    end.
+    """
     for name in world.readers:
         yield _inevitable(
             f"{name}_leaves_a_stale_head_at_last",
@@ -122,7 +132,10 @@ def of_refreshes(world: World) -> Iterator[ProgressGoal]:
 
 
 def of_reshapes(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-39, RNG-15] Yield the goals that fenced heads are sealed, and refused splits retried."""
+    """[ROL-39, RNG-15] Yield the liveness goals of splits and merges.
+
+    A segment that was fenced for one is eventually sealed, and a refused split is retried.
+    """
     works = tuple(f"{name}.work" for name, _ in world.reshapers)
     reads = tuple(f"{name}.read" for name, _ in world.reshapers)
     yield _inevitable(
@@ -179,7 +192,10 @@ def of_writes(world: World) -> Iterator[ProgressGoal]:
 
 
 def replicas_of_head(world: World, view: View, *parts: Hashable) -> list[tuple[bool, bool]] | None:
-    """Return (is up, is unfenced) for each replica of the head, primary first; None if no head."""
+    """Return (is up, is unfenced) for each replica of the range's active segment, primary first.
+
+    Return None if no segment is active.
+    """
     head, brokers = active_segment(metadata_of(view, TOPIC), RANGE), world.brokers
     if head is None:
         return None
@@ -202,7 +218,10 @@ def is_writable(world: World, view: View, *parts: Hashable) -> bool:
 
 
 def is_open_at_the_primary_alone(world: World, view: View, *parts: Hashable) -> bool:
-    """Return whether the state shows F36: all brokers are up, and only the followers are fenced."""
+    """Return whether all replicas of the active segment are up, and only its followers are fenced.
+
+    That is the state of the finding F36.
+    """
     return replicas_of_head(world, view, *parts) == [(True, True), (True, False), (True, False)]
 
 
@@ -263,9 +282,9 @@ def owes_nothing(front: Frontend) -> bool:
 
 
 def is_nothing_held(*slots: Batch) -> bool:
-    """[ROL-42] Return whether no batch is held waiting for a fence.
+    """[ROL-42] Return whether no batch waits for the seal of a segment that its frontend fenced.
 
-    A batch is held at most once.
+    A batch waits in this way at most once.
     """
     return not any(isinstance(slot, Held) for slot in slots)
 
@@ -283,7 +302,7 @@ def may_read_anew(front: Frontend, _view: View, reading: Reading) -> bool:
 
 
 def is_recovered(front: Frontend, *_parts: Hashable) -> bool:
-    """[RFR-32] Return whether the frontend has recovered the range, so that it can be read."""
+    """[RFR-32] Return whether the frontend knows the range's end, so that the range can be read."""
     return RANGE not in front.unrecovered
 
 
@@ -293,13 +312,21 @@ def may_recover(_front: Frontend, reading: Reading, faults: int) -> bool:
 
 
 def is_answered(front: Frontend, slot: Batch, _faults: int) -> bool:
-    """[RFR-32] Return whether the range is recovered, or the batch is not for the cached head."""
+    """[RFR-32] Return whether the frontend has nothing left to learn from the batch's answer.
+
+    That is so if it knows the range's end, or if the batch is not for the segment that it has
+    cached.
+    """
     head = front.heads.get(RANGE)
     return RANGE not in front.unrecovered or head is None or head.id != _segment_of(slot)
 
 
 def is_sure_to_be_heard(front: Frontend, slot: Batch, faults: int) -> bool:
-    """[RFR-32] Return whether the head's answer to a batch is under way, and no fault is left."""
+    """[RFR-32] Return whether a batch's answer is sure to reach the frontend.
+
+    The answer must be under way from the frontend's cached segment, with no fault left that could
+    lose it.
+    """
     head = front.heads.get(RANGE)
     is_there = isinstance(slot, Answered) and isinstance(slot.reply, Appended)
     return faults == 0 and is_there and head is not None and head.id == _segment_of(slot)
@@ -316,7 +343,10 @@ def _segment_of(slot: Batch) -> SegmentId | None:
 
 
 def no_head_is_closed(view: View, logs: Logs) -> bool:
-    """[ROL-39] Return whether no active segment is fenced: each range is writable or retired."""
+    """[ROL-39] Return whether no active segment is fenced.
+
+    Each range then takes writes, or was split or merged.
+    """
     return not any(
         segment.state is State.ACTIVE and (log := logs.get(each)) is not None and log.fenced
         for each, segment in listing_of(view)
@@ -329,7 +359,7 @@ def is_reshaped(view: View, *_parts: Hashable) -> bool:
 
 
 def may_try_again(_view: View, *parts: Hashable) -> bool:
-    """[RNG-15] Return whether a try of the split or merge and a refresh are both left."""
+    """[RNG-15] Return whether one more refresh and one more split or merge try are allowed."""
     tries = sum(part.left for part in parts if isinstance(part, Reshaping))
     reads = sum(part.left for part in parts if isinstance(part, Reading))
     return tries > 0 and reads > 0

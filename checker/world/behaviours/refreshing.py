@@ -1,4 +1,4 @@
-"""The steps of refreshing: begin a read of the control plane, install it later, recover."""
+"""The steps of a refresh: read the control plane, install the read, learn each range's end."""
 
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
@@ -119,7 +119,7 @@ class _Refreshing:
         return [done(label, (recover(calls, front, held), Reading(reading.left)), calls)]
 
     def hear_nothing(self, front: Frontend, reading: Reading) -> Outcomes:
-        """[RFR-29] End a recovery in which the primary of the last segment does not answer."""
+        """[RFR-29] Fail to learn the range's end, as its last segment's primary does not answer."""
         ((segment_id, segment),) = last_segments(front)
         if edge_of(segment) is not None:
             return ()

@@ -112,7 +112,10 @@ class _Reshaping:
             )
 
     def look(self, front: Frontend, work: Reshaping) -> Outcomes:
-        """[ROL-23] Find the next parent range's head segment, if any, and send its fence."""
+        """[ROL-23] Send a fence to the active segment of the next range to split or merge.
+
+        No fence is sent if that range has no active segment.
+        """
         parent = next((each for each in self.parents if each not in work.ready), None)
         if parent is None or self._is_due(work) or not (work.is_under_way or work.left):
             return ()
@@ -127,7 +130,7 @@ class _Reshaping:
         return [done(label, (replace(work, fence=Fence(roll)),), calls)]
 
     def close(self, work: Reshaping, held: Hashable) -> Outcomes:
-        """Fence the parent's head segment at its primary."""
+        """Deliver the fence of a split or merge to the primary of the range's active segment."""
         (place,) = places_of(self.world)
         calls = Recorder(self.rules, self.name)
         fence, closed, stored = close(calls, place, fence_of(work), held)

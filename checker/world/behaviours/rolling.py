@@ -156,7 +156,10 @@ class _Fencing:
         return found
 
     def settle(self, front: Frontend, fence: Fence) -> Outcomes:
-        """[ROL-46] Handle a fence's answer without a command, as the seal is already known."""
+        """[ROL-46] Handle a fence's answer when the frontend already knows the segment's seal.
+
+        No command is sent.
+        """
         plane = out_of_reach(self.rules, front.view)
         settled, _, calls = self._record(front, fence, plane)
         if plane.was_asked:
@@ -216,7 +219,11 @@ def fenced(
 def close(
     calls: Recorder, place: Place, fence: Fence, held: Hashable
 ) -> tuple[Fence, Closed, Hashable]:
-    """Fence a log at its primary; return the answered fence, the answer, and the new store part."""
+    """Fence a segment's log at its primary.
+
+    Return the `Fence` with its answer filled in, that answer, and the new value of the state part
+    that holds the log.
+    """
     segment_id = fence.roll.segment_id
     copies = place.copies(held, segment_id, fence.roll.start_offset)
     primary, end, byte_size = fenced(calls, segment_id, copies.primary)

@@ -1,4 +1,4 @@
-"""Helpers for the deep scopes: variants of `Rules`, and the control plane during one step."""
+"""Variants of `Rules` that some scopes run, and the control plane as one step sees it."""
 
 from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, Delivery, Rules
@@ -49,7 +49,7 @@ def keep_the_latch(copies: Copies) -> Copies | None:
 
 
 def register_above_the_listed(view: View, request: Command) -> tuple[View, CommandReply]:
-    """Apply a command, but refuse a registration whose id is not above its range's listed ids."""
+    """Apply a command, but refuse to register a segment unless its id is its range's highest."""
     if isinstance(request, RegisterSegment):
         listing = segments_of(metadata_of(view, request.range_id.topic), request.range_id)
         if listing and request.segment_id <= listing[-1][0]:
@@ -117,8 +117,10 @@ REMEMBERED = Rules(
 class ControlPlane:
     """The control plane during one step: it applies the step's commands and holds the result.
 
-    In the mode `authoritative`, each reply carries the newest view. The delivery applies to all
-    commands, or only to the command whose index is `missed`.
+    In the mode `authoritative`, each reply carries the newest view.
+
+    `delivery` says whether a command or its reply is lost. It applies to all commands or, if
+    `missed` is given, only to the command with that index.
     """
 
     def __init__(
@@ -140,7 +142,10 @@ class ControlPlane:
         return self.told > 0
 
     def tell(self, held: View, request: Command) -> tuple[View, CommandReply]:
-        """[RNG-42] Handle one command and return (view, reply): the `command_fun` of this step."""
+        """[RNG-42] Handle one command of a frontend; return the frontend's new view and the reply.
+
+        A step passes this method to the reference as its `command_fun`.
+        """
         delivery = self.delivery if self.missed in {None, self.told} else Delivery.ANSWERED
         self.told += 1
         if delivery is Delivery.LOST:
@@ -157,9 +162,10 @@ def out_of_reach(rules: Rules, held: View) -> ControlPlane:
 
 
 def unmarked(front: Frontend) -> Frontend:
-    """Clear a frontend's marks of guessed counters, in a world where every primary answers.
+    """Return the frontend with its field `guessed` cleared, for worlds where all primaries answer.
 
-    No step reads the marks there (RFR-35), and they would only distinguish equivalent states.
+    That field marks the ranges whose offset counter is a guess. No step of such a world reads it
+    (RFR-35), so it would only distinguish equivalent states.
     """
     return replace(front, guessed=frozenset()) if front.guessed else front
 
@@ -171,5 +177,8 @@ def give_up(calls: Recorder, front: Frontend, dispatch: Dispatch) -> Frontend:
 
 
 def restart_without_journal(calls: Recorder, front: Frontend, view: View) -> Frontend:
-    """[RFR-28] Restart a frontend that installs each read at once, and so keeps no journal."""
+    """[RFR-28] Return a restarted frontend that keeps no journal of the commands that it sends.
+
+    A frontend needs no journal if it installs each read of the control plane at once.
+    """
     return replace(calls.restart(front, view), journal=None)

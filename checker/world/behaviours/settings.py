@@ -115,7 +115,7 @@ class World:
     restarts: Mapping[str, int] = field(default_factory=dict)
     """How often each frontend may restart. Only a frontend that refreshes can restart."""
     retainer: str | None = None
-    """The frontend that removes segments by retention, as soon as they are sealed."""
+    """The name of the frontend that runs retention, under which every sealed segment may expire."""
     expiries: int = 0
     """How many segments may expire."""
 
@@ -135,9 +135,10 @@ class World:
     """Whether consumers are served only what a majority holds (RDG-37)."""
 
     budgets: tuple[int, ...] = ()
-    """The page sizes that a consumer asks for; empty if the world has no such consumer.
+    """The page sizes that a consumer asks for; empty if no consumer reads pages.
 
-    If there are any, each concurrent change to the topic is a single step.
+    In a world with such a consumer, each change to the topic, such as a produce or a roll, is one
+    atomic step.
     """
     future: Left = field(default_factory=Left)
     """The changes that may happen to the topic while it is read."""
@@ -146,7 +147,7 @@ class World:
     troubles: Troubles = field(default_factory=Troubles)
     """The budget of faults for the consumer and the frontend that it reads from."""
     is_recovered_at_once: bool = True
-    """Whether a refresh also recovers every range. Otherwise recovery is a separate step."""
+    """Whether a frontend learns its ranges' ends as part of a refresh, not in a later step."""
     is_absence_eof: bool = False
     """Whether a store that does not hold a segment answers `eof`, and not an error."""
     is_retention_orderly: bool = True
@@ -157,8 +158,10 @@ class World:
     """
 
     orders: tuple[tuple[Order, ...], ...] = ()
-    """For each frontend the calls that it makes, each once and in any order. Where there are any,
-    two vnodes own the topics, and nothing is stored."""
+    """For each frontend the calls that it makes, each once and in any order.
+
+    A world with such calls stores no records, and its control plane has two shards (vnodes).
+    """
     operator: tuple[Command, ...] = ()
     """The commands that an operator sends, each once and in any order."""
     earlier: tuple[Command, ...] = ()
@@ -170,15 +173,27 @@ class World:
     policies: Map[PolicyName, TopicPolicy] = field(default_factory=Map)
     """The defined topic policies, by name."""
     further: "World | None" = None
-    """Extra orders and operator commands, which a setting in the scope's name can add."""
+    """A `World` that holds spare `orders` and `operator` commands.
+
+    A setting in the scope's name can add them to this world.
+    """
 
     script: Script | None = None
-    """The script of a world with clients, which uses only `faults` and `is_sure` besides."""
+    """The script of what clients and the cluster do, if this is a world with clients.
+
+    Such a world ignores all other settings except `faults` and `is_sure`.
+    """
 
     idle: frozenset[str] = frozenset()
-    """Rules that never fire here, in addition to those that `dead_rules` derives from settings."""
+    """The names of rules that are expected never to fire in this world.
+
+    `dead_rules` adds those that follow from the other settings.
+    """
     settles: str | None = None
-    """The kind of progress goal to check as well, such as `owed rolls`: see `progress`."""
+    """The liveness property to check besides the invariants, such as `owed rolls`; or None.
+
+    The module `progress` lists the possible values.
+    """
 
     def may(self, fault: Fault) -> bool:
         """Return whether this kind of fault can happen at all."""
@@ -195,12 +210,12 @@ class World:
 
     @property
     def is_commanded(self) -> bool:
-        """Whether frontends make single calls, and nothing is stored."""
+        """Whether the frontends only make the calls listed in `orders`, and nothing is stored."""
         return bool(self.orders)
 
     @property
     def calls(self) -> Mapping[str, Order]:
-        """The frontends' prescribed calls, by the name of the state part that tracks each."""
+        """The calls listed in `orders`, by the name of the state part that tracks each: `f1.1`."""
         return {
             f"{name}.{number}": order
             for name, orders in zip(self.frontends, self.orders, strict=False)

@@ -1,4 +1,4 @@
-"""Exposes a deep scope's state parts to the invariants, and selects the invariants that apply."""
+"""Lets the invariants read a world's state parts, and selects the invariants that apply to it."""
 # ruff: noqa: D102, ARG002 # `State` describes the methods that `PartsState` overrides
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
@@ -78,7 +78,11 @@ def layout_of(world: World, rules: Rules, initial: Parts) -> Layout:
 
 
 def parts_by_need(world: World, layout: Layout, initial: Parts) -> dict[Need, tuple[str, ...]]:
-    """Return for each kind of data (`Need`) that a scope provides the parts that hold it."""
+    """Return the names of the state parts that hold each kind of data that invariants ask for.
+
+    The kinds are the values of `Need`, such as `control` or `frontends`. Kinds that the scope lacks
+    are left out.
+    """
     replicas = [name for each in layout.replicas for name in each.values()]
     wanted: dict[Need, Iterable[str]] = {
         "control": ["control"],
@@ -108,7 +112,10 @@ def _queue_at(view: View, logs: Logs, position: Position) -> Queue:
 
 
 class PartsState(State):
-    """A `State` backed by some parts of a search state. `State` documents the methods."""
+    """The `State` that invariants query, backed by some parts of a searched model's state.
+
+    `State` documents the methods.
+    """
 
     __slots__ = ("earlier", "layout", "parts")
 
@@ -116,7 +123,7 @@ class PartsState(State):
         self.layout = layout
         self.parts: Mapping[str, Any] = parts
         self.earlier: Any = earlier
-        """The parts before the step that led here."""
+        """The values of the state parts before the step that led to this state."""
 
     @property
     def plane(self) -> View:  # type: ignore[override]
@@ -261,10 +268,10 @@ def judged(
     names: Collection[str] = (),
     findings: Collection[str] = (),
 ) -> Model:
-    """Return the model with every invariant that it has the data for, and with those in `names`.
+    """Return the model with invariants added: all that its state has the data for, and `names`.
 
-    A violation is tolerated if one of `findings` explains it. A script keeps its invariants of
-    harm, which the observer checks.
+    A violation is tolerated if one of `findings` explains it. A world with scripted clients also
+    keeps its invariants of harm, which are checked on what those clients are told.
     """
     source, left_out = source_of(model, world, rules), exempt(model, world, rules)
     found = [

@@ -64,11 +64,14 @@ def fault(
 
 @dataclass(frozen=True, slots=True)
 class Conditional:
-    """A rule that runs only if some conditions on its parts hold."""
+    """A step's rule, wrapped so that it runs only if some conditions on state parts hold."""
 
     rule: Rule
     reads: int
-    """The number of leading parts that the rule reads; the rest are read only for invariants."""
+    """How many of the step's state parts, counted from the first, are passed to the rule.
+
+    The step reads the remaining parts only so that invariants can see them.
+    """
     conditions: tuple[tuple[int, Condition], ...]
     """Each condition, with the index of its part among the parts read."""
     makes: frozenset[str]
@@ -114,7 +117,10 @@ def calls_of(step: Step) -> frozenset[str]:
 
 
 def events_in(step: Step, before: Parts, after: Parts) -> Sequence[AnyEvent]:
-    """Return the events of a step's outcome, re-running the rule if `after` lacks the outcome."""
+    """Return the events that a step emitted on its way from state `before` to state `after`.
+
+    If `after` does not carry the step's outcome, the step's rule is run again to get them.
+    """
     outcome = getattr(after, "outcome", None)
     if outcome is None:
         outcomes = step.rule(*[before[name] for name in step.reads])

@@ -28,19 +28,20 @@ from malachi_model.checker.world.goals import kind_of
 from malachi_model.spec.values import replace
 
 MODES = ("raft", "authoritative")
-"""The modes, which end a name as in `roll-raft`: how a command changes its caller's view."""
+"""The modes, which say how a command updates its sender's view; a scope's name may end in one."""
 STORES: Mapping[str, Rules] = {"remembered": REMEMBERED, "latched": LATCHED}
-"""The name suffixes before the mode, as in `expire-remembered-raft`, each with its rules.
+"""The `Rules` for each name suffix that says what is remembered of expired segments.
 
-They choose what is remembered of expired segments.
+The suffix comes before the mode, as in `expire-remembered-raft`.
 """
 NAME = re.compile(
     rf"(.*?)(?:-({'|'.join(STORES)}))?(?:-({'|'.join(MODES)}))?(-repaired)?(:.*)?", re.DOTALL
 )
 OF_REPAIRS = re.compile(r"(repairs|without)=([a-z+-]+)")
-"""Matches the settings that add repairs, or remove some from the suffix `-repaired`.
+"""Matches the settings in a scope's name that choose repairs.
 
-An example is `open-rolled:repairs=keep-latch+any-replica`.
+`repairs=` adds repairs, as in `open-rolled:repairs=keep-latch+any-replica`. `without=` removes some
+from a name that ends in `-repaired`.
 """
 AUTHORITATIVE = frozenset(
     {
@@ -56,7 +57,10 @@ AUTHORITATIVE = frozenset(
         *("twins", "unheard", "unheard-deep", "unread"),
     }
 )
-"""The worlds whose bare names were released with the mode `authoritative`. Others mean `raft`."""
+"""The worlds whose name without a mode suffix means the mode `authoritative`.
+
+They were released that way. For all other worlds such a name means `raft`.
+"""
 
 
 SETS: Mapping[str, Callable[[str], object]] = {
@@ -79,7 +83,10 @@ NUMBERS: Mapping[str, tuple[str, Callable[[World], bool], int]] = {
 Each has its field of `World`, a predicate for the worlds that have it, and its lowest value.
 """
 SHAPES = ((0,), (1, 2), (3,))
-"""The sequence of reshapes: split the root, merge its children, and split the result again."""
+"""The splits and merges that a world can make, in order, each as its ranges' numbers.
+
+The first range is split, its children are merged, and the result is split again.
+"""
 FAULTS = {"breaks": Fault.BREAK, "stops": Fault.STOP, "turns": Fault.TURN, "misses": Fault.MISS}
 DUTIES = {"fails": Duty.FAILOVER, "cuts": Duty.OVERRUNS}
 """The coordinator duties that a setting in a scope's name can add, by the setting's name."""
@@ -190,7 +197,11 @@ def mode_of(name: str) -> str:
 
 
 def rules_of(name: str) -> Rules:
-    """Return the rules that a scope's name selects: stores, mode, repairs and any world overlay."""
+    """Return the `Rules` that a scope's name selects.
+
+    They depend on its mode, its repairs, its suffix for expired segments (`STORES`), and its
+    world's settings for callers and for reads from a majority.
+    """
     world, rules = world_named(name), STORES.get(parsed(name).stores, REFERENCE)
     if is_today(world):
         return as_today(in_raft(rules), parsed(name).repairs)
@@ -200,10 +211,11 @@ def rules_of(name: str) -> Rules:
 
 
 def findings_in(name: str) -> tuple[str, ...]:
-    """Return the findings that a scope tolerates: normally those that it lists.
+    """Return the names of the findings whose violations a scope tolerates.
 
-    The open search may show every hole. A scope with unrecorded bounds may show the findings that
-    are listed for its kind of world and mode.
+    Normally those are the ones listed for it in `scopes.toml`. An open search, in which any acts
+    happen in any order, tolerates every hole. A scope whose name gives unlisted bounds tolerates
+    the findings of listed scopes of the same kind and mode.
     """
     entry, world = listed_as(name), world_named(name)
     if (
@@ -254,7 +266,11 @@ def world_named(name: str) -> World | None:
 
 
 def _script_resized(world: World, settings: str) -> World | None:
-    """Return a script with other `faults` and `CHOICES`, and if it is open, `acts` and `kinds`."""
+    """Apply the settings of a scope's name to a scripted world; return None if one is invalid.
+
+    Every script accepts `faults` and the keys of `CHOICES`. An open script, whose acts the search
+    chooses, also accepts `acts` and `kinds`.
+    """
     for setting in settings[1:].split(",") if settings else ():
         script, (name, _, value) = world.script or Script(), setting.partition("=")
         kinds = tuple(value.split("+"))
@@ -275,7 +291,7 @@ def _script_resized(world: World, settings: str) -> World | None:
 
 
 def is_today(world: World | None) -> bool:
-    """Whether a world has today's callers."""
+    """Return whether a world models the real callers of today's Malachi (`callers=today`)."""
     return bool(world and world.script and world.script.callers == "today")
 
 
@@ -286,7 +302,7 @@ def is_scripted(name: str) -> bool:
 
 
 def is_written(name: str) -> bool:
-    """Return whether a name refers to a script with fixed acts (not open), and has no repairs."""
+    """Return whether a scope's name means a script with a fixed list of acts, and no repairs."""
     world = world_named(name)
     return bool(world and world.script and not (world.script.acts or parsed(name).repairs))
 
@@ -344,7 +360,10 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
 
 
 def _with_count(world: World, name: str, number: int) -> World | None:
-    """Return a world with a consumer with one budget changed, or None if it has no such budget."""
+    """Return a consumer's world in which the event `name` may happen `number` times.
+
+    Return None if the world has no such budget.
+    """
     listed = {
         "keys": tuple(place % 2 for place in range(number)),
         "shapes": SHAPES[:number],
@@ -359,7 +378,11 @@ def _with_count(world: World, name: str, number: int) -> World | None:
 
 
 def _keys(positions: int, keys: tuple[int | str, ...], count: int) -> tuple[str, ...]:
-    """Return the first `count` keys, padded with the following positions if there are too few."""
+    """Return exactly `count` record keys: those of `keys`, cut short or extended.
+
+    Each added key is the next position of the keyspace, which has `positions` positions and wraps
+    around.
+    """
     last = int(keys[-1]) if keys else 0
     further = (str((last + step) % positions) for step in range(1, count + 1))
     return (*map(str, keys), *further)[:count]

@@ -1,4 +1,6 @@
-"""The changes to a topic while it is read, each as one atomic step; other worlds interleave them.
+"""The steps that change a topic while a consumer reads it: produce, roll, split, expire.
+
+Each such change (an "act") is one atomic step here; other worlds interleave its stages.
 
 The writing frontend always holds the newest view. It forgets everything else when it restarts.
 """
@@ -59,15 +61,19 @@ JUDGED = {
     "restart": ("restart",),
     "recover": ("seed_range_state",),
 }
-"""For each act, the kinds of its events that invariants check.
+"""For each kind of change to the topic, the kinds of its events that invariants check.
 
-The other acts make several calls that change the control plane or a log, and no state between those
-calls is kept.
+Changes that are not listed go unchecked: they make several calls that modify the control plane or a
+log, and the states between those calls are not kept.
 """
 
 
 class Topic(NamedTuple):
-    """The state that an act changes: a frontend, the control plane, the logs and the ghost past."""
+    """The state parts that a change to the topic, such as a produce or a roll, works on.
+
+    They are a frontend, the control plane, the logs, and all records that were ever acknowledged
+    (`past`).
+    """
 
     front: Frontend
     view: View
@@ -76,7 +82,7 @@ class Topic(NamedTuple):
 
 
 Act = Callable[[Topic, Left], Iterable[Outcome]]
-"""Returns each possible outcome of an act, with the `Topic` state that results."""
+"""A change to the topic, such as a roll: returns each possible outcome, with the new `Topic`."""
 
 
 def writing(world: World, rules: Rules) -> Iterator[Step]:
@@ -95,7 +101,10 @@ def writing(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def first_parts(world: World, rules: Rules) -> dict[str, Hashable]:
-    """Return the initial parts, after `world.before`: two frontends, a topic and a consumer."""
+    """Return the initial state of a consumer's world: two frontends, a topic and the consumer.
+
+    The changes in `world.before` are already applied to the topic.
+    """
     view = vnodes.command(vnodes.single(), CreateTopic(TOPIC, world.bits), NOW)[0]
     front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
     front = replace(front, options=replace(front.options, position_fun=position_of))
@@ -115,14 +124,14 @@ def first_parts(world: World, rules: Rules) -> dict[str, Hashable]:
 
 @dataclass(frozen=True, slots=True)
 class _Counted:
-    """An act that may happen only a limited number of times."""
+    """The rule for a change to the topic that may happen only a limited number of times."""
 
     count: str
-    """The name of the field of `Left` that holds the act's remaining budget."""
+    """The name of the field of `Left` that counts how often the change may still happen."""
     act: Act
 
     def __call__(self, *parts: Hashable) -> Outcomes:
-        """Run the act and reduce its budget, or return no outcome if the budget is used up."""
+        """Make the change and reduce its budget, or return no outcome if the budget is used up."""
         *topic, left = parts
         assert isinstance(left, Left), "it is the last part"
         if not getattr(left, self.count):
@@ -133,13 +142,13 @@ class _Counted:
 
 @dataclass(frozen=True, slots=True)
 class _Writing:
-    """The acts of the writing frontend, and the other changes to its segments."""
+    """The rules that change the topic while it is read, such as produce, roll and expire."""
 
     world: World
     rules: Rules
 
     def acts(self, left: Left) -> Iterator[tuple[str, Callable[..., Outcomes]]]:
-        """Yield (rule name, rule) for each act that has a budget in `left`."""
+        """Yield (rule name, rule) for each kind of change to the topic that `left` still allows."""
         acts: tuple[tuple[str, str, Act], ...] = (
             ("produce", "keys", self.produce),
             ("open", "spares", self.open),
