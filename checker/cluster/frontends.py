@@ -146,7 +146,7 @@ class Node:
     def _call_reference(
         self, host: Host, op: str, args: Arguments, functions: Functions, read: Snapshot | None
     ) -> Answered:
-        """Make a call that the implementation shares with the reference, so it needs no judging."""
+        """Make a call that runs the reference's own code, and so needs no judging."""
         run, before = host.run, self.shown
         assert before is not None, "the reference shows its state"
         effects = Surroundings(host, before.view, functions) if CALLS[op].effects else NO_EFFECTS

@@ -374,7 +374,7 @@ class Socket(Program):
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Perform one exchange; the first one also verifies the peer."""
+        """Send a message and return the reply. The first reply must come from our adapter."""
         try:
             received = super().exchange(message, answer, due)
         except ChannelError as error:

@@ -183,7 +183,7 @@ def shipped_named(name: str) -> Scenario:
 
 
 def profiles_of(name: str) -> tuple[Profile, ...]:
-    """Return the profile that a scenario's name begins with; empty if it tests several."""
+    """Return the profiles that a scenario's name begins with: one, or none for a mixed one."""
     return tuple(one for one in PROFILES if name.startswith(f"{one}-"))
 
 

@@ -34,7 +34,7 @@ Test = Callable[[Subject], bool]
 
 @cache
 def all_invariants() -> Mapping[str, Judgement]:
-    """Return every invariant of `spec.laws` that has a precondition, by name."""
+    """Return every invariant of `spec.laws` by name. Each declares a precondition."""
     import_module("malachi_model.spec.laws")
     return laws_read()
 

@@ -111,7 +111,7 @@ UNSEEN = "(unseen)"
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A state, or a class of states."""
+    """A node of a drawn graph: one state, or several whose visible parts are equal."""
 
     parts: Parts
     """The visible parts of the node's state."""

@@ -166,9 +166,9 @@ def replay_invents(it: Installed, cluster: Cluster) -> bool:
 
 @opens("stale-replay", "no-replay")
 def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a policy was bound during a refresh without changing the caller's view.
+    """Return whether a `bind_topic_policy` succeeded during a refresh and left the view as it was.
 
-    Such a command is not journaled, so the refresh does not replay it.
+    The frontend's journal keeps only commands that change its view, so the refresh undoes this one.
     """
     is_silent = isinstance(it.command, commands.BindTopicPolicy) and it.came == it.held
     return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes

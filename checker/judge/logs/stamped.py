@@ -118,8 +118,8 @@ def or_none(work: Callable[..., Value], *given: object) -> Value | None:
 def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | None:
     """Run the reference on a logged call, using only the call's own event.
 
-    Returns the frontend after the call if the two match exactly. Returns None if they differ, or if
-    the call depends on earlier events.
+    Returns the frontend after the call if the reference does exactly what was logged. Returns None
+    if it does not, or if the call depends on earlier events.
     """
     seen, front, op = call.seen, call.front, event.name
     if op not in ALONE or (op == "take_journal" and call.before.journal) or lacks_range(call):

@@ -82,7 +82,7 @@ class Traced(NamedTuple):
 
 
 class Tracer:
-    """Follows the records of some anomalies through a log."""
+    """Finds the log events that concern the data records of a client history's anomalies."""
 
     def __init__(self, judge: Judge, anomalies: list[Anomaly]) -> None:
         self._judge = judge

@@ -85,7 +85,7 @@ def appending(world: World, rules: Rules, slot: str) -> Iterator[Step]:
 
 @dataclass(frozen=True, slots=True)
 class _Append:
-    """The rules in which a batch reaches the primary of its segment."""
+    """Holds the steps' rules for a batch that arrives at the primary of its segment."""
 
     world: World
     rules: Rules
