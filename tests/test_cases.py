@@ -221,7 +221,7 @@ def test_a_run_that_is_not_as_its_case_says_exits_1_and_says_where(
         (D09, "step = 4", "step = 4\nloop = 9", "breaks.loop is 9, and the last step is 4"),
         (D09, "step = 4", "step = 4\nloop = 1", "breaks.loop is of what has to come about"),
         (D09, '"roll"', '"roll:faults=12"', "after roll: may come, with commas between them, ba"),
-        (D09, '"roll"', '"settling:faults=1"', "settling has one size, and nothing stands"),
+        (D09, '"roll"', '"settling:faults=1"', "settling has one size, and takes no"),
         (D09, "outcome", "outcom", "case.toml:14: step 1: there is no key of the step called"),
         (D09, "f1 fences s0", "f1 fence s0", "step 2: there is no step of roll called"),
         (

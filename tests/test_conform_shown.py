@@ -15,6 +15,7 @@ from malachi_model.checker.conform.session import Session, greet
 from malachi_model.checker.conform.steps import Call, Look, Step
 from malachi_model.checker.protocol.environment import world_of
 from malachi_model.checker.protocol.operations import OPERATIONS
+from malachi_model.spec.replies import InvalidArgument
 from malachi_model.spec.vocabulary import RangeId, Sequence, TopicName
 from tests.conforming import QUICK, Wired, created, opened, produced, run_all
 
@@ -141,6 +142,13 @@ def test_a_refused_open_shows_nothing_or_the_broker_that_was_there_before() -> N
 
     assert found is not None
     assert "state is unknown: nothing was opened" in found.text
+
+
+def test_a_refusal_is_read_the_same_after_another_one_was_written() -> None:
+    passed(replied(), REFUSED)
+    OPERATIONS["open"].reply.encode(InvalidArgument("replica_set", "has changed"))
+
+    assert passed(replied(state={}), REFUSED)[0] is not None
 
 
 def test_a_wrong_reply_is_named_before_the_state_that_comes_with_it() -> None:

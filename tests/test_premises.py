@@ -40,8 +40,9 @@ SIZEABLE = 1_000
 TURNED = [
     each
     for each in to_negate()
-    if each.scope.size is not None
-    and (each.scope.size.states < SIZEABLE or each.law not in progress_of(each.scope.name))
+    if each.scope.size is None
+    or each.scope.size.states < SIZEABLE
+    or each.law not in progress_of(each.scope.name)
 ]
 
 

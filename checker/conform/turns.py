@@ -53,7 +53,7 @@ from malachi_model.checker.protocol.environment import (
     settle,
 )
 from malachi_model.checker.protocol.terms import MalformedError, Term, shown, text
-from malachi_model.checker.protocol.values import INVALID_ARGUMENT
+from malachi_model.checker.protocol.values import INVALID_ARGUMENT, on_the_wire
 from malachi_model.reference.frontend import Frontend
 from malachi_model.spec.freedoms import READS, is_documented
 from malachi_model.spec.replies import Failed, ReadReply, Refusal
@@ -266,7 +266,8 @@ class Turn:
             else:
                 operation = self._asked.operation
                 observed = operation.reply.decode(message["value"], "reply")
-                self.replies = (operation.settle(observed),)
+                # In one process, a codec may return the very value that it encoded last.
+                self.replies = (operation.settle(on_the_wire(observed)),)
                 self._replied(*self.replies)
 
     def _crashed(self, message: Message) -> None:
