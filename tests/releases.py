@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import re
 import tomllib
 from copy import deepcopy
 from pathlib import Path
@@ -9,6 +10,7 @@ from pathlib import Path
 DATA = Path(__file__).parent / "data" / "released"
 RELEASES = ("b3ba119", "9734c5a")
 DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8"))["difference"]
+REWORDED = [pair for each in DIFFERENCES for pair in each.get("reworded", ())]
 GONE = object()
 
 
@@ -18,7 +20,10 @@ def released(release, name):
 
 
 def comparable(value):
-    """Return a value in which None is the string "null", so that TOML can spell it."""
+    """Return a value in the releases' wording, with None as "null" so that TOML can spell it."""
+    if isinstance(value, str):
+        for pattern, older in REWORDED:
+            value = re.sub(pattern, older, value)
     if isinstance(value, dict):
         return {key: comparable(each) for key, each in value.items()}
     if isinstance(value, list):

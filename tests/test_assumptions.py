@@ -88,7 +88,7 @@ def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str]) -> None:
     assert code == Exit.OK
     assert "Assumed: what a majority holds, the primary holds too (ROL-32)" in said
     assert "Without it: followers that hold a batch count" in said
-    assert "3. f1 hears that f1.1 ends at 0" in said
+    assert "3. f1 hears that f1.1 is stored at 0" in said
     assert said.splitlines()[-1] == "1 assumption, 1 that an invariant rests on"
 
 
@@ -99,7 +99,7 @@ def test_copies_that_refuse_a_batch_are_told_as_refusing_it(
     run(["assumptions", "A4"])
 
     (line,) = [each for each in capsys.readouterr().out.splitlines() if "reaches s0 at" in each]
-    assert "f1.1 reaches s0 at b3 and ends at 0; b1 and b2 refuse it" in line
+    assert "f1.1 reaches s0 at b3 and is stored at 0; b1 and b2 refuse it" in line
 
 
 def test_an_assumption_that_is_worth_something_else_fails(

@@ -292,7 +292,7 @@ FAULTS = [
         (
             [FAULTS[0], ("f1.1 reaches s0", None), ("f1.1 is answered", None)],
             [
-                Event("answers", "s0", "f1", "3. f1 hears that f1.1 ends at 0"),
+                Event("answers", "s0", "f1", "3. f1 hears that f1.1 is stored at 0"),
                 Event("answers", "f1", "client", "f1.1 acknowledged"),
             ],
         ),

@@ -117,7 +117,7 @@ def test_choices_stand_by_participant_with_faults_last():
     groups = {each.label: each.group for each in choices}
 
     assert groups["f1 sends the fence of s0"] == "Frontend f1"
-    assert groups["f1.1 reaches s0 and ends at 0"] == "Brokers"
+    assert groups["f1.1 reaches s0 and is stored at 0"] == "Brokers"
     assert groups["f1.1 is lost on its way"] == choices[-1].group == "Faults"
 
 

@@ -40,7 +40,7 @@ from tests.releases import (
 from tests.schemas import validator
 
 FIRST, SECOND = RELEASES
-KEYS = {"reason", "gone", "now", "as_in_9734c5a", "wrong"}
+KEYS = {"reason", "gone", "now", "as_in_9734c5a", "reworded", "wrong"}
 each_release = pytest.mark.parametrize("release", RELEASES)
 
 

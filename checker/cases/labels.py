@@ -1,6 +1,13 @@
-"""Accepts the older wordings of outcomes and values that saved cases may still contain."""
+"""Accepts the older wordings of outcomes and values that saved cases and links may contain."""
 
 import re
+
+OFFSETS = r"stored at (?:-?\d+ to )?(-?\d+)"
+ENDS_AT = (
+    (rf"(reaches r\d+\.s\d+) and is {OFFSETS}$", r"\1, and ends at \2"),
+    (rf"(?:\bis |(?<=^answered: )){OFFSETS}", r"ends at \1"),
+)
+"""Pairs of a regex for the offsets of a stored batch, and their wording in the releases."""
 
 REWORDED = (
     (r"(f\d+\.\d+) is lost", r"\1 is lost on its way"),
@@ -10,18 +17,29 @@ REWORDED = (
     (r"\S+ hears that r\S+ is sealed at \d+", r"\g<0>, and fails {subject}"),
     (r"(.+ and ends at \d+; b\d) is ahead", r"\1 refuses it"),
 )
-"""Pairs of a regex for a step outcome's current label and a template for its older wording.
+"""Pairs of a regex for an outcome's label, as `as_released` words it, and an older wording.
 
 In a template, `{subject}` is the first word of the step's name.
 """
 
 
+def as_released(text: str) -> str:
+    """Return a label or a value with `ends at 4` in place of `is stored at 2 to 4`.
+
+    Links contain checksums of this wording, so that a link of any release finds its steps.
+    """
+    for pattern, other in ENDS_AT:
+        text = re.sub(pattern, other, text)
+    return text
+
+
 def wordings(step: str, label: str) -> set[str]:
     """Return every wording that a case may use for this outcome of a step."""
-    return {label} | {
+    released = as_released(label)
+    return {label, released} | {
         found.expand(other.format(subject=step.partition(" ")[0]))
         for pattern, other in REWORDED
-        if (found := re.fullmatch(pattern, label))
+        if (found := re.fullmatch(pattern, released))
     }
 
 
@@ -31,4 +49,5 @@ def is_same_value(path: str, expected: str, got: str) -> bool:
     A missing copy counts as an empty, unfenced copy.
     """
     is_missing = path.startswith("disks[") and got == "nothing"
-    return expected == got or (is_missing and bool(re.fullmatch(r"no record from \d+", expected)))
+    is_empty = bool(re.fullmatch(r"no record from \d+", expected))
+    return expected in {got, as_released(got)} or (is_missing and is_empty)

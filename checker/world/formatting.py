@@ -34,6 +34,7 @@ from malachi_model.checker.world.behaviours.parts import (
     blocks_of,
     listing_of,
     place,
+    stored_at,
 )
 from malachi_model.reference.calling import Healing, PendingRead
 from malachi_model.reference.frontend import Frontend
@@ -352,8 +353,8 @@ def _batch(slot: Hashable, name_of: Callable[[SegmentId], str]) -> str:  # noqa:
         case Sent(dispatch, is_again):
             again = "again " if is_again else ""
             return f"sent {again}to {name_of(dispatch.segment_id)} at {dispatch.first}"
-        case Answered(_, Appended(last)):
-            return f"answered: ends at {last}"
+        case Answered(dispatch, Appended(last)):
+            return f"answered: {stored_at(dispatch, last)}"
         case Answered(_, Sealed(end)):
             return f"answered: sealed at {end}"
         case Answered():

@@ -19,6 +19,7 @@ from malachi_model.checker.pages.explorer.cluster import (
     Cluster,
     message_of,
     page_in_words,
+    span,
     values_of,
 )
 from malachi_model.checker.pages.explorer.links import ExplorerError
@@ -245,7 +246,7 @@ def phrase(step: AnyStep, made: Called | None) -> str:
         case Page() as page:
             said = f"gets {page_in_words(page)}"
         case Appended(last):
-            said = f"stored up to offset {last}"
+            said = f"stored at {span(last - len(made.args['records']) + 1, last)}"
         case Latch(end):
             said = f"the log is closed at {end}"
         case Roll(_, segment_id) | (Roll(_, segment_id),):

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from malachi_model.checker.pages.explorer.cluster import span
 from malachi_model.checker.wording import counted, in_brief
 
 UNTOLD = frozenset(
@@ -59,7 +60,8 @@ def event_in_words(node: str, line: Mapping[str, object]) -> str:  # noqa: PLR09
         case {"event": "snapshot"}:
             return f"{node} logs a snapshot of the control plane"
         case {"event": "append", "count": int(size), "reply": {"ok": int(last)}}:
-            return f"{node} stores {counted(size, 'record')} in {segment}, up to offset {last}"
+            offsets = span(last - size + 1, last)
+            return f"{node} stores {counted(size, 'record')} in {segment}, at {offsets}"
         case {"event": "fence", "reply": {"ok": [int(end), _]}}:
             return f"{node} closes {segment} at {end}"
         case {"event": "append" | "fence" as name}:

@@ -7,6 +7,7 @@ from typing import NamedTuple, Protocol
 
 from malachi_model.checker.cases import worlds
 from malachi_model.checker.cases.kinds import Broken, Heading, World, WorldCase
+from malachi_model.checker.cases.labels import as_released
 from malachi_model.checker.differences import differences, shown
 from malachi_model.checker.pages.explorer.cluster import (
     BROKER,
@@ -94,7 +95,7 @@ def token_of(step: str, label: str) -> str:
 
     The id does not depend on which other steps exist.
     """
-    return f"{slug(step)}~{checksum(label)[:4]}"
+    return f"{slug(step)}~{checksum(as_released(label))[:4]}"
 
 
 def alike(choices: Sequence[Choice], token: str) -> list[Choice]:

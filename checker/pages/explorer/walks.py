@@ -8,6 +8,7 @@ from difflib import SequenceMatcher
 from malachi_model.checker.cases import worlds
 from malachi_model.checker.cases.files import written
 from malachi_model.checker.cases.kinds import Breaks, Broken, Heading, WorldCase
+from malachi_model.checker.cases.labels import as_released
 from malachi_model.checker.pages.explorer.calls import CallStage
 from malachi_model.checker.pages.explorer.links import ExplorerError, Link, checksum, version
 from malachi_model.checker.pages.explorer.stages import FAULTS, TWIN, Path, WorldStage, alike
@@ -109,6 +110,7 @@ class Walk:
     @property
     def link(self) -> Link:
         """The link to the current position."""
+        values = self.stage.values(self.path[self.at])
         return replace(
             self.given,
             open="" if self.given.open == self.subject.scope else self.given.open,
@@ -116,7 +118,7 @@ class Walk:
             rule="" if self.rule == self.subject.rule else self.rule,
             beside=self.beside,
             version=version(),
-            state=checksum(str(sorted(self.stage.values(self.path[self.at]).items()))),
+            state=checksum(str(sorted((name, as_released(values[name])) for name in values))),
             at=self.at,
             steps=None if self.given.case and self.tokens == self.subject.recorded else self.tokens,
         )

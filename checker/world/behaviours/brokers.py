@@ -21,6 +21,7 @@ from malachi_model.checker.world.behaviours.parts import (
     by_broker,
     copy_named,
     segment_of,
+    stored_at,
 )
 from malachi_model.checker.world.behaviours.rolling import FENCE, fenced
 from malachi_model.checker.world.behaviours.rules import give_up
@@ -43,7 +44,7 @@ from malachi_model.spec import replies
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Appended, ReadReply, ReplicateReply, Sealed
 from malachi_model.spec.truth import Delivered
-from malachi_model.spec.vocabulary import Broker, Count, Offset, Page, SegmentId
+from malachi_model.spec.vocabulary import Broker, Count, Dispatch, Offset, Page, SegmentId
 
 PAGE = Count(1)
 """The page size: one record, so that each page is read at a single moment."""
@@ -161,13 +162,14 @@ class _Append:
             if ups[sent.primary] and is_new and not (is_short and isinstance(reply, Sealed)):
                 same = [each for each in reached if copies.get(each) == held.get(each)]
                 ahead = [each for each in same if each in held and not held[each].fenced]
-                label = self._phrase((sent.primary, *reached), same, ahead, reply)
+                label = self._phrase(sent, (sent.primary, *reached), same, ahead, reply)
                 calls = Recorder(self.rules, self.slot.partition(".")[0])
                 found.append(done(label, values, note_append(calls, sent, reply)))
         return found
 
     def _phrase(
         self,
+        sent: Dispatch,
         reached: tuple[Broker, ...],
         unchanged: list[Broker],
         ahead: list[Broker],
@@ -178,7 +180,9 @@ class _Append:
                 return f"{reached[0]} is fenced at {end} and refuses {self.slot}"
             case Appended(last):
                 taking = " and ".join(each for each in reached if each not in unchanged)
-                said = f"{self.slot} reaches {self.place} at {taking} and ends at {last}"
+                said = (
+                    f"{self.slot} reaches {self.place} at {taking} and is {stored_at(sent, last)}"
+                )
                 for names, one, several in (
                     ([each for each in unchanged if each not in ahead], "refuses it", "refuse it"),
                     (ahead, "is ahead", "are ahead"),

@@ -15,6 +15,7 @@ from malachi_model.checker.world.behaviours.parts import (
     Reading,
     Sent,
     segment_of,
+    stored_at,
 )
 from malachi_model.checker.world.behaviours.refreshing import last_segments
 from malachi_model.checker.world.behaviours.rules import ControlPlane, is_oldest_sealed
@@ -113,8 +114,8 @@ class _Landing:
             return ()
         copies = self.place.copies(held, segment_id, slot.dispatch.base_offset)
         primary, reply = self.rules.append(copies.primary, slot.dispatch.records)
-        end = "is refused" if isinstance(reply, Sealed) else f"ends at {reply.last}"
-        label = f"{self.slot} reaches {self.place.part} after the restart and {end}"
+        end = "refused" if isinstance(reply, Sealed) else stored_at(slot.dispatch, reply.last)
+        label = f"{self.slot} reaches {self.place.part} after the restart and is {end}"
         stored = self.place.holding(held, segment_id, Copies(primary, copies.majority))
         calls = Recorder(self.rules, self.slot.partition(".")[0])
         return [done(label, (Failed(), stored), note_append(calls, slot.dispatch, reply))]

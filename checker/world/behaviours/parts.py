@@ -55,6 +55,13 @@ def segment_of(seq: int) -> SegmentId:
     return SegmentId(RANGE, Sequence(seq))
 
 
+def stored_at(sent: Dispatch, last: Offset) -> str:
+    """Return `stored at 2`, or `stored at 2 to 4`, for a batch whose last record is at `last`."""
+    # Strings are compared, because comparing symbolic integers would split a path of a proof.
+    ends = dict.fromkeys((f"{last - sent.count + 1}", f"{last}"))
+    return f"stored at {' to '.join(ends)}"
+
+
 def blocks_of(view: View) -> Blocks:
     """Return the ranges that a view lists for the topic."""
     return blocks_in(view, TOPIC)

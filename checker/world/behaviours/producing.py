@@ -7,7 +7,15 @@ from malachi_model.checker.invariants.table import HEARING, lost
 from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, WINDOW, Delivery, Rules
 from malachi_model.checker.search.model import Outcome, Step
-from malachi_model.checker.world.behaviours.parts import TOPIC, Answered, Batch, Failed, Held, Sent
+from malachi_model.checker.world.behaviours.parts import (
+    TOPIC,
+    Answered,
+    Batch,
+    Failed,
+    Held,
+    Sent,
+    stored_at,
+)
 from malachi_model.checker.world.behaviours.rules import (
     ControlPlane,
     give_up,
@@ -190,7 +198,7 @@ class Producing:
                 if is_acknowledged:
                     first = Offset(last - dispatch.count + 1)
                     fate = Acknowledged(dispatch.segment_id, first, last, dispatch.records)
-                label = f"{self.name} hears that {self.slot} ends at {last}"
+                label = f"{self.name} hears that {self.slot} is {stored_at(dispatch, last)}"
             case Sealed(end):
                 heard = calls.forget_sealed(front, dispatch.range_id, dispatch.segment_id, end)
                 label, fate = self._after_refusal(front, slot, end)

@@ -7,7 +7,13 @@ from typing import Any
 from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Outcome, Step
-from malachi_model.checker.world.behaviours.parts import Answered, Copies, Sent, segment_of
+from malachi_model.checker.world.behaviours.parts import (
+    Answered,
+    Copies,
+    Sent,
+    segment_of,
+    stored_at,
+)
 from malachi_model.checker.world.behaviours.settings import Fault, World
 from malachi_model.checker.world.behaviours.stepping import Outcomes, done, fault, step
 from malachi_model.reference.store import NO_QUORUM, Log
@@ -134,5 +140,4 @@ class _Append:
             if self.world.is_reshaped:
                 return f"{self.slot} reaches {where}, which is closed at {reply.end_offset}"
             return f"{where} is fenced and refuses {self.slot}"
-        comma = "," if self.world.is_reshaped else ""
-        return f"{self.slot} reaches {where}{comma} and ends at {reply.last}"
+        return f"{self.slot} reaches {where} and is {stored_at(slot.dispatch, reply.last)}"
