@@ -2,12 +2,14 @@
 PYTHON ?= python3
 BIN := .venv/bin
 READY := .venv/.ready
+# Tests start hundreds of programs: without byte code, each would compile every edited module again.
+PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --numprocesses 2 --dist worksteal
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check test mutants lint format bench clean
+.PHONY: help setup check test test-slow test-all mutants lint format bench clean
 
 help: ## show this list
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "  make %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 setup: $(READY) ## make .venv with the pinned packages and the command malachi-model in it
 
@@ -23,9 +25,15 @@ $(READY): requirements.lock pyproject.toml
 check: $(READY) ## search the default scopes: the main job
 	$(BIN)/malachi-model check
 
-# Tests start hundreds of programs: without byte code, each would compile every edited module again.
-test: $(READY) ## run the tests on two cores
-	PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --numprocesses 2 --dist worksteal
+test: $(READY) ## run the quick tests: every command, chapter and invariant
+	$(PYTEST) -m "not slow"
+
+test-slow: $(READY) ## run only the slow tests: every defect and scope, other languages, the browser
+	$(PYTEST) -m slow
+
+test-all: $(READY) ## run the quick tests, then the slow ones
+	$(MAKE) --no-print-directory test
+	$(MAKE) --no-print-directory test-slow
 
 mutants: $(READY) ## see that tests or searches notice a fixed sample of changes to the reference
 	$(BIN)/malachi-model mutants --sample 100

@@ -8,7 +8,9 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests import sharing
 from tests.ordering import rank_by_changes
+from tests.sampling import mark_slow_cases
 
 settings.register_profile(
     "steady",
@@ -28,6 +30,24 @@ def as_in_the_foreground() -> Iterator[None]:
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
     signal.signal(signal.SIGINT, before)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def folder_of_shared_searches(request, tmp_path_factory):
+    """Let the workers of one run share searches. Their parent folder is new in each run.
+
+    Without workers nothing is shared: `mutants` runs each test with many versions of the reference.
+    """
+    if hasattr(request.config, "workerinput"):
+        sharing.use_folder(tmp_path_factory.getbasetemp().parent / "searches")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem():
+    made = yield
+    if isinstance(made, list):
+        mark_slow_cases(made)
+    return made
 
 
 def pytest_collection_modifyitems(config, items):

@@ -1,0 +1,37 @@
+"""Results that several tests need, computed once by one worker of a run and read by the others."""
+
+import fcntl
+import pickle
+from functools import wraps
+from hashlib import sha256
+
+_folders = []
+
+
+def use_folder(folder):
+    """Share results through this folder from now on."""
+    folder.mkdir(exist_ok=True)
+    _folders[:] = [folder]
+
+
+def shared(function):
+    """Decorate a function of strings and numbers, so that it runs once for the same arguments.
+
+    A test that patches what the function runs must not call it.
+    """
+
+    @wraps(function)
+    def once(*arguments):
+        if not _folders:
+            return function(*arguments)
+        key = repr((function.__module__, function.__qualname__, arguments))
+        with (_folders[0] / sha256(key.encode()).hexdigest()).open("a+b") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)  # the other worker waits, and does not compute it too
+            file.seek(0)
+            if stored := file.read():
+                return pickle.loads(stored)  # noqa: S301 - written by this run
+            result = function(*arguments)
+            file.write(pickle.dumps(result))
+            return result
+
+    return once
