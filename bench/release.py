@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import re
 import shutil
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -16,11 +17,11 @@ from malachi_model.checker.checkouts import is_version
 from malachi_model.checker.exits import Exit
 
 LIMIT = 3_600
-ROWS = ("busy", "cold", "unchanged", "fencecore", "memory")
+ROWS = ("busy", "cold", "unchanged", "fencecore", "memory", "tests")
 OPEN, STATES = "open-split-repaired:acts=4", (40_000, 400_000)
 """The search whose memory is measured, and the two sizes at which it is stopped."""
 HEADING = """\
-| what | version | states | seconds | CPU seconds | peak MB |
+| what | version | states or tests | seconds | CPU seconds | peak MB |
 | --- | --- | --- | --- | --- | --- |"""
 
 
@@ -36,6 +37,16 @@ def cold_check(copy: Checkout) -> Run:
     return check(copy)
 
 
+def make_test(checkout: Path, cache: Path) -> Run:
+    """Run `make test` in a checkout, with a cache of its own."""
+    return run(["make", "test"], checkout, LIMIT, {"XDG_CACHE_HOME": str(cache)})
+
+
+def figures_of_tests(done: Run) -> tuple[float, ...]:
+    """Return the tests that passed, the seconds, the CPU seconds and the peak bytes of pytest."""
+    return int(re.findall(r"(\d+) passed", done.output)[-1]), *done[:3]
+
+
 def figures(done: Run) -> tuple[float, ...]:
     """Return the states, the seconds, the CPU seconds and the peak bytes of a check."""
     report, _ = json.JSONDecoder().raw_decode(done.output, done.output.index('{\n  "schema"'))
@@ -46,12 +57,18 @@ class Bench:
     """Measures rows. Each has two lines of figures and a line with their ratios."""
 
     def __init__(self, folder: Path, release: Path, runs: int) -> None:
-        self.runs = runs
+        self.release, self.runs = release, runs
         self.old, self.new = Checkout(folder / "old", release), Checkout(folder / "new", ROOT)
 
-    def pair(self, what: str, names: Sequence[str], both: Sequence[Callable[[], Run]]) -> None:
+    def pair(
+        self,
+        what: str,
+        names: Sequence[str],
+        both: Sequence[Callable[[], Run]],
+        read: Callable[[Run], tuple[float, ...]] = figures,
+    ) -> None:
         """Run two commands in turn, so that a change of load hits both, and print the medians."""
-        turns = [[figures(once()) for once in both] for _ in range(self.runs)]
+        turns = [[read(once()) for once in both] for _ in range(self.runs)]
         first, second = (
             [median(each) for each in zip(*runs, strict=True)] for runs in zip(*turns, strict=True)
         )
@@ -95,11 +112,21 @@ class Bench:
         both = [partial(stopped, str(states)) for states in STATES]
         self.pair(f"`check {OPEN} --max-states`", ("small", "large"), both)
 
+    def tests(self) -> None:
+        """Measure `make test` in the two checkouts themselves. Their setup is not timed."""
+        places = (self.release, self.old.cache), (ROOT, self.new.cache)
+        for checkout, _ in places:
+            run(["make", "setup"], checkout, LIMIT)
+        both = [partial(make_test, *each) for each in places]
+        self.pair("`make test`", ("release", "now"), both, figures_of_tests)
+
 
 def main() -> None:
     """Measure what the command line asks for."""
     parser = argparse.ArgumentParser(prog="python -m bench.release", description=__doc__)
-    parser.add_argument("release", type=Path, help="a checkout of the release; it is only read")
+    parser.add_argument(
+        "release", type=Path, help="a checkout of the release; only the row `tests` writes there"
+    )
     parser.add_argument("--only", nargs="+", choices=ROWS, default=ROWS, help="some of the rows")
     parser.add_argument("--runs", type=int, default=3, help="the median counts (3)")
     given = parser.parse_args()
