@@ -186,6 +186,8 @@ def own(path: Path, word: str) -> Path:
 def watched(answers: Iterable[Answer], total: int) -> Iterator[Answer]:
     """Yield each result unchanged, while a progress line shows how many are done."""
     with progress_line() as show:
+        if show is not None:
+            show(f"0 of {total} searched")
         for done, answer in enumerate(answers, 1):
             if show is not None:
                 show(f"{done} of {total} searched")

@@ -152,7 +152,7 @@ def test_another_size_is_changed_and_shows_the_first_new_and_lost_state_until_re
 
     assert changed.returncode == Exit.BROKEN
     assert changed.stdout.startswith(f"{WRITING}: changed, ")
-    assert "first differ at depth " in changed.stdout
+    assert "first differ at depth " in " ".join(changed.stdout.split())
     steps = re.search(r"new states, the first after (\d+) steps:\n((?: +\d.*\n)+)", changed.stdout)
     assert len(steps[2].splitlines()) == int(steps[1])
     assert "records that s0 ends" in steps[2].splitlines()[-1]
@@ -180,9 +180,9 @@ def test_without_shows_the_invariant_that_another_one_hides(monkeypatch, capsys)
     scope = Scope("counters", "", lambda: counters(5, laws=laws), level=Level.QUICK)
     monkeypatch.setattr(checking, "SCOPES", (scope,))
 
-    assert run(["check", "--without", "own"]) == Exit.BROKEN
+    assert run(["check", "-v", "--without", "own"]) == Exit.BROKEN
     said = capsys.readouterr().out
-    assert said.startswith("broken: hidden ")
+    assert "\nbroken: hidden " in said
     assert "malachi-model check counters --without own\n" in said
     assert re.search(r"^counters .* broken: hidden$", said, re.MULTILINE)
     assert run(["check", "--without", "own", "--without", "hidden"]) == Exit.UNDETERMINED
@@ -200,7 +200,7 @@ def test_a_rule_that_allows_less_only_loses_states():
     assert list(new.lines("new", *new.beyond(old))) == ["No state is new."]
 
 
-def default_check(monkeypatch, **worlds):
+def default_check(monkeypatch, *options, **worlds):
     """Check these worlds alone; each is on record with a wrong size, the last as the largest."""
     scopes = [
         Scope(name, "", build, Size(at, 0, 0), Level.QUICK)
@@ -210,10 +210,10 @@ def default_check(monkeypatch, **worlds):
     monkeypatch.setattr("malachi_model.checker.pages.recorded.expected_records", list)
     monkeypatch.setattr(REQUEST, "is_made", False)
     monkeypatch.setattr(states, "_commits", list)
-    return run(["check", "--workers", "1"])
+    return run(["check", "--workers", "1", *options])
 
 
-def test_an_invariant_of_harm_comes_before_a_shorter_counterexample(monkeypatch, capsys):
+def test_an_invariant_of_harm_is_shown_rather_than_a_shorter_counterexample(monkeypatch, capsys):
     own, lost = replace(below(2), name="own"), replace(below(4), name="lost")
     harm = SimpleNamespace(__module__="malachi_model.spec.laws.harm")
     monkeypatch.setattr(reports, "laws_read", lambda: {"lost": harm})
@@ -222,7 +222,7 @@ def test_an_invariant_of_harm_comes_before_a_shorter_counterexample(monkeypatch,
         monkeypatch, a=lambda: counters(5, laws=(own,)), b=lambda: counters(5, laws=(lost,))
     )
 
-    assert capsys.readouterr().out.startswith("broken: lost ")
+    assert "\nbroken: lost " in capsys.readouterr().out
 
 
 def test_without_the_old_rules_a_changed_size_says_why_no_state_is_shown(monkeypatch, capsys):
@@ -239,7 +239,7 @@ def test_an_interrupt_keeps_the_scopes_that_finished_out_of_order(monkeypatch, c
         REQUEST.is_made = True
         return counters(3)
 
-    default_check(monkeypatch, a=interrupted, b=lambda: counters(3, laws=(below(9),)))
+    default_check(monkeypatch, "-v", a=interrupted, b=lambda: counters(3, laws=(below(9),)))
 
     said = capsys.readouterr()
     assert re.search(r"^b +16 states.*\na: not searched$", said.out, re.MULTILINE)

@@ -29,7 +29,7 @@ from malachi_model.checker.search.report import InternalError
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.fencecore import fencecore
 from malachi_model.checker.world.findings import FINDINGS
-from malachi_model.checker.world.kinds import Level, Size
+from malachi_model.checker.world.kinds import Size
 from malachi_model.checker.world.scopes import fencecore_scope, scope_named
 from malachi_model.checker.world.seeding import Defect
 from tests.schemas import validator
@@ -87,6 +87,8 @@ def test_goals_and_dead_rules_fail_only_a_scope_of_pinned_size(
     assert free is not None
 
     assert run(["check", name]) == Exit.OK
+    assert "1 goal not reached, 1 rule never fired" in capsys.readouterr().out
+    assert run(["check", name, "-v"]) == Exit.OK
     said = capsys.readouterr().out
     assert f"{name}: holds, " in said
     assert "not reached every_segment_is_opened" in said
@@ -212,29 +214,6 @@ def test_a_bare_check_searches_scopes_defects_and_findings(
     assert code == Exit.OK
     assert [each["name"] for each in report["defects"]] == [DEFECTS[0].name]
     assert [each["name"] for each in report["findings"]] == [FINDINGS[2].name]
-
-
-def test_a_bare_check_begins_with_the_most_harmful_broken_law_on_one_screen(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    faults = [each for each in DEFECTS if each.name in {"D02", "D09", "D14"}]
-    worlds = [
-        replace(scope_named(each.scope), build=each.build, name=each.name, level=Level.QUICK)
-        for each in faults
-    ]
-    monkeypatch.setattr(check_command, "SCOPES", tuple(worlds))
-    monkeypatch.setattr(expected_command, "DEFECTS", ())
-    monkeypatch.setattr(expected_command, "FINDINGS", ())
-
-    code = run(["check"])
-
-    first, harm, *rest = capsys.readouterr().out.splitlines()
-    assert code == Exit.BROKEN
-    assert first.startswith("broken: a_sealed_length_is_what_closing_answered [ROL-3] in ")
-    assert harm.strip() == "Acknowledged records can be lost."
-    assert "      f1 counter: none -> 1" in rest  # a short run is shown with every change
-    assert len(rest) < 40
-    assert rest[-1].startswith("broken: searched 3 scopes")
 
 
 def test_a_check_in_ci_marks_a_broken_invariant_at_the_function_that_should_keep_it(

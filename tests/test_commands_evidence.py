@@ -57,7 +57,7 @@ def test_the_summary_counts_only_the_invariants_that_applied(monkeypatch, capsys
     offer(monkeypatch, counters(2, laws=(below(9), NEVER)))
 
     assert run(["check", "--deep"]) == Exit.OK
-    assert "\nholds: 1 scope, 9 states, 1 invariant, 0 defects" in capsys.readouterr().out
+    assert "\nholds: 1 scope, 9 states, 1 invariant\n" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("more", [[], ["--deep", "--data", "symbolic"]])

@@ -131,7 +131,7 @@ def test_a_world_says_which_of_its_bounds_were_felt(scope: str, not_hit: set[str
 def test_check_tells_people_and_programs_which_bounds_were_hit(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    run(["check", "fencecore-2-1-1"])
+    run(["check", "fencecore-2-1-1", "-v"])
     text = capsys.readouterr().out
     run(["check", "fencecore-2-1-1", "--format", "json"])
     content = json.loads(capsys.readouterr().out)

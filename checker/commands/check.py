@@ -66,7 +66,7 @@ from malachi_model.checker.world.kinds import Level
     "--verbose",
     "is_verbose",
     is_flag=True,
-    help="Show every invariant, goal and bound of every scope, as for a scope that is named.",
+    help="Print a row for each scope; for a SCOPE that is named, every invariant, goal and bound.",
 )
 @click.option(
     "--record",

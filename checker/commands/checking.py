@@ -3,7 +3,7 @@
 import math
 import os
 from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -18,15 +18,16 @@ from malachi_model.checker.commands.reports import (
     applied,
     as_json,
     details,
-    headlines,
+    differences,
+    failure,
     problem_of,
     size_problem,
     symbolic_lines,
     table,
     weighed,
     why_undetermined,
-    with_findings,
 )
+from malachi_model.checker.commands.summary import but_for, left_open, not_searched, passed
 from malachi_model.checker.exits import CommandError, Exit, explained, unknown_name, worst
 from malachi_model.checker.output import (
     Show,
@@ -137,7 +138,7 @@ def leaving_out(laws: tuple[str, ...], scopes: Sequence[Scope]) -> tuple[Scope, 
         known.update(*(names_of(scope.build()) for scope in scopes))
     for law in laws:
         if law not in known:
-            raise unknown_name("invariant", law, sorted(known), "malachi-model check -v")
+            raise unknown_name("invariant", law, sorted(known), "malachi-model check SCOPE -v")
     return tuple(
         replace(scope, build=partial(built_without, scope.build, laws), without=laws)
         for scope in scopes
@@ -169,7 +170,7 @@ class Run:
     most_traces: int = 1
     """The maximum number of shortest counterexamples to show."""
     is_verbose: bool = False
-    """Whether the report lists every invariant, reachability goal and limit of each scope."""
+    """Whether to print a row for each scope, or for a named one each invariant, goal and bound."""
     is_recording: bool = False
     is_cached: bool = True
     has_records: bool = False
@@ -178,7 +179,7 @@ class Run:
     """Whether to skip defects and findings once an invariant is broken; they add nothing then."""
     searches: Searches = field(default_factory=Searches)
     is_named: bool = False
-    """Whether the user named the scopes, in which case each is reported in more detail."""
+    """Whether the user named the scopes, in which case each is printed as its search ends."""
     seen: dict[str, Seen] = field(default_factory=dict)
     expected: "Expected | None" = None
     ahead: dict[str, Report] = field(default_factory=dict)
@@ -293,8 +294,9 @@ class Run:
             complain(f"interrupted before {scope.name}")
             self.exits.append(Exit.UNFINISHED)
             return False
+        is_done = scope.name in self.ahead and not self.is_audited
         try:
-            with progress_line() as show:
+            with nullcontext() if is_done else progress_line() as show:
                 report = self.searched(scope, show)
         except (Exception, KeyboardInterrupt) as error:
             if not self.reports or isinstance(error, MistakeError):
@@ -389,7 +391,7 @@ class Run:
         return weighed(scope, report)
 
     def details(self, scope: Scope, report: Report) -> Iterator[str]:
-        """Yield the detailed text report of one scope."""
+        """Yield the text report of one scope."""
         return details(scope, report, self.seen[scope.name], is_verbose=self.is_verbose)
 
     def finish(self, skipped: Sequence[Scope]) -> None:
@@ -413,52 +415,60 @@ class Run:
         """Return the additional fields of the JSON report."""
         return {} if self.expected is None else self.expected.as_json()
 
-    @property
-    def known(self) -> list[str]:
-        """The names of the known findings that occurred in any scope."""
-        names = {name for _, report in self.reports for name in report.but_for}
-        return sorted(names, key=lambda name: (len(name), name))
+    def notices(self) -> Iterator[str]:
+        """Yield the warnings that follow the verdict; a run that is not sharded has none."""
+        yield from ()
 
-    def answer(self) -> Iterator[str]:
-        """Yield report lines: first what is broken or has changed, then each scope's result."""
-        yield from headlines(self.reports, self.expected)
-        if self.verdict == "holds":
-            but = f", but for the known findings {', '.join(self.known)}" if self.known else ""
-            yield f"No invariant is broken{but}."
-        for seen in self.seen.values():
-            if seen.difference:
-                yield from ("", *seen.difference)
-                yield from ("If that is meant, record the sizes: malachi-model check --record", "")
+    def scope_lines(self) -> Iterator[str]:
+        """Yield what is to be said of single scopes, if none was printed as its search ended."""
         if self.is_verbose:
-            for scope, report in self.reports:
-                yield from self.details(scope, report)
-        else:
             yield from table(self.reports)
+        for scope, report in self.reports:
+            seen = self.seen[scope.name]
+            if seen.complaints or seen.traces or seen.parts:
+                yield from details(scope, report, seen, is_verbose=False)
+        yield from left_open(self.reports)
+        yield from differences(self.reports, self.expected, is_whole=self.is_verbose)
+        for seen in self.seen.values():
+            yield from ("", *seen.difference, "") if seen.difference else ()
+
+    def totals(self) -> str:
+        """Return the line with the verdict, and the numbers of scopes, states and invariants."""
+        totals = [counted(len(self.reports), "scope")]
+        totals += [counted(sum(report.states for _, report in self.reports), "state")]
+        totals += [counted(self.invariants, "invariant")]
+        word = self.word + (but_for(self.reports, self.expected) if self.word == "holds" else "")
+        return f"{word}: {'searched ' * (self.verdict == 'broken')}{', '.join(totals)}"
 
     def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
-        """Yield the text report: the failures, a line per scope (details with `-v`), the totals."""
+        """Yield the text report. It ends with the verdict, or with the invariant that broke."""
         if os.environ.get("GITHUB_ACTIONS") == "true":
             # Imported for a CI alone: what it needs takes a quarter of a second.
             from malachi_model.checker.commands.ci import annotations  # noqa: PLC0415 - see above
 
             yield from annotations(self.reports)
         if not self.is_named:
-            yield from self.answer()
-        yield from (f"{scope.name}: not searched" for scope in skipped)
-        if self.expected is not None and (self.is_verbose or self.verdict != "broken"):
-            yield from self.expected.lines()
+            yield from self.scope_lines()
+        has_rows = self.is_named or self.is_verbose
+        if self.verdict == "holds":
+            yield from passed(self.reports, self.expected)
+            yield from (
+                () if has_rows else ("A row for each scope:         malachi-model check -v", "")
+            )
+        elif self.word == "changed" and any(size_problem(*each) for each in self.reports):
+            names = [scope.name for scope, _ in self.reports if self.is_named]
+            command = " ".join(["malachi-model check", *names, "--record"])
+            yield f"If that is meant, record the sizes: {command}"
+        yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
+        yield from not_searched(() if has_rows else skipped, self.expected)
         if self.has_records and self.expected is None and self.word == "broken":
             yield "defects and findings: not searched while an invariant is broken; -v does it"
         for scope, _ in self.reports[:1]:
             yield from (f"not judged: {law}" for law in scope.without)
-        totals = [counted(len(self.reports), "scope")]
-        totals += [counted(sum(report.states for _, report in self.reports), "state")]
-        totals += [counted(self.invariants, "invariant")]
-        if self.expected is not None:
-            totals += [counted(len(self.expected.defects.caught), "defect")]
-            totals += [counted(len(self.expected.findings.caught), "finding")]
-        searched = "searched " if self.verdict == "broken" else ""
-        yield f"{with_findings(self.word, self.known)}: {searched}{', '.join(totals)}"
+        yield self.totals()
+        yield from self.notices()
+        is_alone = self.is_named and len(self.reports) == 1
+        yield from failure(self.reports, is_whole=is_alone and not self.is_verbose)
 
 
 class SymbolicRun(Run):

@@ -1,9 +1,9 @@
-"""Formats the results of searches as text and as JSON, with failures first."""
+"""Formats the results of searches as text and as JSON."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from itertools import pairwise
-from textwrap import fill
+from textwrap import fill, shorten
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.differences import changes
@@ -254,11 +254,13 @@ class Seen:
             yield told(scope, trace, command)
 
 
-WIDTH = 110
-"""The line width for lists of names, in characters."""
-MOST = 6
-"""The most further broken invariants, or names in one list, that the summary prints."""
-ROOM = 24
+WIDTH = 100
+"""The line width for sentences and lists of names, in characters."""
+MOST = 4
+"""The most further broken invariants, differences or state changes that the summary prints."""
+LONGEST = 270
+"""The most characters that the summary prints of one difference: three lines."""
+ROOM = 12
 """The most state changes that are all printed for a counterexample; longer ones are abridged."""
 
 Searched = Sequence[tuple[Scope, Report]]
@@ -298,34 +300,69 @@ def _rank(broken: Broken) -> tuple[bool, int, int]:
     return not module.endswith(".laws.harm"), harm_of(broken.law.clause), len(broken.trace.moves)
 
 
+def listed(heading: str, names: Sequence[str]) -> str:
+    """Return a heading with as many of the names as fit in one line, and a count of the rest."""
+    line = heading
+    for shown in range(len(names), 0, -1):
+        rest = f" and {len(names) - shown} more" if shown < len(names) else ""
+        if len(line := f"{heading}{', '.join(names[:shown])}{rest}") <= WIDTH:
+            break
+    return line
+
+
+def wrapped(text: str, indent: str = "") -> str:
+    """Wrap a sentence at `WIDTH`, and indent its further lines. Names and commands stay whole."""
+    first, command, rest = text.partition("malachi-model ")
+    glued = first + f"{command}{rest}".replace(" ", "\0")
+    return fill(
+        glued,
+        WIDTH,
+        initial_indent=indent,
+        subsequent_indent=f"{indent}  ",
+        break_long_words=False,
+        break_on_hyphens=False,
+    ).replace("\0", " ")
+
+
+def differences(
+    searched: Searched, expected: "Expected | None", *, is_whole: bool = False
+) -> Iterator[str]:
+    """Yield the ways in which scopes, defects and findings differ from their recorded results.
+
+    Unless `is_whole` is set, long lists are cut short.
+    """
+    changed = [
+        (scope.name, each) for scope, report in searched for each in changes_of(scope, report)
+    ]
+    names = [*dict.fromkeys(name for name, _ in changed)]
+    # With an invariant broken these say nothing of their own: what it forbids changes them too.
+    is_broken = any(report.trace for _, report in searched)
+    shown = changed if is_whole else [] if is_broken else changed[:MOST]
+    for name, each in shown:
+        said = f"changed: {name}: {each}"
+        yield wrapped(said if is_whole else shorten(said, LONGEST, placeholder=" ... (add -v)"))
+    if rest := [*dict.fromkeys(name for name, _ in changed[len(shown) :])]:
+        yield listed(f"{counted(len(names), 'scope')} changed; -v says how in: ", rest)
+    if expected is None:
+        return
+    for kind, found in (("defects", expected.defects), ("findings", expected.findings)):
+        problems = [each.problem for each in found.caught if each.problem is not None]
+        if problems and is_broken:
+            yield wrapped(
+                f"{len(problems)} of {len(found.caught)} {kind} end otherwise than recorded;"
+                f" look at them once every invariant holds: malachi-model {kind}"
+            )
+            continue
+        told_here = problems if is_whole else problems[:MOST]
+        yield from (wrapped(f"changed: {each}") for each in told_here)
+        if more := len(problems) - len(told_here):
+            yield f"and {more} more of the {kind}: malachi-model {kind}"
+
+
 def headlines(searched: Searched, expected: "Expected | None") -> Iterator[str]:
     """Yield a summary of all failures that fits on one screen; nothing if there are none."""
-    laws = broken_laws(searched)
-    if laws:
-        yield from _first(laws[0], len(searched))
-        yield from _others(laws[1:])
-    changed = [
-        f"changed: {scope.name}: {each}"
-        for scope, report in searched
-        for each in changes_of(scope, report)
-    ]
-    # With an invariant broken these say nothing of their own: what it forbids changes them too.
-    if changed and laws:
-        yield f"{counted(len(changed), 'other difference')} from the record: see them with -v"
-    else:
-        yield from _limited(changed)
-    if expected is not None:
-        for kind, found in (("defects", expected.defects), ("findings", expected.findings)):
-            problems = [each.problem for each in found.caught if each.problem is not None]
-            if not problems:
-                continue
-            if laws:
-                yield (
-                    f"{len(problems)} of {len(found.caught)} {kind} end otherwise than recorded;"
-                    f" look at them once every invariant holds: malachi-model {kind}"
-                )
-            else:
-                yield from _limited([f"changed: {each}" for each in problems])
+    yield from differences(searched, expected)
+    yield from failure(searched)
 
 
 def changes_of(scope: Scope, report: Report) -> Iterator[str]:
@@ -344,52 +381,48 @@ def changes_of(scope: Scope, report: Report) -> Iterator[str]:
         yield from (f"the rule {name} fires, and is declared dead" for name in report.woken_rules)
 
 
-def _first(broken: Broken, total: int) -> Iterator[str]:
-    law, trace = broken.law, shown_by(broken.scope, broken.trace)
-    where = f"in {broken.scope.name}"
-    if len(broken.scopes) > 1:
-        where = f"in {len(broken.scopes)} of {total} scopes, soonest in {broken.scope.name}"
-    yield f"broken: {law.name} [{law.clause}] {where}"
-    yield f"  {harm_of(law.clause).sentence}"
-    sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
-    yield fill(f"{law.clause}: {sentence}", WIDTH, initial_indent="  ", subsequent_indent="  ")
-    yield ""
-    states = [trace.initial, *(move.parts for move in trace.moves)]
-    changed = [changes(before, after) for before, after in pairwise(states)]
-    is_whole = sum(map(len, changed)) <= ROOM
-    if not is_whole:
-        changed = [*((),) * (len(changed) - 1), changed[-1][:MOST]]
-    for number, (move, lines) in enumerate(zip(trace.moves, changed, strict=True), 1):
-        if trace.loop == number - 1:
-            yield "And for ever:"
-        yield f"{number:>2}. {move.label}"
-        yield from (f"      {line}" for line in lines)
-    if trace.remark:
-        yield trace.remark
-    again = "See it again" if is_whole else "What each step changes"
-    yield f"{again}: {broken.scope.command}"
-    hidden = " --without ".join(("malachi-model check", *broken.scope.without, law.name))
-    yield f"What else breaks behind it: {hidden}"
-    yield ""
+def failure(searched: Searched, *, is_whole: bool = False) -> Iterator[str]:
+    """Yield the end of a failed check; nothing if no invariant is broken.
 
-
-def _others(laws: Sequence[Broken]) -> Iterator[str]:
+    The most harmful broken invariant comes last, with its shortest run, and the others are named
+    before it. With `is_whole`, a long run is printed with all that each step changes.
+    """
+    laws = broken_laws(searched)
     if not laws:
         return
-    yield "Broken too:"
-    for each in laws[:MOST]:
-        steps = counted(len(each.trace.moves), "step")
-        said = f"{each.law.name} [{each.law.clause}], {steps}"
-        yield f"  {said}: {each.scope.command}"
-    if len(laws) > MOST:
-        yield f"  and {counted(len(laws) - MOST, 'invariant')} more: add -v"
-    yield ""
+    first, *others = laws
+    for each in others[:MOST]:
+        yield listed(f"also broken: {each.law.name} [{each.law.clause}] in ", each.scopes)
+    if len(others) > MOST:
+        yield f"also broken: {counted(len(others) - MOST, 'invariant')} more; -v lists them"
+    law, scope = first.law, first.scope
+    steps, is_abridged = _steps(shown_by(scope, first.trace), is_whole=is_whole)
+    count = counted(len(first.trace.moves), "step")
+    yield from ("", f"The shortest run has {count}, in {scope.name}:", *steps, "")
+    yield f"broken: {law.name} [{law.clause}]"
+    sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
+    yield wrapped(f"Rule: {sentence}", "  ")
+    yield f"  Harm: {harm_of(law.clause).sentence}"
+    if more := [name for name in first.scopes if name != scope.name]:
+        yield listed("  Also in: ", more)
+    yield from known_of(law.name) if scope.size is None else ()
+    yield f"To see what else breaks, add --without {law.name}"
+    yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
 
 
-def _limited(lines: Sequence[str]) -> Iterator[str]:
-    yield from lines[:MOST]
-    if len(lines) > MOST:
-        yield f"and {len(lines) - MOST} more of this kind: add -v"
+def _steps(trace: Trace, *, is_whole: bool) -> tuple[list[str], bool]:
+    """Return the lines of a counterexample, and whether some of its state changes are left out."""
+    states = [trace.initial, *(move.parts for move in trace.moves)]
+    changed = [changes(before, after) for before, after in pairwise(states)]
+    is_abridged = not is_whole and sum(map(len, changed)) > ROOM
+    if is_abridged:
+        changed = [*((),) * (len(changed) - 1), changed[-1][:MOST]]
+    lines: list[str] = []
+    for number, (move, said) in enumerate(zip(trace.moves, changed, strict=True), 1):
+        if trace.loop == number - 1:
+            lines.append("And for ever:")
+        lines += [f"{number:>2}. {move.label}", *(f"      {line}" for line in said)]
+    return [*lines, *filter(None, [trace.remark])], is_abridged
 
 
 def table(searched: Searched) -> Iterator[str]:
@@ -415,34 +448,34 @@ def word_of(scope: Scope, report: Report) -> str:
     return "changed" if is_changed else with_findings(verdict_of(report), report.but_for)
 
 
-def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> Iterator[str]:
-    """Yield the full report of a search: its counterexample, invariants, goals and limits."""
-    problem = problem_of(scope, report)
+def _heading(scope: Scope, report: Report) -> Iterator[str]:
+    """Yield a search's verdict and size, how it differs from the record, and what stopped it."""
     mode = f", mode {scope.mode}" if scope.mode else ""
     yield (
         f"{scope.name}: {word_of(scope, report)}, "
         f"{counted(report.states, 'state')}, {counted(report.transitions, 'transition')}, "
         f"depth {report.depth}{mode}, {time_of(report)}"
     )
-    if problem is not None:
-        yield f"  {problem}"
+    yield from (wrapped(each, "  ") for each in changes_of(scope, report))
     if report.stopped_by is not None:
         yield f"  stopped by {report.stopped_by}: what was searched holds, the rest is open"
-    command = scope.command
-    if report.trace is not None:
-        law = report.trace.law
-        yield f"  {law.name} [{law.clause}] is broken. {harm_of(law.clause).sentence}"
-        if not seen.traces:
-            yield told(scope, report.trace, command)
-        if scope.size is None:
-            yield from known_of(report.trace.law.name)
-    yield from seen.lines(scope, command)
-    if report.trace is None or is_verbose:
+
+
+def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> Iterator[str]:
+    """Yield the report of a named scope: one line, and one more for each exception.
+
+    With `is_verbose`, add its counterexample and each invariant, goal and bound.
+    """
+    yield from _heading(scope, report)
+    if is_verbose and report.trace is not None and not seen.traces:
+        yield told(scope, report.trace, scope.command)
+    yield from seen.lines(scope, scope.command)
+    goals, rules = sum(not goal.reached for goal in report.goals), len(report.dead_rules)
+    if is_verbose:
         yield from (f"  {line}" for line in (*law_lines(scope, report), *bound_lines(report)))
-        return
-    others = sum(law.verdict != "broken" for law in report.laws)
-    states = counted(report.states, "state")
-    yield f"  The other {counted(others, 'invariant')} hold in the {states} searched until then."
+    elif report.verdict == "holds" and (goals or rules):
+        missed = f"{counted(goals, 'goal')} not reached, {counted(rules, 'rule')} never fired"
+        yield f"  within these bounds: {missed}; -v lists them"
 
 
 def known_of(law: str) -> Iterator[str]:
@@ -454,10 +487,7 @@ def known_of(law: str) -> Iterator[str]:
 
     names = [each.name for each in FINDINGS if each.law == law]
     if names:
-        yield (
-            f"The documented protocol is known to break this invariant: {', '.join(names)}. "
-            "`malachi-model findings NAME` shows each; this may be one of them."
-        )
+        yield listed("  This may be a known finding (`malachi-model explain ID`): ", names)
 
 
 def symbolic_lines(scope: Scope, report: Report, seen: Seen, *, is_whole: bool) -> Iterator[str]:

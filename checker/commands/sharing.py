@@ -341,9 +341,8 @@ class SharedRun(Run):
         """Return the additional fields of the JSON report, including which shard this is."""
         return Run.added(self) | (self.shard.as_json() if self.shard else {})
 
-    def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
-        """Yield the lines of the text report; a shard adds a line saying that it is partial."""
-        yield from Run.lines(self, skipped)
+    def notices(self) -> Iterator[str]:
+        """Yield a shard's warning that it is only a part of the check."""
         if self.shard is not None:
             yield self.shard.notice()
 

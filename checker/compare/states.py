@@ -108,7 +108,7 @@ def first_states(scope: Scope, report: Report) -> tuple[str, ...]:
             if old.states[0] != new.states[0]:
                 return heading, f"The initial state differs: try `malachi-model compare {commit}`."
             return heading, *_compared(old, new)
-    return (f"{unshown}: no commit with the recorded size was found in a checkout around here.",)
+    return (f"{unshown}: no commit with the recorded size was found in this checkout.",)
 
 
 def _commits() -> list[str]:

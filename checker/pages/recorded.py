@@ -1,6 +1,6 @@
 """Searches defects, findings and assumptions, and compares each result with the recorded one."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeVar
@@ -12,7 +12,6 @@ from malachi_model.checker.pages.traces import Kept, keep, shown_by, told, trace
 from malachi_model.checker.processes import cores
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import REQUEST, Report, Trace
-from malachi_model.checker.wording import counted
 from malachi_model.checker.world.assumptions import Assumption
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.findings import FINDINGS, Finding
@@ -275,22 +274,6 @@ class Expected:
             kind: [row | {"trace": None} for row in searched.rows()]
             for kind, searched in (("defects", self.defects), ("findings", self.findings))
         }
-
-    def lines(self) -> Iterator[str]:
-        """Yield a summary line each for defects and findings, and a line per unexpected result."""
-        for kind, searched, good, one, more in (
-            ("defect", self.defects, "caught", "a survivor", "survivors"),
-            ("finding", self.findings, "still there", "gone", "gone"),
-        ):
-            if not (searched.caught or searched.unsearched):
-                continue  # other shards have them
-            names = searched.missed
-            bad = f"{', '.join(names)} {one if len(names) == 1 else more}"
-            total = counted(len(searched.caught), kind)
-            yield f"{kind}s: {total} searched, {bad if names else f'all {good}'}"
-            yield from (f"  {each.problem}" for each in searched.caught if each.problem)
-            if searched.unsearched:
-                yield f"  {counted(len(searched.unsearched), kind)} not searched"
 
 
 def expected_records() -> list[Record]:

@@ -1,0 +1,105 @@
+"""The summary of a check: the known holes that it reached, and the work that it left open."""
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from malachi_model.checker.commands.reports import Searched, listed, why_undetermined
+from malachi_model.checker.protocol.repairs import REPAIRS
+from malachi_model.checker.wording import counted
+from malachi_model.checker.world.behaviours.worlds import parsed
+from malachi_model.checker.world.causes import CAUSES, Cause
+from malachi_model.checker.world.kinds import Scope
+from malachi_model.spec.laws import harm, producing
+
+if TYPE_CHECKING:
+    from malachi_model.checker.pages.recorded import Expected
+
+LOSSES = frozenset(
+    each.__name__
+    for each in (
+        harm.no_acknowledged_record_is_lost,
+        harm.no_acknowledged_record_is_hidden,
+        producing.acknowledged_records_lie_below_the_edge,
+    )
+)
+"""The invariants that break only if an acknowledged record is gone, or no consumer can get it."""
+
+Breaches = set[tuple[str, str]]
+"""Known violations, each as an invariant's name and the name of the hole or finding to blame."""
+
+
+def breaches_in(searched: Searched, expected: "Expected | None" = None) -> Breaches:
+    """Return the known violations that occurred in the scopes, or in the searches for findings."""
+    laws = (law for _, report in searched for law in report.laws)
+    found = {(law.name, name) for law in laws for name in law.but_for}
+    findings = () if expected is None else expected.findings.caught
+    return found | {(each.caught_by, each.record.name) for each in findings if each.caught_by}
+
+
+def holes_of(breaches: Breaches) -> list[Cause]:
+    """Return the holes that cause some of these violations, the most important first."""
+    names = {name for _, name in breaches}
+    return [hole for hole in CAUSES if names & {hole.name, *hole.variants}]
+
+
+def but_for(searched: Searched, expected: "Expected | None") -> str:
+    """Return the words that follow `holds` if known holes occurred, or else an empty string."""
+    holes = holes_of(breaches_in(searched, expected))
+    return f" but for {counted(len(holes), 'known hole')}" if holes else ""
+
+
+def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
+    """Yield what a check that passed has shown. Each claim rests on a search of this run."""
+    breaches = breaches_in(searched, expected)
+    holes = holes_of(breaches)
+    losing = holes_of({(law, name) for law, name in breaches if law in LOSSES})
+    if holes:
+        reached = f"{len(holes)} of the {len(CAUSES)} known ones"
+        yield f"The documented protocol has holes: this run reached {reached}."
+    if losing:
+        which = "It" if len(holes) == 1 else f"{len(losing)} of them"
+        yield f"{which} lost acknowledged records, or hid them from consumers."
+    if holes and searched:
+        yield "Apart from these holes, no invariant breaks in any scope that was searched."
+    yield from _repaired(searched)
+    if expected is not None:
+        if defects := len(expected.defects.caught):
+            yield f"Seeded defects (bugs put in to test the check): {defects} of {defects} caught."
+        if findings := len(expected.findings.caught):
+            yield f"Findings (runs that show a flaw): {findings} of {findings} reproduced."
+    if holes:
+        names, variants = {name for _, name in breaches}, (losing or holes)[0].variants
+        example = next((each for each in variants if each in names), next(iter(variants)))
+        yield "The holes and their repairs:  malachi-model findings"
+        yield f"The shortest run of one:      malachi-model explain {example}"
+
+
+def _repaired(searched: Searched) -> Iterator[str]:
+    """Yield the result of the scopes that have every repair, if any was searched."""
+    repaired = [each for each in searched if parsed(each[0].name).repairs == REPAIRS.keys()]
+    if left := holes_of(breaches_in(repaired)):
+        yield listed("The repaired protocol still has holes: ", [each.name for each in left])
+    elif repaired:
+        states = counted(sum(report.states for _, report in repaired), "state")
+        scopes = counted(len(repaired), "scope")
+        yield f"The repaired protocol holds, with no hole, in {scopes} ({states})."
+
+
+def left_open(searched: Searched) -> Iterator[str]:
+    """Yield a line for each reason why searches gave no verdict, with the names of their scopes."""
+    scopes: dict[str, list[str]] = {}
+    for scope, report in searched:
+        if report.stopped_by is not None:
+            scopes.setdefault(f"stopped by {report.stopped_by}", []).append(scope.name)
+        elif (reason := why_undetermined(report)) is not None:
+            scopes.setdefault(f"undetermined, as {reason}", []).append(scope.name)
+    return (listed(f"{reason}: ", names) for reason, names in scopes.items())
+
+
+def not_searched(skipped: Sequence[Scope], expected: "Expected | None") -> Iterator[str]:
+    """Yield a line each for the scopes, the defects and the findings that were not searched."""
+    names = {"scopes": [each.name for each in skipped]}
+    if expected is not None:
+        names["defects"] = [*expected.defects.unsearched]
+        names["findings"] = [*expected.findings.unsearched]
+    return (listed(f"{kind} not searched: ", some) for kind, some in names.items() if some)
