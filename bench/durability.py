@@ -2,7 +2,7 @@
 
     python -m bench.durability [defects] [repairs] [reached] [cvc5]
 
-Each part prints its figures. The exit code is 1 if one of them is not as docs/proof.md says.
+Each part prints its figures. The exit code is 1 if one of them is not as expected.
 """
 
 import sys

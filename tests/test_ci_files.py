@@ -154,7 +154,7 @@ def test_actionlint_finds_nothing_in_the_action_and_in_the_workflows_of_the_manu
     steps = {"on": {"workflow_call": {"inputs": inputs}}, "jobs": {"all": {}}}
     steps["jobs"]["all"] = {"runs-on": "ubuntu-latest", "steps": ACTION["runs"]["steps"]}
     (workflows / "steps.yml").write_text(yaml.safe_dump(steps, sort_keys=False), "utf-8")
-    page = "".join((ROOT / "docs" / each).read_text("utf-8") for each in ("ci.md", "live.md"))
+    page = "".join(each.read_text("utf-8") for each in sorted((ROOT / "docs").rglob("*.md")))
     shown = re.findall(r"^```yaml\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     for number, text in enumerate(each for each in shown if "runs-on:" in each):
         (workflows / f"shown-{number}.yml").write_text(text, "utf-8")

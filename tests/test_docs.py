@@ -8,6 +8,7 @@ sentence next to it that says that the tests do not run it.
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -22,6 +23,7 @@ from malachi_model.checker.commands.main import cli
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md"))]
+SOURCES = ("spec", "reference", "checker", "src")
 QUICK: frozenset[str] = frozenset()
 """The pages whose commands take less than a second together."""
 WORDS_OF_GUIDES = 8_800
@@ -67,10 +69,20 @@ def is_shown(shown: str, printed: str) -> bool:
 
 @pytest.fixture
 def clone(tmp_path: Path) -> Path:
-    """A folder that has what a clone has, and takes new files."""
+    """A folder that has what a clone has. Its source is a copy in Git, so a page can edit it."""
     for each in ROOT.iterdir():
-        if not each.name.startswith("."):
+        if each.name in SOURCES:
+            shutil.copytree(each, tmp_path / each.name, symlinks=True)
+        elif not each.name.startswith("."):
             (tmp_path / each.name).symlink_to(each)
+    shutil.copy(ROOT / ".gitignore", tmp_path)
+    git = ["git", "-C", tmp_path, "-c", "user.name=reader", "-c", "user.email=reader@example.org"]
+    for arguments in (
+        ["init", "--initial-branch=main"],
+        ["add", *SOURCES],
+        ["commit", "--no-gpg-sign", "--message=Start"],
+    ):
+        subprocess.run([*git, *arguments], check=True, capture_output=True)
     return tmp_path
 
 
@@ -85,7 +97,7 @@ def clone(tmp_path: Path) -> Path:
 )
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, clone: Path) -> None:
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-    environment = {**os.environ, "PATH": path, "COLUMNS": "80"}
+    environment = {**os.environ, "PATH": path, "COLUMNS": "80", "PYTHONPATH": str(clone / "src")}
     environment.pop("GITHUB_ACTIONS", None)  # it adds annotations
     for name, kind, text in blocks_of(page):
         if name:

@@ -32,7 +32,10 @@ from malachi_model.checker.world.seeding import judged_by
 from malachi_model.reference.producing import encoded_size
 from tests.schemas import validator
 
-MANUAL = (Path(__file__).parents[1] / "docs" / "clients.md").read_text("utf-8")
+DOCS = Path(__file__).parents[1] / "docs"
+MANUAL = "".join(
+    (DOCS / each).read_text("utf-8") for each in ("scripts.md", "reference/promises.md")
+)
 HARMFUL = [each for each in DEFECTS if not why_harmless(each)]
 
 

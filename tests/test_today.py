@@ -2,7 +2,6 @@
 
 import json
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -167,11 +166,14 @@ def test_a_verdict_that_the_search_refutes_fails_the_command(monkeypatch, capsys
     assert "F62 is listed as reachable" in capsys.readouterr().err
 
 
-def test_the_checklist_in_the_manual_is_the_one_that_is_printed(capsys):
+def test_the_checklist_has_every_question_and_fits_one_page(capsys):
     assert run(["assumptions", "--checklist"]) == 0
-    page = Path(__file__).parent.parent / "docs" / "checklist.md"
+    asked = [line for line in capsys.readouterr().out.splitlines() if line.startswith("- [ ] ")]
+    questions = [each for part in PARTS for each in part["questions"]]
 
-    assert capsys.readouterr().out == page.read_text("utf-8")
+    for line, each in zip(asked, questions, strict=True):
+        assert f"({each['of']})" in line
+        assert ("Not today" in line) == each.get("is_broken", False)
     assert len(list(checklist())) <= 45
 
 

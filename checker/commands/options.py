@@ -148,7 +148,7 @@ def sharing_options(parts: str) -> Callable[[Callable[..., Any]], Any]:
             "address",
             metavar="ADDRESS",
             help="Let the workers of this Dask scheduler do the work, with the rules that run here."
-            " See docs/distribution.md.",
+            " See docs/reference/distribution.md.",
         ),
         click.option(
             "--shard",

@@ -58,7 +58,7 @@ def task_of(line: str, *, is_whole: bool) -> Task:
                 said["fault"] or "",
                 bool(said["wrong"]),
             )
-    raise ValueError(f"{line!r} is no act of a script: {_hint(line)}docs/clients.md lists the acts")
+    raise ValueError(f"{line!r} is no act of a script: {_hint(line)}docs/scripts.md lists the acts")
 
 
 def _hint(line: str) -> str:
