@@ -12,6 +12,8 @@ from tests import sharing
 from tests.ordering import rank_by_changes
 from tests.sampling import mark_slow_cases
 
+pytest_plugins = ["pytester", "tests.golden_files"]
+
 settings.register_profile(
     "steady",
     derandomize=True,
