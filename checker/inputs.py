@@ -22,7 +22,7 @@ from importlib.resources import files
 from math import isinf
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, NoReturn, cast
+from typing import Any, NoReturn
 
 import orjson
 
@@ -137,16 +137,17 @@ def read_lines(path: Path, longest: int = LINE_BYTES) -> Iterator[tuple[int, byt
 
 
 def read_batches(
-    path: Path, longest: int = LINE_BYTES, size: int = io.DEFAULT_BUFFER_SIZE
+    path: Path | io.RawIOBase, longest: int = LINE_BYTES, size: int = io.DEFAULT_BUFFER_SIZE
 ) -> Iterator[list[tuple[int, bytes]]]:
-    """Yield the numbered non-blank lines of a file, in batches of about `size` bytes.
+    """Yield the numbered non-blank lines of a file or a stream, in batches of about `size` bytes.
 
     A line from a pipe is yielded without waiting for the next line.
     """
     number = 1
     try:
-        with path.open("rb", buffering=size) as file:
-            source, first = opened(cast("io.BufferedReader", file), longest)
+        raw = path.open("rb", buffering=0) if isinstance(path, Path) else path
+        with io.BufferedReader(raw, size) as file:
+            source, first = opened(file, longest)
             lines = [first]
             while lines[0]:
                 if len(lines[0]) > longest:

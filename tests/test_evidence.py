@@ -92,7 +92,7 @@ def folder(tmp_path_factory):
 
 COMMANDS = [
     ("judge good.log", 0, "17 of 17 invariants judged whole"),
-    ("judge", 2, "name each log"),
+    ("judge", 2, "name a file"),
     ("judge empty", 2, "holds no event"),
     ("judge folder", 2, "cannot be read"),
     ("judge header.log", 5, "0 events"),

@@ -103,8 +103,8 @@ def judge(tmp_path, capsys):
         (lambda log: log[:-1] + b' 0}], "journal": {}}\n', 2, "not JSON"),
         (lambda log: log[:3000] + log[3000:].replace(b"\n", b"\r"), 2, "carriage returns"),
         (gzip.compress, 2, "unpack it first"),
-        (lambda _: b"", 2, "holds no event"),
-        (lambda _: b'{"format": "malachi-history/1"}\n', 2, "--history"),
+        (lambda _: b"", 2, "is empty"),
+        (lambda _: b'{"format": "malachi-history/1"}\n', 2, "judged as a client history"),
     ],
 )
 def test_what_is_wrong_with_a_file_is_told(judge, change, code, said):
@@ -123,9 +123,9 @@ def test_only_the_required_laws_have_to_be_judged_whole(judge):
 def test_a_log_that_is_given_twice_is_judged_once(judge):
     code, printed = judge(correct() * 2)
 
-    repeated, *others = printed.splitlines()
+    _kind, repeated, *others = printed.splitlines()
     assert (code, "lines are repeated" in repeated) == (Exit.UNDETERMINED, True)
-    assert others == judge(correct())[1].splitlines()
+    assert others == judge(correct())[1].splitlines()[1:]
 
 
 @pytest.mark.parametrize(
@@ -487,8 +487,8 @@ def test_an_impossible_event_that_only_names_the_segment_is_a_probable_cause(jud
 
     _, printed = judge(text_of(events), "--history", tmp_path / "clients")
 
-    assert "(replay_journal at f1)" in printed.splitlines()[1]
-    assert "probably" in printed.splitlines()[1]
+    assert "(replay_journal at f1)" in printed.splitlines()[2]
+    assert "probably" in printed.splitlines()[2]
 
 
 def test_a_plan_at_wrong_offsets_is_told_by_the_clause_that_reserves_them():
@@ -523,7 +523,7 @@ def test_a_reordering_without_another_cause_is_traced_to_where_the_record_was_st
         text_of([lines_of(correct())[0], stored]), "--history", tmp_path / "clients"
     )
 
-    anomaly, cause, *_ = printed.splitlines()
+    _kind, anomaly, cause, *_ = printed.splitlines()
     assert (code, "reordered" in anomaly) == (Exit.BROKEN, True)
     assert "log:2 (append at b)" in cause
     assert "the log shows no other cause" in cause

@@ -1,151 +1,330 @@
-"""`malachi-model judge`: checks the event log of a running cluster against the specification."""
+"""`malachi-model judge`: detects the kind of each file, and passes it to the judge of that kind."""
 
-from collections.abc import Iterator
-from functools import partial
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field, replace
 from importlib.resources import files
 from pathlib import Path
+from typing import Any, get_args
 
 import click
 
-from malachi_model.checker.commands.options import FILE, Format, format_option
-from malachi_model.checker.conform.parallel import rarely_collecting
+from malachi_model.checker.commands.event_logs import judge_logs
+from malachi_model.checker.commands.options import FILE, FOLDER, Format, format_option
+from malachi_model.checker.commands.outcomes import Outcome
 from malachi_model.checker.exits import CommandError, Exit, worst
-from malachi_model.checker.judge.anomalies import Anomaly
-from malachi_model.checker.judge.formats import judge_native
-from malachi_model.checker.judge.logs.judging import WAITING, Judge, judge_events
-from malachi_model.checker.judge.logs.lines import STANDARD_INPUT, events_of
-from malachi_model.checker.judge.logs.mapping import PACKAGE, read_mapping
-from malachi_model.checker.judge.logs.report import KEPT, LAWS, Report, Violation
-from malachi_model.checker.judge.logs.tracing import Traced, Tracer
-from malachi_model.checker.judge.sources import HistoryError, opened
-from malachi_model.checker.output import say, write_json
+from malachi_model.checker.judge.detection import Input, Kind, examined, is_regular
+from malachi_model.checker.judge.logs.mapping import PACKAGE
+from malachi_model.checker.judge.logs.report import LAWS
+from malachi_model.checker.judge.pipes import STANDARD_INPUT
+from malachi_model.checker.output import complain, deliver, say, write_json
+from malachi_model.checker.processes import INTERRUPTED
 from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import shortened
 
-AT_THE_END = frozenset({"open", "empty", "end"})
-"""The kinds of problems in a log that need no early warning: the report follows at once."""
+WORDS: Mapping[Kind, tuple[str, str]] = {
+    "case": ("a case", "cases"),
+    "recording": ("a recording", "recordings"),
+    "history": ("a client history", "client histories"),
+    "events": ("an event log", "event logs"),
+    "kafka": ("a log of Kafka's verifiable tools", "logs of Kafka's verifiable tools"),
+    "jepsen": ("a history of Jepsen or Maelstrom", "histories of Jepsen or Maelstrom"),
+}
+"""The words for one file and for several files of each kind."""
+OPTIONS: Mapping[str, tuple[Kind, ...]] = {
+    **dict.fromkeys(("mapping", "clients", "is_all", "require", "allow_harm"), ("events",)),
+    "is_complete": ("kafka", "jepsen"),
+    **dict.fromkeys(("is_told", "folder"), ("case",)),
+}
+"""The kinds to which each option applies, by the name of its parameter."""
+ALONE: tuple[Kind, ...] = ("history", "jepsen")
+"""The kinds whose files are each judged separately."""
+OF_ONE_RUN: tuple[Kind, ...] = ("events", "kafka")
+"""The kinds whose files are parts of one run, so that the verdict depends on having all of them."""
+IN_FOLDERS: tuple[Kind, ...] = ("case", "recording")
+NAMED = 3
+"""The most files that a heading names."""
+
+
+@dataclass(slots=True)
+class Group:
+    """Files that are judged together and get one report."""
+
+    kind: Kind | None
+    inputs: list[Input]
+    names: list[str] = field(default_factory=list)
+    """The arguments that named these files, or their folders."""
+    exit: Exit = Exit.USAGE
+    """The exit code if the files cannot be judged."""
+
+    def heading(self) -> str:
+        """Return the line that says which kind the files were taken for."""
+        assert self.kind
+        names = list(dict.fromkeys(self.names))
+        more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
+        words = WORDS[self.kind][len(self.inputs) > 1 or is_folder(self.inputs[0].path)]
+        return printable(shortened(f"{', '.join(names[:NAMED])}{more}: judged as {words}"))
 
 
 @click.command()
-@click.argument("paths", nargs=-1, type=click.Path(path_type=Path), metavar="FILE...")
+@click.argument("paths", nargs=-1, metavar="FILE...")
+@click.option(
+    "--kind",
+    type=click.Choice(get_args(Kind)),
+    metavar="KIND",
+    help=f"Read every FILE as this kind: {', '.join(get_args(Kind))}.",
+)
+@click.option("--story", "is_told", is_flag=True, help="Cases: show each step and what it changed.")
+@click.option(
+    "--out",
+    "folder",
+    type=FOLDER,
+    help="Cases: save each run in this folder, as a recording (.jsonl) and as states in the"
+    " Informal Trace Format (.itf.json).",
+)
+@click.option(
+    "--complete",
+    "is_complete",
+    is_flag=True,
+    help="Kafka and Jepsen: the consumers read to the end, so a record that none got is lost.",
+)
 @click.option(
     "--mapping",
     metavar="FILE",
-    help="Read a log of another form by this mapping file; `otlp` is for OpenTelemetry's JSON.",
+    help="Event logs: convert logs of another format with this mapping file. `otlp` reads"
+    " OpenTelemetry's JSON.",
 )
 @click.option(
-    "--history", "clients", type=FILE, help="Trace the anomalies of this client history to events."
+    "--history",
+    "clients",
+    type=FILE,
+    help="Event logs: find the event that caused each anomaly in this client history.",
 )
-@click.option("--all", "is_all", is_flag=True, help="Read on behind the first impossible event.")
+@click.option(
+    "--all", "is_all", is_flag=True, help="Event logs: continue after the first impossible event."
+)
 @click.option(
     "--require",
     multiple=True,
     type=click.Choice(list(LAWS)),
-    metavar="LAW",
-    help="For exit code 0 only this invariant has to be judged whole; may be repeated.",
+    metavar="CHECK",
+    help="Event logs: pass if the log has enough events for this check (such as `lengths`), even"
+    " if it has too few for others. May be repeated.",
 )
 @click.option(
-    "--allow-harm", is_flag=True, help="Do not fail on lost records where no event is impossible."
+    "--allow-harm",
+    is_flag=True,
+    help="Event logs: do not fail on lost records if every event follows the specification.",
 )
-@click.option("--recorder", is_flag=True, help="Print a recorder for Malachi in Elixir instead.")
+@click.option(
+    "--recorder",
+    is_flag=True,
+    help="Judge nothing; print Elixir code that makes Malachi write an event log.",
+)
 @format_option
 def judge(
-    paths: tuple[Path, ...],
-    mapping: str | None,
-    clients: Path | None,
-    is_all: bool,
-    require: tuple[str, ...],
-    allow_harm: bool,
+    paths: tuple[str, ...],
     recorder: bool,
     form: Format,
+    **options: Any,  # noqa: ANN401 - each goes to the judge of its kind
 ) -> Exit:
-    """Name the first event in a cluster's log that the specification does not allow.
+    """Judge files against the specification, and show what is wrong.
 
-    FILE holds JSON lines in malachi-events/1 (docs/events.md); `-` is standard input. Several files
-    are merged by time. What the log says too little about is listed, and ends with exit code 3.
+    FILE is a case, a recording, a client history, an event log, a log of Kafka's verifiable
+    producer or consumer, or a history of Jepsen or Maelstrom. Its content shows which. `-` is
+    standard input, and a folder means the .toml and .jsonl files below it.
+
+    Event logs are merged by time and judged as one run, and so are Kafka's logs. Each other kind
+    gets its own report, and the exit code is the most severe one.
     """
     if recorder:
         parts = (files(PACKAGE) / name for name in ("recorder.ex", "events.ex"))
         say("\n".join(each.read_text("utf-8") for each in parts), nl=False)
         return Exit.OK
-    if not paths or len(set(paths)) < len(paths):
-        raise CommandError("name each log once: a file, or - for standard input")
-    report = Report()
-    judging, anomalies = Judge(report), anomalies_in(clients, report)
-    tracer = Tracer(judging, anomalies)
-    events = events_of(paths, report, read_mapping(mapping) if mapping else None)
-    # In a file, a later line may show an earlier event to be impossible. A pipe is not waited for.
-    beyond = WAITING if all(each != STANDARD_INPUT and each.is_file() for each in paths) else 0
-    if not beyond:
-        report.announce = partial(announce, is_all=is_all or bool(anomalies))
-        report.warn = warn
-    try:
-        with rarely_collecting():
-            watched = tracer.watching(events) if anomalies else events
-            judge_events(watched, judging, None if is_all or anomalies else beyond)
-    except (KeyboardInterrupt, CommandError) as error:
-        if not report.events:
-            raise
-        code = error.code if isinstance(error, CommandError) else Exit.UNFINISHED
-        report.flawed("end", code, f"{str(error) or 'interrupted'}; judged up to there")
-        judging.end()
-    traced = list(tracer.traced())
+    if not paths or "" in paths:
+        raise CommandError("name a file to judge, a folder, or - for standard input")
+    with ExitStack() as stack:
+        # Only its mapping can tell that a log of another format holds events.
+        groups = grouped(
+            paths, options["kind"] or ("events" if options["mapping"] else None), stack
+        )
+        refuse_unused(options, groups)
+        if len(groups) == 1 and groups[0].kind:
+            return show_one(groups[0], outcome_of(groups[0], options), form)
+        if form == "json" and not any(each.kind for each in groups):
+            return show_no_events(groups, options)
+        return show_several(groups, options, form)
+
+
+def is_folder(path: Path) -> bool:
+    """Return whether a path names a folder."""
+    return path != STANDARD_INPUT and os.path.isdir(path)  # noqa: PTH112 - Path raises where access is denied
+
+
+def grouped(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> list[Group]:
+    """Detect the kind of each file, and return the groups of files that are judged together."""
+    paths = list(map(Path, arguments))
+    repeated = (
+        {each for each in paths if paths.count(each) > 1} if len({*paths}) < len(paths) else ()
+    )
+    for path in repeated:
+        is_known = is_regular(path) and examined(path, stack, kind).kind in IN_FOLDERS
+        if not (is_known or is_folder(path)):
+            raise CommandError(f"{path} is given twice: name each log once")
+    found: list[Group] = []
+    for path in paths:
+        if not is_folder(path):
+            one = examined(path, stack, kind)
+            found.append(Group(one.kind, [one], [one.name]))
+        elif kind:
+            found.append(Group(kind, [Input(path, kind)], [str(path)]))
+        else:
+            found += in_folder(path, stack)
+    # An empty or damaged part of a run must not be left out: the rest might look like a loss.
+    run = next((each for each in OF_ONE_RUN if any(one.kind == each for one in found)), None)
+    groups: dict[object, Group] = {}
+    for at, one in enumerate(found):
+        taken = one.kind or (run if one.names else None)
+        key = at if taken is None or taken in ALONE else taken
+        group = groups.setdefault(key, Group(taken, [], exit=one.exit))
+        group.inputs += one.inputs
+        group.names += one.names
+    # Event logs come last, because a pipe of events may stay open.
+    return sorted(groups.values(), key=lambda each: each.kind == "events")
+
+
+def in_folder(folder: Path, stack: ExitStack) -> Iterator[Group]:
+    """Yield a group for each .toml and .jsonl file below a folder, or for what is wrong with it."""
+    from malachi_model.checker.cases.traces import recordings  # noqa: PLC0415 - only folders need it
+
+    below = recordings(folder)
+    paths = [*sorted(folder.rglob("*.toml")), *below.files]
+    refusals = [each.text() for each in below.malformed]
+    logs: list[Input] = []
+    for path in paths:
+        if not is_regular(path):
+            refusals.append(f"{path}: not a regular file")
+        elif (one := examined(path, stack)).kind in OF_ONE_RUN:
+            logs.append(one)
+        elif one.kind is None:
+            refusals.append(one.refusal)
+        else:
+            yield Group(one.kind, [one], [one.name if one.kind in ALONE else str(folder)])
+    if logs:
+        said = f"{folder} holds logs such as {logs[0].name}, which may be of different runs"
+        refusals.append(f"{said}: name the logs of one run, and not their folder")
+    yield from (Group(None, [Input(folder, None, each)]) for each in refusals)
+    if not paths and not refusals:
+        said = f"{folder}: no .toml or .jsonl file in this folder: name the files to judge"
+        yield Group(None, [Input(folder, None, said)], exit=Exit.NOTHING)
+
+
+def refuse_unused(options: Mapping[str, object], groups: Sequence[Group]) -> None:
+    """Raise CommandError for an option that applies to none of the files."""
+    known = [(each.kind, each.inputs[0]) for each in groups if each.kind]
+    for parameter in judge.params if known else ():
+        kinds = OPTIONS.get(parameter.name or "")
+        if kinds and options[parameter.name or ""] and not any(each in kinds for each, _ in known):
+            meant, (kind, first) = " and ".join(WORDS[each][1] for each in kinds), known[0]
+            said = f"{parameter.opts[0]} is for {meant}, and {first.name} is {WORDS[kind][0]}"
+            raise CommandError(f"{said}: leave it out")
+
+
+def outcome_of(group: Group, options: Mapping[str, Any]) -> Outcome:
+    """Judge a group of files, importing only the judge of their kind. Raises CommandError."""
+    if group.kind is None:
+        raise CommandError(group.inputs[0].refusal, group.exit)
+    own = {name: options[name] for name, kinds in OPTIONS.items() if group.kind in kinds}
+    if group.kind == "events":
+        return judge_event_logs(group.inputs, own)
+    if refusal := next((each.refusal for each in group.inputs if each.refusal), None):
+        raise CommandError(refusal)
+    copies = {each.path: each.content for each in group.inputs if each.pipe}
+    paths = [each.path for each in group.inputs]
+    if group.kind in IN_FOLDERS:
+        from malachi_model.checker.commands import runs  # noqa: PLC0415
+
+        names = [each.name for each in group.inputs]
+        named = {each.name: each.content for each in group.inputs if each.pipe}
+        if group.kind == "case":
+            return runs.run_cases(names, named, **own)
+        return runs.replay_recordings(names, named)
+    from malachi_model.checker.commands.conform.history import judge_histories  # noqa: PLC0415
+
+    tool = group.kind if options["kind"] else None
+    return judge_histories(paths, copies, tool=tool, **own)
+
+
+def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> Outcome:
+    """Judge event logs. Raises CommandError if a mapping was applied to another kind of file."""
+    begun = {each.path: each.pipe.from_the_start() for each in inputs if each.pipe}
+    outcome = judge_logs([each.path for each in inputs], begun, **options)
+    if options["mapping"] and not outcome.content()["events"]:
+        regular = (examined(each.path, ExitStack()) for each in inputs if is_regular(each.path))
+        refuse_unused(dict.fromkeys(OPTIONS) | options, [Group(e.kind, [e]) for e in regular])
+    return outcome
+
+
+def with_kind(group: Group, outcome: Outcome) -> Outcome:
+    """Return an outcome whose report begins with the kind that the files were taken for."""
+    return replace(
+        outcome,
+        content=lambda: {"kind": group.kind, **outcome.content()},
+        lines=(line for part in ([group.heading()], outcome.lines) for line in part),
+    )
+
+
+def show_one(group: Group, outcome: Outcome, form: Format) -> Exit:
+    """Print the report on one group of files, and return its exit code."""
+    return with_kind(group, outcome).show(form)
+
+
+def show_no_events(groups: Sequence[Group], options: Mapping[str, Any]) -> Exit:
+    """Refuse files of unknown kinds, and print the JSON report of event logs without events.
+
+    So a script that expects the report of an event log also gets one if the log is empty.
+    """
+    inputs = [one for each in groups for one in each.inputs]
+    for each in inputs:
+        complain(shortened(each.refusal))
+    with suppress(CommandError):
+        outcome_of(Group("events", inputs), options).show("json")
+    return worst(each.exit for each in groups)
+
+
+def show_several(groups: Sequence[Group], options: Mapping[str, Any], form: Format) -> Exit:
+    """Judge each group and print its report; in JSON, one object that holds all reports."""
+    entries: list[dict[str, object]] = []
+    exits, is_interrupted, is_first = [], False, True
+    for group in groups:
+        report, error = None, None
+        try:
+            if is_interrupted:
+                raise KeyboardInterrupt  # noqa: TRY301 - each remaining group is listed alike
+            outcome = with_kind(group, outcome_of(group, options))
+        except CommandError as refusal:
+            code, error = refusal.code, shortened(str(refusal))
+        except KeyboardInterrupt:
+            is_interrupted, code = True, Exit.UNFINISHED
+            error = f"{group.inputs[0].name}: {INTERRUPTED}"
+        else:
+            code, is_interrupted = outcome.exit, outcome.is_interrupted
+            if form == "json":
+                report = {"schema": f"malachi-model/{outcome.schema}/1", **outcome.content()}
+            lines = () if form == "json" else [*[""] * (not is_first), *outcome.lines]
+            replace(outcome, lines=lines).show("text")
+            is_first = False
+        deliver()
+        if error:
+            complain(error)
+        exits.append(code)
+        names = [each.name for each in group.inputs]
+        entries.append(
+            {"files": names, "kind": group.kind, "exit": code, "report": report, "error": error}
+        )
     if form == "json":
-        write_json("judge", report.content() | {"anomalies": list(map(content_of, traced))})
-    else:
-        causes = told(clients, traced, len(anomalies), is_judged=report.has_history)
-        for line in (*causes, *report.lines(KEPT if is_all else 1)):
-            say(printable(shortened(line)))
-    return worst([report.exit(require or None, allows_harm=allow_harm), Exit(bool(anomalies))])
-
-
-def announce(word: str, found: Violation, *, is_all: bool) -> None:
-    """Print a violation immediately if judging continues; a pipe may stay open for months."""
-    if is_all or word == "harm":
-        click.echo(printable(shortened(f"{found.place}: {word}: {found.text}")), err=True)
-
-
-def warn(sort: str, text: str) -> None:
-    """Warn at once about a damaged log, which on an open pipe would look like a healthy cluster."""
-    if sort not in AT_THE_END:
-        click.echo(printable(shortened(text)), err=True)
-
-
-def anomalies_in(path: Path | None, report: Report) -> list[Anomaly]:
-    """Return the anomalies in a client history file; an empty list if no file is given."""
-    if path is None:
-        return []
-    try:
-        with opened([path]) as (source,):
-            found = judge_native(source)
-    except HistoryError as error:
-        raise CommandError(str(error)) from None
-    if found.cut:
-        report.flawed("history", Exit.USAGE, found.cut)
-    elif found.unread:
-        said = f"{path}: no reading to the end shows {found.unread:,} of the acknowledged records"
-        report.flawed("history", Exit.UNDETERMINED, said)
-    elif not found.delivered:
-        report.flawed("history", Exit.UNDETERMINED, f"{path}: no client read a record")
-    elif not found.anomalies and (doubt := next(iter(found.doubts()), None)):
-        report.flawed("history", Exit.UNDETERMINED, f"{path}: {doubt}")
-    else:
-        report.has_history = True
-    return found.anomalies
-
-
-def told(path: Path | None, traced: list[Traced], total: int, *, is_judged: bool) -> Iterator[str]:
-    """Yield the lines that describe each anomaly and its cause."""
-    for anomaly, cause, text in traced:
-        yield f"{path}:{anomaly.line}: {anomaly.kind}: {anomaly.text}"
-        yield f"  cause: {cause or 'unknown'}: {text}"
-    if total > len(traced):
-        yield f"{path}: {total - len(traced):,} more anomalies are not traced"
-    elif path and not total and is_judged:
-        yield f"{path}: no anomaly"
-
-
-def content_of(one: Traced) -> dict[str, object]:
-    """Return an anomaly and its cause as a JSON object."""
-    said = {"kind": one.anomaly.kind, "line": one.anomaly.line, "text": one.anomaly.text}
-    return {**said, "cause": one.cause and one.cause._asdict(), "how": one.text}
+        write_json("judge-several", {"exit": worst(exits), "reports": entries})
+    elif not is_first:
+        say(f"\nin all: {exits.count(Exit.OK)} of {len(exits)} passed")
+    return worst(exits)

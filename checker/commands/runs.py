@@ -1,21 +1,24 @@
 """`malachi-model run` and `replay`: play case files, and check recorded calls of a broker."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import asdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, replace
+from itertools import chain
 from pathlib import Path
+from typing import Any
 
 import click
 
 from malachi_model.checker.cases.calls import run_case
 from malachi_model.checker.cases.deviations import DeviationsError
 from malachi_model.checker.cases.exporting import export_case
-from malachi_model.checker.cases.files import CaseError, load, located, read
+from malachi_model.checker.cases.files import located, parse, read
 from malachi_model.checker.cases.kinds import CaseResult, WorldCase
-from malachi_model.checker.cases.replaying import ReplayResult, replay_paths
+from malachi_model.checker.cases.replaying import ROWS, ReplayResult, replay_paths
 from malachi_model.checker.commands.options import FOLDER, Format, format_option
+from malachi_model.checker.commands.outcomes import Outcome
 from malachi_model.checker.exits import CommandError, Exit, worst
-from malachi_model.checker.output import complain, progress_line, say, write_json
+from malachi_model.checker.output import complain, progress_line
 from malachi_model.checker.pages.traces import keep_exported
 from malachi_model.checker.protocol.terms import MalformedError, printable
 from malachi_model.checker.wording import counted, shortened
@@ -29,32 +32,38 @@ EXITS = {"as expected": Exit.OK, "undecided": Exit.UNDETERMINED}
 
 @click.command("run")
 @click.argument("paths", nargs=-1, required=True, metavar="PATH...")
-@click.option("--story", "is_told", is_flag=True, help="Show every step, with what it changed.")
+@click.option("--story", "is_told", is_flag=True, help="Show each step and what it changed.")
 @click.option(
     "--out",
     "folder",
     type=FOLDER,
-    help="Write each run into this folder: as states in the Informal Trace Format (.itf.json), and"
-    " as a recording (.jsonl) that `malachi-model replay` takes.",
+    help="Save each run in this folder, as a recording (.jsonl) and as states in the Informal Trace"
+    " Format (.itf.json).",
 )
 @format_option
 def run_command(paths: tuple[str, ...], is_told: bool, folder: Path | None, form: Format) -> int:
-    """Take the steps of each case, and say where a run is not as its case says.
+    """Run cases, and show where a run differs from what its case expects.
 
-    PATH is a case, or a folder of them. A case that expects a law to break is as expected when it
-    breaks exactly there. `malachi-model schema case` prints what a case is made of.
+    PATH is a case, or a folder of cases. A case may expect an invariant to break at a given step.
+    `malachi-model judge` does the same, and takes other kinds of files too.
     """
+    return run_cases(paths, {}, is_told=is_told, folder=folder).show(form)
+
+
+def run_cases(
+    paths: Sequence[str], copies: Mapping[str, Path], *, is_told: bool, folder: Path | None
+) -> Outcome:
+    """Run cases and folders of cases. `copies` has a file with the content of each pipe."""
     run = Run(folder)
     for path in files_of(paths, run):
-        run.go(path)
-    if form == "json":
+        run.go(path, copies.get(str(path), path))
+
+    def content() -> dict[str, object]:
         files = [as_json(path, result) for path, result in run.results]
-        write_json("run", {"files": files, "unreadable": run.unreadable, "verdict": run.verdict})
-    else:
-        for path, result in run.results:
-            write_case(path, result, is_told=is_told)
-        say(f"{run.verdict}: {run.told}")
-    return run.exit
+        return {"files": files, "unreadable": run.unreadable, "verdict": run.verdict}
+
+    lines = (line for each in run.results for line in report_of(*each, is_told=is_told))
+    return Outcome(run.exit, "run", content, chain(lines, [f"{run.verdict}: {run.told}"]))
 
 
 class Run:
@@ -66,21 +75,19 @@ class Run:
         self.unreadable: list[str] = []
         self.empty: list[str] = []
 
-    def go(self, path: Path) -> None:
-        """Run one case; if it cannot be run, print one line on standard error."""
+    def go(self, path: Path, content: Path) -> None:
+        """Run the case in the file `content`; if it cannot be run, print one line about `path`."""
+        written = ""
         try:
-            case = load(path)
-            try:
-                self.results.append((path, run_case(case)))
-                if self.folder is not None:
-                    has_defect = isinstance(case, WorldCase) and case.world.defect is not None
-                    exported = export_case(case)
-                    keep_exported(self.folder, path.stem, exported, has_defect=has_defect)
-            except MalformedError as error:
-                raise CaseError(located(path, read(path), error)) from None
-        except CaseError as error:
-            self.unreadable.append(str(error))
-            complain(shortened(str(error)))
+            written = read(content)
+            case = parse(written)
+            self.results.append((path, run_case(case)))
+            if self.folder is not None:
+                has_defect = isinstance(case, WorldCase) and case.world.defect is not None
+                keep_exported(self.folder, path.stem, export_case(case), has_defect=has_defect)
+        except MalformedError as error:
+            self.unreadable.append(located(path, written, error))
+            complain(shortened(self.unreadable[-1]))
 
     @property
     def exit(self) -> Exit:
@@ -141,12 +148,12 @@ def is_folder(path: Path) -> bool:
         return False
 
 
-def write_case(path: Path, result: CaseResult, *, is_told: bool) -> None:
-    """Print the text report of one case."""
+def report_of(path: Path, result: CaseResult, *, is_told: bool) -> Iterator[str]:
+    """Yield the text report of one case."""
     taken, steps = len(result.taken), len(result.case.steps)
     whole = counted(steps, "step") if taken == steps else f"{taken} of {counted(steps, 'step')}"
     for line in lines_of(path, result, whole, is_told=is_told):
-        say(printable(shortened(line)))
+        yield printable(shortened(line))
 
 
 def lines_of(path: Path, result: CaseResult, whole: str, *, is_told: bool) -> Iterator[str]:
@@ -204,45 +211,61 @@ WARNED = 5
 @click.argument("paths", nargs=-1, required=True, metavar="PATH...")
 @format_option
 def replay(paths: tuple[str, ...], form: Format) -> int:
-    """Compare recorded calls of a broker with the reference, and show the first difference.
+    """Replay recordings on the reference, and show each call that differs.
 
-    PATH is a recording, or a folder of them. Effects, reply, whole state, control plane and store
-    are compared after every call.
+    PATH is a recording, or a folder of recordings. After each call, its effects, its reply and the
+    state of frontend, control plane and store are compared. `malachi-model judge` does the same,
+    and takes other kinds of files too.
     """
+    return replay_recordings(paths, {}).show(form)
+
+
+def replay_recordings(paths: Sequence[str], copies: Mapping[str, Path]) -> Outcome:
+    """Replay recordings and folders of them. `copies` has a file with the content of each pipe."""
     try:
         with progress_line() as show:
-            result = replay_paths(
-                paths, lambda done, of: show(f"{done}/{of} files") if show else None
+            found = replay_paths(
+                [copies.get(each, each) for each in paths],
+                lambda done, of: show(f"{done}/{of} files") if show else None,
             )
     except DeviationsError as error:
         raise CommandError(str(error)) from None
-    if form == "json":
-        content = dict(result.as_json())
-        del content["schema"]
-        write_json("replay", content)
-    else:
-        write_replay(result)
-    for complaint in (*result.malformed, *result.unselected):
-        complain(shortened(complaint.text()))
-    for warning in result.without_footer[:WARNED]:
-        complain(f"warning: {warning.text()}")
-    if len(result.without_footer) > WARNED:
-        complain(f"warning: {len(result.without_footer) - WARNED} more recordings have no footer")
-    return result.exit_code
+    result = renamed(found, {str(copy): name for name, copy in copies.items()})
+    complaints = [shortened(each.text()) for each in (*result.malformed, *result.unselected)]
+    complaints += [f"warning: {each.text()}" for each in result.without_footer[:WARNED]]
+    if (more := len(result.without_footer) - WARNED) > 0:
+        complaints.append(f"warning: {more} more recordings have no footer")
+    return Outcome(
+        Exit(result.exit_code),
+        "replay",
+        lambda: {key: each for key, each in result.as_json().items() if key != "schema"},
+        replay_lines(result),
+        complaints,
+        result.interrupted,
+    )
 
 
-def write_replay(result: ReplayResult) -> None:
-    """Print the differences that a replay found, then the counts."""
+def renamed(result: ReplayResult, names: Mapping[str, str]) -> ReplayResult:
+    """Return the result of a replay with other names for some of its files."""
+    rows: dict[str, Any] = {
+        row: tuple(replace(one, file=names.get(one.file, one.file)) for one in getattr(result, row))
+        for row in ("differences", *ROWS)
+    }
+    return replace(result, **rows)
+
+
+def replay_lines(result: ReplayResult) -> Iterator[str]:
+    """Yield the differences that a replay found, then the counts."""
     for difference in result.differences[:SHOWN]:
-        say("\n".join(map(shortened, difference.text().split("\n"))))
+        yield from map(shortened, difference.text().split("\n"))
     if len(result.differences) > SHOWN:
-        say(f"and {len(result.differences) - SHOWN} more calls that differ (--format json)")
+        yield f"and {len(result.differences) - SHOWN} more calls that differ (--format json)"
     for stale in result.stale:
-        say(f"stale deviation: {stale.text()}")
+        yield f"stale deviation: {stale.text()}"
     kinds = Counter((known.deviation, known.clause) for known in result.known)
     for (kind, clause), covered in sorted(kinds.items()):
-        say(f"known deviation from {clause}, {kind}: {counted(covered, 'call')}")
-    say(
+        yield f"known deviation from {clause}, {kind}: {counted(covered, 'call')}"
+    yield (
         f"{result.verdict}: {counted(result.files, 'file')}, {counted(result.calls, 'call')}, "
         f"{result.agree:,} agree, {result.known_deviations:,} known deviations, "
         f"{result.unexplained:,} unexplained"

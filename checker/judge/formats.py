@@ -25,12 +25,23 @@ class Kind(Enum):
     JEPSEN_JSON = auto()
 
 
+class OtherFormatError(HistoryError):
+    """The file is in a format that holds no client history."""
+
+    def __init__(self, message: str, looks: str) -> None:
+        super().__init__(message)
+        self.looks = looks
+        """What the file looks like, such as `XML or HTML`."""
+
+
 OPERATIONS = re.compile(r"(?:\s|;.*\n)*+[\[(]?(?:\s|;.*\n)*+(?:#[\w./-]+\s*)?\{\s*:")
 """Matches the start of an EDN history, after any comments."""
 ARRAY = re.compile(r"\s*\[\s*\{")
 """Matches the start of a JSON array of objects, with any whitespace."""
 INDENTED = re.compile(r"\s*\{[ \r]*\n")
 """Matches the start of a JSON object that spans several lines, as jq prints it."""
+JSON_OBJECT = re.compile(r'\s*\[?\s*\{\s*"')
+"""Matches the start of a JSON object, alone or in an array."""
 PACKED: Mapping[bytes, str] = {
     b"\x1f\x8b": "a gzip archive: unpack it first",
     b"\x28\xb5\x2f\xfd": "a Zstandard archive: unpack it first",
@@ -45,9 +56,11 @@ PACKED: Mapping[bytes, str] = {
 }
 """The magic bytes of binary file formats, each with a description for the error message."""
 
+BINARY = "a binary file, or text that is neither UTF-8 nor UTF-16 (save it as UTF-8)"
+
 OURS: Mapping[str, str] = {
-    "malachi-trace": "a recording of a frontend: `malachi-model replay` judges it",
-    "malachi-case": "a case: `malachi-model run` judges it",
+    "malachi-trace": "a recording of a frontend: `malachi-model judge FILE` judges it",
+    "malachi-case": "a case: `malachi-model judge FILE` judges it",
 }
 """Descriptions of this project's other file formats, by the prefix of the format's name."""
 
@@ -78,7 +91,7 @@ def kind_of(source: Source) -> Kind:
             raise unread(source, said)
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
     if "\0" in text:
-        raise unread(source, "a binary file")
+        raise unread(source, BINARY)
     first = next((line for line in text.splitlines() if line.strip()), "").strip()
     if not first.strip("\ufffd"):
         return Kind.NATIVE  # whose reader says what is wrong
@@ -158,10 +171,11 @@ def kind_of_text(text: str) -> str:
 
 def unread(source: Source, looks: str) -> HistoryError:
     """Return the error for a file in an unsupported format, which `looks` describes."""
-    return HistoryError(
+    return OtherFormatError(
         f"{source.name} looks like {looks}; it is no client history. "
         f"`malachi-model schema history` prints the schema of {FORMAT}, and "
-        "docs/histories-from-other-tools.md lists the other formats that are read"
+        "docs/histories-from-other-tools.md lists the other formats that are read",
+        looks,
     )
 
 
@@ -170,14 +184,25 @@ def judge_native(source: Source) -> Verdict:
     if kind_of(source) is not Kind.NATIVE:
         raise HistoryError(
             f"{source.name} is a history of another tool, and only {FORMAT} can be traced to "
-            "events: judge it with `malachi-model conform history`"
+            "events: judge it with `malachi-model judge FILE`"
         )
     return judge(events(source))
 
 
-def judge_files(sources: Sequence[Source], *, is_complete: bool = False) -> Verdict:
-    """Judge a history in any supported format. Raises HistoryError."""
-    kinds = [kind_of(source) for source in sources]
+def named_kind(source: Source, tool: str) -> Kind:
+    """Return the format of a file that is said to be a `history`, or of `kafka` or `jepsen`."""
+    if tool != "jepsen":
+        return Kind.VERIFIABLE if tool == "kafka" else Kind.NATIVE
+    head = source.head()
+    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
+    return Kind.JEPSEN_JSON if JSON_OBJECT.match(text) else Kind.JEPSEN_EDN
+
+
+def judge_files(
+    sources: Sequence[Source], *, is_complete: bool = False, tool: str | None = None
+) -> Verdict:
+    """Judge a history in any supported format, or as one of `tool`. Raises HistoryError."""
+    kinds = [named_kind(source, tool) if tool else kind_of(source) for source in sources]
     if set(kinds) == {Kind.VERIFIABLE}:
         return kafka.judge(sources, is_complete=is_complete)
     pairs = zip(sources, kinds, strict=True)

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from itertools import chain
@@ -147,10 +147,13 @@ def after_space(text: str, at: int) -> int:
 
 
 @contextmanager
-def opened(paths: Sequence[Path]) -> Iterator[list[Source]]:
+def opened(
+    paths: Sequence[Path], copies: Mapping[Path, Path] | None = None
+) -> Iterator[list[Source]]:
     """Open the paths as sources that can be read repeatedly.
 
-    Raises HistoryError. `-` is standard input.
+    Raises HistoryError. `-` is standard input. `copies` has a file with the content of each pipe
+    that was already read.
     """
     for at, path in enumerate(paths):
         if any(path.exists() and path.samefile(each) for each in paths[:at] if each.exists()):
@@ -163,7 +166,7 @@ def opened(paths: Sequence[Path]) -> Iterator[list[Source]]:
         for path, label in zip(paths, labels, strict=True):
             name, brief = ("standard input",) * 2 if str(path) == "-" else (str(path), label)
             try:
-                kept = stack.enter_context(rereadable(path))
+                kept = stack.enter_context(rereadable((copies or {}).get(path, path)))
             except UnreadableError as error:
                 raise HistoryError(f"{name} cannot be read: {error}") from None
             sources.append(Source(kept, name, brief if len(paths) > 1 else ""))

@@ -1,16 +1,17 @@
 """`malachi-model conform history`: judges what the clients of a running cluster saw."""
 
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import click
 
 from malachi_model.checker.commands.options import Format, format_option
+from malachi_model.checker.commands.outcomes import Outcome
 from malachi_model.checker.conform.parallel import rarely_collecting
 from malachi_model.checker.exits import CommandError, Exit
 from malachi_model.checker.judge import report
 from malachi_model.checker.judge.formats import judge_files
 from malachi_model.checker.judge.sources import HistoryError, opened
-from malachi_model.checker.output import say, write_json
 from malachi_model.checker.protocol.terms import printable
 
 
@@ -21,29 +22,42 @@ from malachi_model.checker.protocol.terms import printable
 @click.option(
     "--complete",
     is_flag=True,
-    help="Clients read everything, from beginning to end: what they were not given is lost.",
+    help="Kafka and Jepsen: the consumers read to the end, so a record that none got is lost.",
 )
 @format_option
 def history(paths: tuple[Path, ...], form: Format, *, complete: bool) -> Exit:
-    """Judge a history of clients: lost, duplicated, reordered and phantom records.
+    """Find lost, duplicated, reordered and phantom records in a client history.
 
-    FILE is a history in malachi-history/1, which holds a line of JSON for each call of a client and
-    for each answer (`malachi-model schema history`), a history.edn of Jepsen or Maelstrom, or the
-    logs of Kafka's verifiable producers and consumers, all of them at once. `-` is standard input.
-    docs/histories.md shows how to record one, docs/histories-from-other-tools.md how to get logs.
+    FILE is a client history (malachi-history/1), a history of Jepsen or Maelstrom, or all logs of
+    Kafka's verifiable producers and consumers. `-` is standard input. `malachi-model judge` does
+    the same, and takes other kinds of files too.
     """
     if paths.count(Path("-")) > 1:
         raise CommandError("standard input can be read once")
+    return judge_histories(paths, {}, is_complete=complete).show(form)
+
+
+def judge_histories(
+    paths: Sequence[Path],
+    copies: Mapping[Path, Path],
+    *,
+    tool: str | None = None,
+    is_complete: bool = False,
+) -> Outcome:
+    """Judge one history, or Kafka's logs of one run. Raises CommandError.
+
+    `copies` has a file with the content of each pipe that was already read. `tool` names the format
+    (`history`, `kafka` or `jepsen`), which is otherwise detected.
+    """
     try:
-        with opened(paths) as sources, rarely_collecting():
-            verdict = judge_files(sources, is_complete=complete)
+        with opened(paths, copies) as sources, rarely_collecting():
+            verdict = judge_files(sources, is_complete=is_complete, tool=tool)
     except HistoryError as error:
         raise CommandError(str(error)) from None
-    if form == "json":
-        write_json("conform-history", report.content(verdict))
-    else:
-        for line in report.lines(verdict):
-            say(printable(line))
-    if verdict.cut:
-        raise CommandError(verdict.cut, verdict.exit())
-    return verdict.exit()
+    return Outcome(
+        verdict.exit(),
+        "conform-history",
+        lambda: report.content(verdict),
+        map(printable, report.lines(verdict)),
+        [verdict.cut] if verdict.cut else [],
+    )

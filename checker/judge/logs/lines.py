@@ -3,9 +3,9 @@
 import heapq
 import re
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from io import DEFAULT_BUFFER_SIZE
+from io import DEFAULT_BUFFER_SIZE, RawIOBase
 from itertools import islice
 from math import inf
 from operator import attrgetter
@@ -34,11 +34,11 @@ from malachi_model.checker.judge.logs.mapping import Item, LogMapping
 from malachi_model.checker.judge.logs.names import Names
 from malachi_model.checker.judge.logs.report import Report
 from malachi_model.checker.judge.logs.times import is_ordinary, time_of
+from malachi_model.checker.judge.pipes import STANDARD_INPUT
 from malachi_model.checker.protocol.terms import MalformedError, count, field, quoted, text
 from malachi_model.checker.wording import unknown
 from malachi_model.spec.values import replace
 
-STANDARD_INPUT = Path("-")
 NODES = 4096
 """The most nodes for which the number of the last event is kept."""
 AHEAD = 1 << 18
@@ -438,22 +438,31 @@ def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
     return f"not JSON, and taken for a lost event: {error.msg}, column {error.colno}"
 
 
-def batches_of(path: Path, size: int) -> Iterator[Batch]:
+def batches_of(path: Path, size: int, stream: RawIOBase | None = None) -> Iterator[Batch]:
     """Yield the lines of a file or of standard input in batches. Raises CommandError."""
     try:
         source = Path("/dev/stdin") if path == STANDARD_INPUT else path
-        yield from one_a_line(read_batches(source, size=size))
+        yield from one_a_line(read_batches(stream or source, size=size))
     except UnreadableError as error:
         raise CommandError(error.located(path)) from None
 
 
 def events_of(
-    paths: Sequence[Path], report: Report, mapping: LogMapping | None = None
+    paths: Sequence[Path],
+    report: Report,
+    mapping: LogMapping | None = None,
+    streams: Mapping[Path, RawIOBase] | None = None,
 ) -> Iterator[Event]:
-    """Yield the events of several files, merged by time. Each file's events keep their order."""
+    """Yield the events of several files, merged by time. Each file's events keep their order.
+
+    `streams` has the content of each path that is already open.
+    """
+    streams = streams or {}
     numbering, size = Numbering(report), max(AHEAD // (len(paths) or 1), DEFAULT_BUFFER_SIZE)
     files = [
-        LogFile(str(path), report, numbering, mapping).events(batches_of(path, size))
+        LogFile(str(path), report, numbering, mapping).events(
+            batches_of(path, size, streams.get(path))
+        )
         for path in paths
     ]
     return numbering.checked(heapq.merge(*files, key=TIME))

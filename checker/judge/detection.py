@@ -1,0 +1,217 @@
+"""Detects from its content what kind of file `judge` was given.
+
+The first line that is an event, or a header of one of our formats, decides at once. So an open pipe
+of events is judged as it comes, and an event log may begin with any other text. A file without such
+a line is read to its end, and may then be a case or the log of another tool.
+"""
+
+import io
+import os
+import re
+from collections.abc import Mapping
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from itertools import chain
+from pathlib import Path
+from typing import Literal
+
+import orjson
+
+from malachi_model.checker.inputs import (
+    FILE_BYTES,
+    UnreadableError,
+    encoding_of,
+    read_batches,
+    read_toml,
+    text_of,
+    toml_of,
+)
+from malachi_model.checker.judge import formats
+from malachi_model.checker.judge.logs.documents import one_a_line
+from malachi_model.checker.judge.logs.events import Line, holds_event
+from malachi_model.checker.judge.logs.lines import COLOUR, event_named, object_in
+from malachi_model.checker.judge.pipes import STANDARD_INPUT, Pipe, piped
+from malachi_model.checker.judge.sources import HEAD, WHOLE_BYTES, HistoryError, Source
+from malachi_model.checker.protocol.terms import MalformedError
+
+Kind = Literal["case", "recording", "history", "events", "kafka", "jepsen"]
+
+BY_FORMAT: Mapping[str, Kind] = {
+    "case": "case",
+    "trace": "recording",
+    "history": "history",
+    "events": "events",
+}
+"""The kind of each of our formats, by the word after `malachi-` in the format's name."""
+BY_TOOL: Mapping[formats.Kind, Kind] = {
+    formats.Kind.VERIFIABLE: "kafka",
+    formats.Kind.JEPSEN_EDN: "jepsen",
+    formats.Kind.JEPSEN_JSON: "jepsen",
+}
+NOT_JUDGED = {
+    "mapping": "is a mapping: give it as --mapping, with the log that it describes",
+    "model": "is a report of malachi-model: give the file that it is about",
+}
+"""What to say of our files that cannot be judged, by the word after `malachi-`."""
+TAKEN = "judge takes cases, recordings, client histories and event logs (other logs with --mapping)"
+
+CLUE = re.compile(rb'malachi-|"event"|"resourceLogs"|\\u00[2-7]')
+"""Matches each line that may be an event or a header; the others need not be parsed."""
+FORMAT_NAME = re.compile(r"malachi-(\w+)")
+NAMED_FORMAT = re.compile(r"""\b(?:format|schema)["']?\s*[:=]\s*["']+malachi-(\w+)""")
+"""Matches the name of one of our formats in JSON or TOML, also if the file is damaged."""
+HEADERLESS: tuple[tuple[re.Pattern[str], Kind], ...] = (
+    (re.compile(r"(?m)^[ \t]*\[\[[ \t]*steps[ \t]*\]\]"), "case"),
+    (re.compile(r'(?m)^(?=.*"frontend"\s*:)(?=.*"call"\s*:)\{'), "recording"),
+    (re.compile(r'"invoke"\s*:\s*\d'), "history"),
+)
+"""Patterns for our formats without their header. The reader of the format then asks for it."""
+QUOTED = 100
+"""The most events and headers that are taken for quotations in a case's comments and strings."""
+
+
+@dataclass(frozen=True, slots=True)
+class Input:
+    """A file or a pipe that was given to `judge`, with its kind."""
+
+    path: Path
+    kind: Kind | None
+    refusal: str = ""
+    """The error message, if the kind is unknown."""
+    pipe: Pipe | None = None
+    """The pipe, if reading has begun. Only a pipe of events is not yet read to its end."""
+
+    @property
+    def name(self) -> str:
+        """The name in messages."""
+        return "standard input" if self.path == STANDARD_INPUT else str(self.path)
+
+    @property
+    def content(self) -> Path:
+        """The path of a regular file with the content."""
+        return self.pipe.copy if self.pipe else self.path
+
+
+def is_regular(path: Path) -> bool:
+    """Return whether a path names a regular file, which can be read more than once."""
+    return path != STANDARD_INPUT and os.path.isfile(path)  # noqa: PTH113 - Path raises where access is denied
+
+
+def examined(path: Path, stack: ExitStack, kind: Kind | None = None) -> Input:
+    """Return a file or a pipe with its kind, which is detected unless it is given.
+
+    `stack` closes the pipe and removes its copy.
+    """
+    if kind == "events" or (kind and is_regular(path)):
+        return Input(path, kind)
+    pipe = None
+    try:
+        pipe = None if is_regular(path) else stack.enter_context(piped(path))
+        sign = Sign(kind) if kind else first_sign(pipe.copying() if pipe else path)
+        if pipe and not sign.ends_reading:
+            pipe.copy_the_rest()
+    except UnreadableError as error:
+        return Input(path, None, f"{Input(path, None).name} cannot be read: {error}", pipe)
+    found = Input(path, sign.kind, pipe=pipe)
+    if sign.kind and not sign.is_quoted:
+        return found
+    try:
+        return Input(path, kind_of_whole(Source(found.content, found.name), sign), pipe=pipe)
+    except HistoryError as error:
+        return Input(path, None, str(error), pipe)
+
+
+@dataclass(frozen=True, slots=True)
+class Sign:
+    """What the lines of a file show, up to its first event or header."""
+
+    kind: Kind | None = None
+    is_quoted: bool = False
+    """Whether that line is in a comment or a string of TOML, so that the file may be a case."""
+    is_binary: bool = False
+
+    @property
+    def ends_reading(self) -> bool:
+        """Whether the rest of a pipe, which may have no end, must not be waited for."""
+        return self.is_binary or (self.kind == "events" and not self.is_quoted)
+
+
+def first_sign(source: Path | io.RawIOBase) -> Sign:
+    """Read a file up to its first event or header, and return what that shows."""
+    before, size = bytearray(), 0
+    quoted: list[Kind] = []
+    # The reader of the file's kind reports what cannot be read.
+    with suppress(UnreadableError):
+        for _, line in chain.from_iterable(one_a_line(read_batches(source, WHOLE_BYTES))):
+            if size < HEAD and b"\0" in line:
+                return Sign(is_binary=True)
+            size += len(line)
+            if size <= FILE_BYTES:
+                before += line
+            if CLUE.search(line) and (kind := kind_of_line(line)):
+                quoted.append(kind)
+                if size > FILE_BYTES or len(quoted) > QUOTED or not begins_toml(bytes(before)):
+                    return Sign(quoted[0])
+    return Sign(quoted[0], is_quoted=True) if quoted else Sign()
+
+
+def kind_of_line(line: bytes) -> Kind | None:
+    """Return the kind that a line shows, if it is a header or an event with any text around it."""
+    try:
+        found: Line = object_in(COLOUR.sub(b"", line), is_native=True) or {}
+    except (MalformedError, orjson.JSONDecodeError, RecursionError):
+        return None
+    if (event_named(found) and "node" in found) or "resourceLogs" in found:
+        return "events"
+    return BY_FORMAT.get(format_word(found))
+
+
+def format_word(found: Mapping[str, object]) -> str:
+    """Return the word after `malachi-` in the field `format`, or an empty string."""
+    name = found.get("format")
+    named = FORMAT_NAME.match(name) if isinstance(name, str) else None
+    return named[1] if named else ""
+
+
+def begins_toml(lines: bytes) -> bool:
+    """Return whether lines are valid TOML, once a string or an array at their end is closed."""
+    for closing in ("", '"""', "'''", "]"):
+        with suppress(UnreadableError):
+            toml_of(text_of(lines) + closing)
+            return True
+    return False
+
+
+def kind_of_whole(source: Source, sign: Sign) -> Kind:
+    """Return the kind of a file in which no line decides. Raises HistoryError if it has none."""
+    head = source.head()
+    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff").replace("\r", "\n")
+    if not text.strip() and len(head) < HEAD:
+        raise HistoryError(f"{source.name} is empty: there is nothing to judge")
+    word = ""
+    with suppress(UnreadableError):
+        word = format_word(read_toml(source.path))
+    if sign.kind and not word:
+        return sign.kind
+    looks = None
+    if not word:
+        try:
+            if (tool := formats.kind_of(source)) in BY_TOOL:
+                return BY_TOOL[tool]
+        except formats.OtherFormatError as error:
+            looks = error.looks
+        word = named[1] if (named := NAMED_FORMAT.search(text)) else ""
+    if word in NOT_JUDGED:
+        raise HistoryError(f"{source.name} {NOT_JUDGED[word]}")
+    if not sign.is_binary and (kind := BY_FORMAT.get(word) or kind_of_remains(text)):
+        return kind
+    looks = looks or (
+        "JSON" if text.lstrip().startswith(("{", "[")) else formats.kind_of_text(text)
+    )
+    raise HistoryError(f"{source.name} looks like {looks}; {TAKEN}")
+
+
+def kind_of_remains(text: str) -> Kind | None:
+    """Return the kind of a file without a header and without a whole event, if it shows one."""
+    found = (kind for pattern, kind in HEADERLESS if pattern.search(text))
+    return next(found, "events" if holds_event(text) else None)
