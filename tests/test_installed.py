@@ -55,9 +55,7 @@ def test_what_reads_and_searches_needs_no_checkout(
     assert said in ended.stdout
 
 
-@pytest.mark.parametrize(
-    "words", [("spec", "--trace"), ("spec", "--break", "ROL-7"), ("draw",), ("site", "made")]
-)
+@pytest.mark.parametrize("words", [("spec", "--trace"), ("spec", "--break", "ROL-7"), ("draw",)])
 def test_what_needs_a_checkout_says_so_in_one_line(words: tuple[str, ...], installed: Path) -> None:
     ended = told(installed, *words)
 

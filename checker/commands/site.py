@@ -7,7 +7,7 @@ import click
 from malachi_model.checker.conform.reports.events import EventsError
 from malachi_model.checker.exits import CommandError, Exit
 from malachi_model.checker.output import complain, own, progress_line, say, writable
-from malachi_model.checker.pages.citations import ROOT, needs_checkout
+from malachi_model.checker.pages.citations import ROOT, is_checkout, needs_checkout
 from malachi_model.checker.pages.graphs import drawings, rendered
 from malachi_model.checker.pages.stories import everything, stories
 from malachi_model.checker.wording import counted
@@ -26,17 +26,18 @@ from malachi_model.checker.wording import counted
 def site(folder: Path, results: tuple[Path, ...]) -> Exit:
     """Write the site into FOLDER, empty or an earlier site: open index.html there.
 
-    About half a minute.
+    It takes about a minute, and needs the extra: pip install 'malachi-model[site]'.
 
-    It has the manual, the chapters with the code and tests of each clause, counterexamples to step
-    through, a search, and the explorer with its lessons. It needs neither a server nor a network.
-    For the explorer, npm fetches Pyodide once; without npm the rest is written.
+    The site has the manual, the specification with the code, invariants and counterexamples of each
+    clause, a search, and the explorer. Reading it needs neither a server nor a network. For the
+    explorer, npm fetches Pyodide once; without npm the rest is written. Files that you add to
+    FOLDER stay.
     """
-    # Only here: no other command needs templates.
+    # Slow to import, and no other command needs them.
     from malachi_model.checker.pages.explorer import bundle  # noqa: PLC0415
-    from malachi_model.checker.pages.site import build  # noqa: PLC0415
+    from malachi_model.checker.pages.site import build, needs_extra  # noqa: PLC0415
 
-    needs_checkout("site")
+    needs_extra()
     own(folder, "site")
     try:
         pyodide, left_out = bundle.pyodide(), ""
@@ -52,6 +53,8 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
             f"the explorer and its lessons are left out: {left_out}. `malachi-model explore` runs"
             " them without Pyodide"
         )
+    if not is_checkout():
+        complain("the tests of each clause are left out: only a checkout has them")
     say(f"{counted(count, 'page')} in {folder}")
     return Exit.OK
 

@@ -101,6 +101,11 @@ class Row:
 def rows(root: Path = ROOT) -> tuple[Row, ...]:
     """Return a row for each clause, in order. Raises `NoCheckoutError` if the tests are missing."""
     needs_checkout("spec --trace", root)
+    return available_rows(root)
+
+
+def available_rows(root: Path = ROOT) -> tuple[Row, ...]:
+    """Return a row for each clause, in order. In an installed package, no row lists a test."""
     code, tests, laws = by_code(root), by_tests(root), by_laws(root)
     defects, mutants = by_defects(), {each.clause: each for each in listed()}
     return tuple(

@@ -1,0 +1,69 @@
+"""Finds the pages of the manual, and reads their order from `docs/index.md`."""
+
+import posixpath
+from collections.abc import Iterable
+from itertools import pairwise
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from markdown_it import MarkdownIt
+
+INDEX = "docs/index.md"
+RELEASED = {
+    **{name: name for name in ("architecture", "cases", "ci", "cluster", "commands", "compare")},
+    **{name: name for name in ("events", "explorer", "formats", "histories", "judge")},
+    **{name: name for name in ("histories-from-other-tools", "performance", "recordings")},
+    "clients": "promises",
+    "conformance": "test-a-frontend",
+    "counterexamples": "change-a-rule",
+    "worlds": "scopes",
+}
+"""For each manual page of an earlier site, the stem of the Markdown file with its subject."""
+
+
+def page_name(file: str) -> str:
+    """Return the name of the page that shows a Markdown file."""
+    renamed = {"README.md": "index", "CONTRIBUTING.md": "contributing", "spec/index.md": "protocol"}
+    return renamed.get(file, file.removeprefix("spec/").removesuffix(".md"))
+
+
+def files(root: Path) -> list[str]:
+    """Return the Markdown files of the manual: the README, all of `docs`, and what it lists."""
+    found = sorted(each.relative_to(root).as_posix() for each in (root / "docs").rglob("*.md"))
+    listed = [file for group in groups(root).values() for file in group]
+    return list(dict.fromkeys(["README.md", *found, *listed]))
+
+
+def groups(root: Path) -> dict[str, dict[str, str]]:
+    """Return, for each heading of the index, the title of each Markdown file in its list."""
+    found: dict[str, dict[str, str]] = {}
+    heading, depth = "", 0
+    for before, token in pairwise(MarkdownIt().parse((root / INDEX).read_text("utf-8-sig"))):
+        depth += before.nesting if before.tag == "li" else 0
+        if before.type == "heading_open":
+            heading = token.content
+        parts = token.children or []
+        kinds = [each.type for each in parts]
+        if depth and "link_open" in kinds:
+            link, *words = parts[kinds.index("link_open") : kinds.index("link_close")]
+            path = unquote(urlsplit(str(link.attrs["href"])).path)
+            file = posixpath.normpath(posixpath.join("docs", path))
+            if file.endswith(".md") and (root / file).is_file():
+                found.setdefault(heading, {})[file] = "".join(each.content for each in words)
+    return found
+
+
+def redirects(pages: Iterable[str]) -> dict[str, str]:
+    """Map each manual page of an earlier site to today's page, or else to the manual's index."""
+    stems = {posixpath.basename(each): each for each in pages if each.startswith("docs/")}
+    return {old: stems.get(stem, page_name(INDEX)) for old, stem in RELEASED.items()}
+
+
+def without_comments(text: str) -> str:
+    """Blank the HTML comments between the blocks of a Markdown page, which GitHub hides too."""
+    lines = text.split("\n")
+    for token in MarkdownIt().parse(text) if "<!--" in text else ():
+        block = token.content.strip()
+        if token.type == "html_block" and token.map and block[:4] + block[-3:] == "<!---->":
+            lines[slice(*token.map)] = [""] * (token.map[1] - token.map[0])
+    return "\n".join(lines)
