@@ -241,8 +241,8 @@ def test_the_guides_are_short() -> None:
 
 
 def test_the_page_of_commands_is_made_from_the_program() -> None:
-    written = (ROOT / "docs" / "commands.md").read_text("utf-8")
+    written = (ROOT / "docs" / "reference" / "commands.md").read_text("utf-8")
 
     assert written == manual.page(), (
-        "python -m malachi_model.checker.commands.manual > docs/commands.md"
+        "python -m malachi_model.checker.commands.manual > docs/reference/commands.md"
     )

@@ -29,7 +29,8 @@ from malachi_model.checker.world.kinds import Level
     "level",
     flag_value=Level.DEEP,
     type=Level,
-    help="Add the larger scopes, and those in the mode authoritative. It takes some minutes.",
+    help="Also search the larger scopes, and those in the mode authoritative. It takes some"
+    " minutes.",
 )
 @click.option(
     "--exhaustive",
@@ -39,21 +40,21 @@ from malachi_model.checker.world.kinds import Level
     help="Search every scope. It takes hours.",
 )
 @repair_options
-@number("--max-states", said="Stop a scope after about so many states.")
-@click.option("--max-seconds", type=seconds, help="Stop a scope after so many seconds.")
+@number("--max-states", said="Stop a scope after about this many states.")
+@click.option("--max-seconds", type=seconds, help="Stop a scope after this many seconds.")
 @click.option(
     "--data",
     type=click.Choice(["explicit", "symbolic"]),
     default="explicit",
     show_default=True,
-    help="Search the sizes that the scope names, or all numbers of records and bytes at once, for"
-    " scopes that `malachi-model scopes` marks with d.",
+    help="`symbolic` covers all record counts and byte sizes at once, not only those of the"
+    " scope. For the scopes that `malachi-model scopes` marks with d.",
 )
 @click.option(
     "--audit",
     "is_audited",
     is_flag=True,
-    help="First check that rules and invariants give the same answer when they are asked again.",
+    help="First check that the rules and invariants are deterministic.",
 )
 @number(
     "--all-shortest",
@@ -72,13 +73,13 @@ from malachi_model.checker.world.kinds import Level
     "--record",
     "is_recording",
     is_flag=True,
-    help="Write the sizes of scopes and the counts of invariants into the checkout's record.",
+    help="Update the recorded numbers of states and of invariant checks. Needs a checkout.",
 )
 @click.option(
     "--without",
     multiple=True,
-    metavar="LAW",
-    help="Do not judge this invariant, to see what else breaks behind it. May be repeated.",
+    metavar="INVARIANT",
+    help="Skip this invariant, to see what else breaks. May be repeated.",
 )
 @click.option(
     "--no-cache",
@@ -88,8 +89,9 @@ from malachi_model.checker.world.kinds import Level
 )
 @search_options
 @sharing_options(
-    "Split each open search that has no recorded size into N parts. By default one with 4 acts or"
-    " more has a part for each shard, or else for each thread of the scheduler's workers."
+    "Split each scope `open-*` without a recorded size into N parts. By default, one"
+    " with 4 acts or more gets a part for each shard, or else for each thread of the"
+    " scheduler's workers."
 )
 @out_option
 @click.option("--junit", type=FILE, metavar="FILE", help="Write the results as a JUnit file.")
@@ -119,13 +121,14 @@ def check(
     form: Format,
     **given: Any,  # noqa: ANN401 - the options of a search
 ) -> int:
-    """Search every reachable state of each SCOPE, and judge every invariant there.
+    """Check every invariant in every reachable state of each SCOPE.
 
-    Without a SCOPE, all that `malachi-model scopes` marks with * are searched, and then every known
-    fault and finding has to end as recorded. If an invariant is broken, you see the shortest run
-    that breaks it. The check also fails if the number of states, or how often an invariant is
-    judged, differs from the record. A search is not repeated while all that it can depend on is
-    unchanged.
+    Without SCOPE, it searches the scopes that `malachi-model scopes` marks with *, and checks that
+    every defect and finding still gives its recorded result.
+
+    If an invariant breaks, you see the shortest counterexample. The command also fails if the
+    number of states, or of checks of an invariant, differs from the recorded one. Results are
+    cached until the code changes.
     """
     from malachi_model.checker.commands import checking  # noqa: PLC0415 - help does not wait for it
 

@@ -185,40 +185,70 @@ class Asked:
     " By default three of the reference, or two of yours and one of the reference.",
 )
 @click.option("--config", type=FILE, help="Take the adapter from this file of `conform run`.")
-@click.option("--seed", metavar="SEED", help="Play this seed; with --runs, begin with it.")
-@number("--runs", said=f"Play so many seeds [{RUNS}].")
-@number("--actions", default=Shape().actions, most=20_000, said="The length of a run.")
-@click.option("--mode", type=click.Choice(MODES), default=Shape().mode, help="[default: raft]")
-@click.option("--faults", metavar="A,B,...", help=f"Only these of {', '.join(FAULTS)}; or `none`.")
+@click.option("--seed", metavar="SEED", help="Run this seed; with --runs, start from it.")
+@number("--runs", said=f"How many seeds to run. By default {RUNS}.")
+@number("--actions", default=Shape().actions, most=20_000, said="The number of actions in a run.")
+@click.option(
+    "--mode",
+    type=click.Choice(MODES),
+    default=Shape().mode,
+    help="The mode of the frontends. By default raft, which production runs.",
+)
+@click.option(
+    "--faults", metavar="A,B,...", help=f"Inject only these faults: {', '.join(FAULTS)}; or `none`."
+)
 @click.option(
     "--defensive",
     is_flag=True,
-    help="Give every adapter the inputs that no caller and no control plane produce.",
-)
-@click.option("--known", type=FILE, help="Put up with these known failures of `conform run`.")
-@click.option("--keep-going", is_flag=True, help="Go on after a departure has broken a promise.")
-@click.option("--strict", is_flag=True, help="Fail also on harm that the protocol itself allows.")
-@click.option(
-    "-v", "--verbose", is_flag=True, help="Tell holes whole, and list unreached branches."
+    help="Also send inputs that no real caller or control plane produces, even to an adapter"
+    " that opts out.",
 )
 @click.option(
-    "--out", type=FOLDER, help="Save failures as cases, in `departures` and `holes` here."
+    "--known",
+    type=FILE,
+    help="Accept the failures that this file lists, as `conform run --known` does.",
+)
+@click.option(
+    "--keep-going",
+    is_flag=True,
+    help="Continue with the next seeds after a mismatch has broken a promise to clients.",
+)
+@click.option(
+    "--strict", is_flag=True, help="Also fail if a known hole of the protocol harms a client."
+)
+@click.option(
+    "-v",
+    "--verbose",
+    is_flag=True,
+    help="Describe each hole in full, and list the branches of the reference that no run reached.",
+)
+@click.option(
+    "--out",
+    type=FOLDER,
+    help="Save failures as cases, in the subfolders `departures` (mismatches) and `holes`.",
 )
 @click.option("--events", type=FILE, help="Write the run's event log, for `judge`.")
 @click.option("--history", type=FILE, help="Write the run's client history.")
 @click.option("--kinds", metavar="A,B,...", help=f"Log only these events: {', '.join(KINDS)}.")
-@number("--skew-ms", default=0, least=0, most=10**9, said="Let clocks in the log be so far off.")
+@number(
+    "--skew-ms",
+    default=0,
+    least=0,
+    most=10**9,
+    said="The maximum error of the clocks in the event log.",
+)
 @repair_options
 @sharing_options(
-    "Split the seeds into N ranges, each steered on its own. By default a range has up to"
+    "Split the seeds into N ranges, which run independently. By default a range has up to"
     f" {RANGE:,} seeds, and each shard gets at least one."
 )
 @format_option
 def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
-    """Run a whole cluster with faults under seeds, and shrink what goes wrong.
+    """Test frontends in a simulated cluster with random faults, and shrink each failure.
 
-    Frontends share a simulated control plane and stores while clients write and read. Each call is
-    held to the specification. PROGRAM is an adapter, as for `conform run`. See docs/cluster.md.
+    The frontends share a simulated control plane and stores, while clients write and read. Every
+    call is checked against the specification. PROGRAM starts an adapter, as for `conform run`. See
+    docs/guides/test-a-frontend.md.
     """
     asked = Asked(**given)
     if asked.seed is not None and not SEED.fullmatch(asked.seed):

@@ -29,31 +29,36 @@ EXITS = {"same": Exit.OK, "different": Exit.BROKEN, "undetermined": Exit.UNDETER
     "scopes",
     multiple=True,
     metavar="SCOPE",
-    help="Only this scope and its findings; may be repeated. By default those of `check`, or the"
-    " one of the defect or remedy.",
+    help="Compare only this scope and its findings; may be repeated. By default the scopes"
+    " of `check`, or the scope of the defect or finding.",
 )
 @click.option(
     "--scenario",
     "scenarios",
     multiple=True,
     metavar="PATTERN",
-    help="Only scenarios with this name; * stands for anything; may be repeated.",
+    help="Compare only the scenarios whose name matches, with * as a wildcard; may be repeated.",
 )
 @click.option(
-    "--skip", "skipped", multiple=True, type=click.Choice(PARTS), help="Leave out this part."
+    "--skip", "skipped", multiple=True, type=click.Choice(PARTS), help="Do not compare these."
 )
-@number("--max-states", default=Selection().max_states, said="Stop a search at so many states.")
+@number(
+    "--max-states", default=Selection().max_states, said="Stop a search after this many states."
+)
 @click.option(
     "--max-seconds",
     type=seconds,
     default=str(Selection().max_seconds),
     show_default=True,
-    help="Stop a scope, finding or scenario after so many seconds.",
+    help="Stop each scope, finding or scenario after this many seconds.",
 )
 @click.option(
-    "--out", "folder", type=FOLDER, help="Save each difference in this folder, as cases for `run`."
+    "--out",
+    "folder",
+    type=FOLDER,
+    help="Save each difference in this folder, as cases for `judge`.",
 )
-@click.option("-v", "--verbose", "is_verbose", is_flag=True, help="Shorten no list.")
+@click.option("-v", "--verbose", "is_verbose", is_flag=True, help="Print long lists in full.")
 @repair_options
 @formats("text", "json", "markdown", said="Text, one JSON object, or Markdown for a pull request.")
 def compare(
@@ -65,15 +70,17 @@ def compare(
     form: str,
     **selected: Any,  # noqa: ANN401 - the fields of a selection
 ) -> int:
-    """Show the shortest runs after which two versions of the specification differ.
+    """Compare two versions of the specification, and show the shortest runs that differ.
 
-    OLD and NEW are commits, folders, defects (D02) or findings (F1, for its remedy). NEW is the
-    working copy if left out; a defect or remedy that stands alone is the new version. The code of
-    both versions is run. Exit codes: 0 no behaviour changed; 1 they differ; 3 no difference was
-    found, but something was not compared; 4 likewise, because of a limit or an interrupt.
+    OLD and NEW are commits, folders, defects (D02) or findings (F1 means the rules with its
+    remedy). NEW is the working copy by default. A single defect or finding is compared with the
+    working copy. The code of both versions is run.
 
-    With repairs, both versions get them. Without OLD, the documented protocol is compared with the
-    repaired one.
+    Repairs apply to both versions. With repairs and without OLD, the documented protocol is
+    compared with the repaired one.
+
+    Exit codes: 0 no behaviour changed; 1 the versions differ; 3 no difference was found, but
+    something was not compared; 4 the same, because of a limit or an interrupt.
     """
     if old is None and not repairs:
         raise click.UsageError("Missing argument 'OLD'.")

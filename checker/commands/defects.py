@@ -37,33 +37,32 @@ ORDER: tuple[Strength, ...] = ("both", "search only", "prover only", "neither")
     "--strength",
     "is_compared",
     is_flag=True,
-    help="Compare search and prover: which of them catches each fault? About 2 minutes for all.",
+    help="Show whether the search, the prover or both catch each defect. About 2 minutes for all.",
 )
 @click.option(
     "--only",
     "is_only",
     is_flag=True,
-    help="Show for each invariant a fault that no other one catches. Names are those of"
-    " invariants.",
+    help="For each invariant, show a defect that only it catches. Arguments name invariants.",
 )
 @click.option(
     "--look",
     "is_looking",
     is_flag=True,
-    help="Search for such faults, and write their list anew (in a checkout).",
+    help="Search for the defects that --only shows, and rewrite their list. Needs a checkout.",
 )
 @click.option(
     "--negated",
     "is_negated",
     is_flag=True,
-    help="Check that each invariant can fail, by searching for its opposite. Names are those of"
+    help="Check that each invariant can fail, by searching for its opposite. Arguments name"
     " invariants.",
 )
 @click.option(
     "--harm",
     "is_harm",
     is_flag=True,
-    help="Show what each fault does to users, by stored records and clients' answers alone.",
+    help="Show how each defect harms clients, judged only by stored records and replies.",
 )
 @out_option
 @format_option
@@ -77,10 +76,10 @@ def defects(  # noqa: C901 - one case for each option
     folder: Path | None,
     form: Format,
 ) -> int:
-    """Put each known fault into the model, and see which invariant catches it.
+    """Put each defect (a bug seeded on purpose) into the model, and show which invariant fails.
 
-    DEFECT is a name such as D02; then you also see the shortest run that does harm. The command
-    fails if a fault is not caught as recorded.
+    DEFECT is an id such as D02; you then also see its shortest counterexample. The command fails if
+    a defect is not caught as recorded.
     """
     if is_harm:
         if is_compared or is_only or is_looking or is_negated:

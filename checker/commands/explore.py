@@ -44,14 +44,27 @@ PORT = 8737
 
 @click.command()
 @click.argument("what", nargs=-1)
-@click.option("--terminal", is_flag=True, help="Explore in the terminal, with numbers to choose.")
 @click.option(
-    "--beside", metavar="RULE", help="Also show the run under a defect (D09) or remedy (F1-remedy)."
+    "--terminal", is_flag=True, help="Use the terminal, not a browser; choose steps by number."
 )
-@click.option("--mapping", metavar="FILE", help="Read a log by this mapping file, as `judge` does.")
+@click.option(
+    "--beside",
+    metavar="RULE",
+    help="Show the same run side by side with a defect (D09) or a remedy (F1-remedy).",
+)
+@click.option(
+    "--mapping",
+    metavar="FILE",
+    help="Convert a log of another format with this mapping file, as `judge` does.",
+)
 @number("--port", least=0, most=65535, said=f"The port; by default {PORT}, or else a free one.")
 @click.option("--no-open", is_flag=True, help="Print the address, and start no browser.")
-@click.option("--list", "is_listed", is_flag=True, help="List all that opens by its name.")
+@click.option(
+    "--list",
+    "is_listed",
+    is_flag=True,
+    help="List the lessons, scopes, findings, defects and assumptions.",
+)
 @repair_options
 def explore(
     what: tuple[str, ...],
@@ -64,11 +77,11 @@ def explore(
     no_open: bool,
     is_listed: bool,
 ) -> Exit:
-    """Choose what happens next, look at the cluster, go back, and take another way.
+    """Step through the protocol in a browser: choose each step, see the cluster, and go back.
 
     WHAT is a lesson (lesson-1), a scope (roll), a defect (D02), a finding (F6), an assumption (A1),
-    the file of a case or a recording, the files of an event log, or a link.
-    The page is served on 127.0.0.1 until Ctrl-C.
+    a case, a recording, event logs, or a link from the explorer. The page is served on 127.0.0.1
+    until Ctrl-C.
     """
     if is_listed:
         say("\n".join(listed(catalog())))

@@ -48,19 +48,19 @@ from malachi_model.checker.world.today import HOLES, STATUSES, VERSION, Status, 
 
 @click.command()
 @click.argument("names", nargs=-1, metavar="[FINDING...]")
-@click.option("--all", "is_whole", is_flag=True, help="Tell every cause in full.")
+@click.option("--all", "is_whole", is_flag=True, help="Describe every hole in full.")
 @click.option(
     "--remedies",
     "are_closed",
     is_flag=True,
-    help="Confirm the cause of each finding: search it with the smallest rule that closes it."
-    " These rules are experiments, and not safe to adopt together.",
+    help="Confirm the cause of each finding: search again with its remedy, the smallest rule"
+    " change that removes it. Remedies are experiments, and conflict with each other.",
 )
 @click.option(
     "--places",
     "is_account",
     is_flag=True,
-    help="List the parts of the protocol that were searched for findings, with what was found.",
+    help="List the areas of the protocol that were searched for holes, with the results.",
 )
 @click.option(
     "--exunit",
@@ -81,12 +81,14 @@ def findings(
     folder: Path | None,
     form: Format,
 ) -> int:
-    """Show where the documented protocol breaks a promise: by cause, the real holes first.
+    """List the holes of the documented protocol, first those that are real in Malachi.
 
-    FINDING is a name such as F6; then you see its shortest run, and the clauses that permit each
-    step. The name of a hole, such as expired-range, selects all its findings. Every finding that is
-    shown is searched, also with the callers of today's Malachi where it has a script for that, and
-    the command fails if one is not as it is listed. That takes about 10 seconds on two cores.
+    A hole is a flaw of the protocol, and a finding is one run that shows it. FINDING is a finding
+    (F6) or a hole (expired-range, for all its findings). You then see the shortest run, and the
+    clauses that allow each step.
+
+    Every finding that is shown is searched again, and the command fails if a result differs from
+    the recorded one. That takes about 10 seconds on two cores.
     """
     if tests is not None and (is_account or are_closed or is_whole or folder or form == "json"):
         raise CommandError("--exunit writes tests, and takes FINDING alone: leave out the others")
@@ -328,14 +330,14 @@ def states_of(sound: Sound) -> int:
     "--checklist",
     "is_checklist",
     is_flag=True,
-    help="Print the assumptions as one page of Markdown, for the review of a change of the server.",
+    help="Print the assumptions as a Markdown checklist, for reviewing a change to the server.",
 )
 @format_option
 def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int:
-    """Give up one promise of disks, networks or people at a time, and see which invariant falls.
+    """Drop each assumption about disks, networks or operators, and show which invariant fails.
 
-    ASSUMPTION is a name such as A1; then you also see the shortest run. If nothing falls, you see
-    how many states were searched.
+    ASSUMPTION is an id such as A1; you then also see its shortest counterexample. If no invariant
+    fails, you see how many states were searched.
     """
     if is_checklist:
         if names or form == "json":

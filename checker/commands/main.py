@@ -9,7 +9,7 @@ from types import MappingProxyType
 import click
 
 from malachi_model.checker.checkouts import INSTALLED, unused_edit
-from malachi_model.checker.commands.options import OnDemand
+from malachi_model.checker.commands.options import ALL_COMMANDS, OnDemand
 from malachi_model.checker.exits import PROGRAM, CommandError, Exit, explained, worst
 from malachi_model.checker.output import complain, settle
 
@@ -31,6 +31,14 @@ def say_version(context: click.Context, _option: click.Parameter, is_asked: bool
     context.exit()
 
 
+def say_all_commands(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
+    """Print the help with every command."""
+    if is_asked and not context.resilient_parsing:
+        context.meta[ALL_COMMANDS] = True
+        click.echo(context.get_help())
+        context.exit()
+
+
 PLACES = MappingProxyType(
     {
         "simulate": "malachi_model.checker.commands.states:simulate_command",
@@ -48,40 +56,45 @@ PLACES = MappingProxyType(
 
 GROUPS = MappingProxyType(
     {
-        "Check the invariants": {
-            "check": "Search every state of the model, and judge every invariant.",
-            "compare": "Show what a change of the specification allows and forbids.",
-            "prove": "Prove the invariants for every offset and size, with Z3.",
-            "simulate": "Walk through one scope at random.",
-            "scopes": "List the scopes that can be searched, with their sizes.",
+        "Learn the protocol": {
+            "explore": "Step through the protocol in a browser, or take a lesson.",
+            "explain": "Explain any id: a clause, invariant, hole, defect or scope.",
+            "spec": "Read or search the specification.",
+            "findings": "List the holes of the documented protocol.",
+            "assumptions": "Show what breaks if a disk, a network or an operator fails.",
+            "site": "Write the specification and the manual as a web site.",
         },
-        "Read the protocol": {
-            "explore": "Walk through the protocol step by step, or take a lesson.",
-            "spec": "Show a chapter, a clause, or the clauses that speak of a word.",
-            "explain": "Explain an invariant, with the run that breaks it.",
-            "findings": "Show where the documented protocol breaks its own promises.",
-            "defects": "Put known faults into the model, and see which invariant falls.",
-            "assumptions": "Show what breaks when a disk, a network or a person fails.",
-            "site": "Write the specification as a web site.",
+        "Check a rule": {
+            "check": "Check every invariant in every state of the model.",
+            "compare": "Show how two versions of the specification differ.",
+            "prove": "Prove the invariants for every offset and size, with Z3.",
+            "simulate": "Take random walks through one scope.",
+            "scopes": "List the scopes that `check` can search, with their sizes.",
         },
         "Test an implementation": {
-            "conform": "Test a broker in any language, or the history of a cluster.",
-            "cluster": "Run a whole cluster with faults under one seed.",
-            "judge": "Hold the event log of a running cluster to the specification.",
-            "run": "Play a run that is written down, and judge it.",
-            "replay": "Compare recorded calls of a broker with the reference.",
+            "conform": "Test a frontend in any language, or a running cluster.",
+            "cluster": "Test a frontend in a simulated cluster with random faults.",
+            "judge": "Judge a case, a recording, a client history or a log.",
+            "run": "Like `judge`, for cases only.",
+            "replay": "Like `judge`, for recordings only.",
         },
         "For other tools": {
             "graph": "Write the states of a scope as DOT, GraphML or JSON.",
             "schema": "Print the JSON Schema of a file format or an output.",
         },
-        "For maintainers, in a checkout": {
-            "mutants": "Change the reference line by line, and see that a test notices.",
-            "draw": "Write every picture as a file.",
+        "For maintainers": {
+            "defects": "Seed each known bug, and show which invariant catches it.",
+            "mutants": "Mutate the reference, and check that each mutant is caught.",
+            "draw": "Write every generated picture as a file.",
         },
     }
 )
 """Every command with its one-line description, grouped by purpose for the help text."""
+COMMON = frozenset(
+    {"explore", "explain", "spec", "findings", "check", "compare", "prove"}
+    | {"conform", "cluster", "judge"}
+)
+"""The commands that `--help` lists. `--help-all` lists the others too."""
 
 COMMANDS = MappingProxyType(
     {
@@ -106,10 +119,18 @@ OF_MODELS = frozenset({"check", "prove", "simulate", "defects", "findings", "ass
     callback=say_version,
     help="Show the version and exit.",
 )
+@click.option(
+    "--help-all",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=say_all_commands,
+    help="List every command and exit.",
+)
 def cli() -> None:
-    """The model-checked reference implementation of Malachi's broker frontend.
+    """An executable specification of Malachi's broker frontend, with a model checker.
 
-    Begin with `malachi-model check`, `malachi-model spec` or `malachi-model conform --help`.
+    Start with `malachi-model check` or `malachi-model explore`. Each command has its own --help.
     """
     if click.get_current_context().invoked_subcommand in OF_MODELS and (edit := unused_edit()):
         complain(
@@ -121,9 +142,11 @@ def cli() -> None:
 assert isinstance(cli, OnDemand)
 cli.places = COMMANDS
 cli.groups = GROUPS
+cli.common = COMMON
+cli.nested = ("conform",)
 cli.ending = (
     "Exit codes: 0 as expected; 1 an invariant is broken or an implementation is wrong; 2 bad"
-    " arguments or input; 3 undetermined; 4 a limit was reached; 5 nothing was selected;"
+    " arguments or input; 3 undecided; 4 a limit was reached; 5 nothing was selected;"
     " 70 internal error."
 )
 

@@ -1,26 +1,32 @@
 """Generates the manual page that lists every command and option, from the program itself.
 
-`python -m malachi_model.checker.commands.manual` prints it, and `docs/commands.md` holds the
-output.
+`python -m malachi_model.checker.commands.manual` prints it, and `docs/reference/commands.md` holds
+the output.
 """
 
 import inspect
 import re
+from collections import Counter
 from collections.abc import Iterator
 
 import click
 
 from malachi_model.checker.commands.main import GROUPS, cli
+from malachi_model.checker.exits import PROGRAM
 
 WORDS = re.compile(r"`[^`]*`|[^`]+")
 LIMITS = re.compile(r"\s*\[([^\]]*)\]$")
 """Matches the suffix that click adds to an option's help: `[default: 3; 1<=x<=8]`."""
+PAGE = re.compile(r"docs/([\w/-]+\.md)")
+SHARED = 3
+"""An option that this many commands have with the same help is described once."""
+OPTIONS = ("| option | what it does |", "| --- | --- |")
 
 INTRODUCTION = (
     "# Commands\n\n"
-    "Each command answers `--help`. All of them end with the same"
-    " [exit codes](formats.md#exit-codes). `--format json` writes one JSON object, whose schema"
-    " `malachi-model schema COMMAND` prints.\n"
+    "`malachi-model --help` lists the common commands, and `--help-all` lists all. Each command has"
+    " its own `--help`. [Exit codes](exit-codes.md) are on their own page. `malachi-model schema`"
+    " lists the schemas of the JSON reports.\n"
 )
 
 
@@ -30,30 +36,58 @@ def page() -> str:
 
 
 def _lines() -> Iterator[str]:
-    yield INTRODUCTION
-    context = click.Context(cli, info_name="malachi-model")
-    for title, commands in GROUPS.items():
+    top = click.Context(cli, info_name=PROGRAM)
+    sections = {
+        title: [each for name in commands for each in _contexts(top, name)]
+        for title, commands in GROUPS.items()
+    }
+    rows = Counter(row for section in sections.values() for each in section for row in _rows(each))
+    shared = [row for row, count in rows.items() if count >= SHARED]
+    yield from (INTRODUCTION, "| command | what it does |", "| --- | --- |")
+    for commands in GROUPS.values():
+        yield from (f"| [`{name}`](#{name}) | {said} |" for name, said in commands.items())
+    yield from ("", "## Shared options\n", *OPTIONS, *shared, "")
+    for title, section in sections.items():
         yield f"## {title}\n"
-        for name in commands:
-            command = cli.get_command(context, name)
-            assert command is not None
-            yield from _command(command, click.Context(command, context, name))
+        for context in section:
+            yield from _command(context, shared)
 
 
-def _command(command: click.Command, context: click.Context) -> Iterator[str]:
-    yield f"### {context.command_path}\n"
-    usage = " ".join(command.collect_usage_pieces(context))
-    yield f"`{context.command_path} {usage}`\n"
-    for paragraph in inspect.cleandoc(command.help or "").split("\n\n"):
-        yield f"{_escaped(' '.join(paragraph.split()))}\n"
-    rows = [row for each in command.get_params(context) for row in _option(each, context)]
-    if rows:
-        yield from ("| option | what it does |", "| --- | --- |", *rows, "")
-    if isinstance(command, click.Group):
-        for name in command.list_commands(context):
-            inner = command.get_command(context, name)
-            assert inner is not None
-            yield from _command(inner, click.Context(inner, context, name))
+def _contexts(parent: click.Context, name: str) -> Iterator[click.Context]:
+    """Yield the context of a command, and then those of its subcommands."""
+    assert isinstance(parent.command, click.Group)
+    command = parent.command.get_command(parent, name)
+    assert command is not None
+    context = click.Context(command, parent, name)
+    yield context
+    for inner in command.list_commands(context) if isinstance(command, click.Group) else ():
+        yield from _contexts(context, inner)
+
+
+def _command(context: click.Context, shared: list[str]) -> Iterator[str]:
+    """Yield the section of a command: its usage, its help without exit codes, and its options."""
+    command, name = context.command, context.command_path.removeprefix(f"{PROGRAM} ")
+    yield f"### {name}\n"
+    if " " in name and cli.get_command(context, context.info_name or "") is command:
+        yield f"Another name for [`{context.info_name}`](#{context.info_name}).\n"
+        return
+    usage = " ".join([name, *command.collect_usage_pieces(context)[1:]])
+    paragraphs = inspect.cleandoc(command.help or "").split("\n\n")
+    said = " ".join(each for each in paragraphs if not each.startswith("Exit codes:"))
+    yield f"`{usage}`: {_escaped(' '.join(said.split()))}\n"
+    rows = _rows(context)
+    own = [row for row in rows if row not in shared]
+    names = [f"`{row.split('`')[1].split()[0]}`" for row in rows if row in shared]
+    if own:
+        also = [f"| {', '.join(names)} | See [shared options](#shared-options). |"] * bool(names)
+        yield from (*OPTIONS, *own, *also, "")
+    elif names:
+        yield f"[Shared options](#shared-options): {', '.join(names)}.\n"
+
+
+def _rows(context: click.Context) -> list[str]:
+    """Return the table rows of a command's options."""
+    return [row for each in context.command.get_params(context) for row in _option(each, context)]
 
 
 def _option(parameter: click.Parameter, context: click.Context) -> Iterator[str]:
@@ -83,11 +117,12 @@ def _limits(said: str) -> str:
 
 
 def _escaped(text: str) -> str:
-    """Escape the Markdown characters in a string, except between backticks."""
-    return "".join(
+    """Escape the Markdown characters outside backticks, and link the pages that a string names."""
+    escaped = "".join(
         each if each.startswith("`") else re.sub(r"([*_<\[\]])", r"\\\1", each)
         for each in WORDS.findall(text)
     )
+    return PAGE.sub(r"[\1](../\1)", escaped)
 
 
 if __name__ == "__main__":

@@ -27,7 +27,7 @@ from malachi_model.checker.workshop.runs import (
 
 @click.command()
 @click.argument("names", nargs=-1, metavar="[MUTANT...]")
-@number("--sample", said="Try only so many, chosen by --seed.")
+@number("--sample", said="Try only this many mutants, chosen by --seed.")
 @click.option(
     "--seed", type=int, default=0, show_default=True, help="The same seed chooses the same sample."
 )
@@ -36,11 +36,15 @@ from malachi_model.checker.workshop.runs import (
     type=click.Choice(["both", "tests", "check"]),
     default="both",
     show_default=True,
-    help="What may notice a change: the tests, the search, or both.",
+    help="What may catch a mutant: the tests, the search, or both.",
 )
-@click.option("--journal", "path", type=FILE, help="Write each result to this file at once.")
-@click.option("--resume", is_flag=True, help="Skip what --journal already holds.")
-@click.option("--max-seconds", type=seconds, help="Start no new mutant after so many seconds.")
+@click.option(
+    "--journal", "path", type=FILE, help="Write each result to this file as soon as it is known."
+)
+@click.option(
+    "--resume", is_flag=True, help="Skip the mutants that already have a result in --journal."
+)
+@click.option("--max-seconds", type=seconds, help="Start no new mutant after this many seconds.")
 @number(
     "--workers",
     most=8,
@@ -60,15 +64,14 @@ def mutants(
     is_listed: bool,
     form: Format,
 ) -> int:
-    """Change the reference in one place at a time, and check that an invariant or a test notices.
+    """Mutate the reference, and check that an invariant or a test catches each mutant.
 
-    MUTANT is a name, or the beginning of names: `rolling`, `rolling:record_seal`. Without one, all
-    are tried, which takes about 30 minutes on two cores. Changes that mypy refuses are left out.
-    Changes that are noticed only by a crash or a time-out are counted separately.
+    MUTANT is a name or a prefix of names, such as `rolling` or `rolling:record_seal`. Without it,
+    all mutants are tried, which takes about 30 minutes on two cores. Mutants that mypy rejects are
+    left out. Those caught only by a crash or a timeout are counted separately.
 
-    The run fails if nothing notices a change, unless checker/workshop/survivors.toml gives a
-    reason; and if something notices a change that is listed there. If no change is
-    killed, and not all are listed, the exit code is 3.
+    The command fails if a mutant survives and checker/workshop/survivors.toml gives no reason, or
+    if a mutant listed there is caught.
     """
     if resume and path is None:
         raise CommandError("--resume goes on from a journal: name its file by --journal")

@@ -1,6 +1,7 @@
 """Command groups and options that several commands share."""
 
 import re
+import sys
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -87,33 +88,41 @@ def seconds(text: str) -> float:
 
 
 OPTIONS = (
-    number("--workers", said="How many cores to use; by default all. One search uses two at most."),
+    number(
+        "--workers", said="How many cores to use; by default all. A single scope uses at most two."
+    ),
     click.option(
         "--memory",
         type=size,
-        help="Use so much memory (2G; at least 100M), and the disk for the rest.",
+        help="Use at most this much memory (such as 2G; at least 100M), and the disk for the rest.",
     ),
     click.option(
         "--spill",
         type=directory,
-        help="The folder for what does not fit; by default the one for temporary files, or"
-        " /var/tmp if that is in memory.",
+        help="The folder for states that do not fit in memory. By default the temporary folder,"
+        " or /var/tmp if that is a RAM disk.",
     ),
     click.option(
-        "--checkpoint", type=FOLDER, help="Save large searches in this folder from time to time."
+        "--checkpoint",
+        type=FOLDER,
+        help="Save the progress of large searches in this folder, for --resume.",
     ),
     click.option(
         "--symmetry",
         is_flag=True,
-        help="Search only one of the states that differ in names alone, for scopes that"
-        " `malachi-model scopes` marks with s.",
+        help="Treat states as one if they differ only in names, such as f1 and f2. For the"
+        " scopes that `malachi-model scopes` marks with s.",
     ),
     click.option(
         "--reduction",
         is_flag=True,
-        help="Has no effect: all states are searched. It is accepted for older scripts.",
+        help="Does nothing. It is accepted so that older scripts still run.",
     ),
-    click.option("--resume", is_flag=True, help="Continue a search that was saved there."),
+    click.option(
+        "--resume",
+        is_flag=True,
+        help="Continue the searches that were saved in the folder of --checkpoint.",
+    ),
 )
 
 
@@ -147,14 +156,13 @@ def sharing_options(parts: str) -> Callable[[Callable[..., Any]], Any]:
             "--scheduler",
             "address",
             metavar="ADDRESS",
-            help="Let the workers of this Dask scheduler do the work, with the rules that run here."
-            " See docs/reference/distribution.md.",
+            help="Run on the workers of this Dask scheduler, with your version of the rules.",
         ),
         click.option(
             "--shard",
             type=shard,
             metavar="I/N",
-            help="Do only the Ith of N shares of the work, as one job of a CI matrix.",
+            help="Do only part I of N of the work, as one job of a CI matrix.",
         ),
         number("--parts", most=MOST_PARTS, metavar="N", said=parts),
     )
@@ -171,10 +179,14 @@ def repair_options(command: Callable[..., Any]) -> Callable[..., Any]:
     some = click.option(
         "--repairs",
         metavar="NAME,...",
-        help="Use these repairs, with those that they need. `malachi-model spec repairs` has them.",
+        help="Use only these repairs, and those that they depend on. `malachi-model spec"
+        " repairs` lists them.",
     )
     every = click.option(
-        "--repaired", "is_repaired", is_flag=True, help="Use the protocol with all repairs."
+        "--repaired",
+        "is_repaired",
+        is_flag=True,
+        help="Use the repaired protocol, not the documented one.",
     )
     return every(some(with_repairs))
 
@@ -206,6 +218,13 @@ class Once(click.Group):
             ctx.exit(Exit.USAGE)
         return super().parse_args(ctx, args)
 
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the list of commands that are not hidden, each with its whole first sentence."""
+        del ctx
+        shown = sorted(each for each in self.commands.items() if not each[1].hidden)
+        with formatter.section("Commands"):
+            formatter.write_dl([(name, one.get_short_help_str(sys.maxsize)) for name, one in shown])
+
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
@@ -231,6 +250,10 @@ def refuse_twice(command: click.Command, context: click.Context, arguments: list
             raise click.UsageError(said, context)
 
 
+ALL_COMMANDS = "malachi-model.all-commands"
+"""The key in click's `Context.meta` that makes the help list every command."""
+
+
 class OnDemand(Once):
     """A click group that imports each command only when it is used.
 
@@ -241,16 +264,32 @@ class OnDemand(Once):
     """The module and function of each command, in the order in which the help lists them."""
     groups: Mapping[str, Mapping[str, str]]
     """The commands under their headings in the help, each with a one-line description."""
+    common: frozenset[str]
+    """The commands that the short help lists."""
+    nested: tuple[str, ...]
+    """The commands that have subcommands, which the full help lists too."""
     ending: str
     """The closing text of the help."""
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the list of commands under their headings, without importing any of them."""
-        del ctx
-        width = max(map(len, self.places))
-        for title, commands in self.groups.items():
-            with formatter.section(title):
-                formatter.write_dl([(f"{name:<{width}}", said) for name, said in commands.items()])
+        """Write the list of commands under their headings. The short list imports none of them."""
+        is_all = ctx.meta.get(ALL_COMMANDS, False)
+        sections = {
+            title: [row for row in commands.items() if is_all or row[0] in self.common]
+            for title, commands in self.groups.items()
+        }
+        for name in self.nested if is_all else ():
+            group = self.get_command(ctx, name)
+            assert isinstance(group, click.Group)
+            sections[f"Commands of {name}"] = [
+                (f"{name} {inner}", each.get_short_help_str(sys.maxsize))
+                for inner, each in sorted(group.commands.items())
+            ]
+        width = max(len(name) for name in self.places if is_all or name in self.common)
+        for title, rows in sections.items():
+            if rows:
+                with formatter.section(title):
+                    formatter.write_dl([(f"{name:<{width}}", said) for name, said in rows])
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the closing text of the help."""
@@ -278,6 +317,6 @@ out_option = click.option(
     "--out",
     "folder",
     type=FOLDER,
-    help="Save each counterexample in this folder: as a case for `malachi-model run` (.toml), as"
-    " calls for a broker (.jsonl), and in the Informal Trace Format (.itf.json).",
+    help="Save each counterexample in this folder: as a case (.toml), as a recording"
+    " (.jsonl), and as states in the Informal Trace Format (.itf.json).",
 )

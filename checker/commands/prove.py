@@ -287,39 +287,40 @@ MOST_SEGMENTS = 8
 
 
 @click.command()
-@click.argument("names", nargs=-1, metavar="[LAW...]")
+@click.argument("names", nargs=-1, metavar="[INVARIANT...]")
 @number(
     "--segments",
     default=3,
     most=MOST_SEGMENTS,
-    said="The most segments that the range lists. Frontends and messages are not limited.",
+    said="The maximum number of segments in the range. Frontends and messages are unbounded.",
 )
 @repair_options
 @click.option(
     "--mode",
     type=click.Choice(MODES),
-    help="`raft` tries the theorem of --repaired on the documented protocol."
-    " [default: authoritative]",
+    help="`raft` tries the proof of --repaired on the documented protocol.",
 )
 @click.option(
     "-v",
     "--verbose",
     "is_verbose",
     is_flag=True,
-    help="List the invariants; in the mode raft also the functions, and each counterexample.",
+    help="List the invariants. In the mode raft, also list the functions and each counterexample.",
 )
-@click.option("--defect", metavar="DEFECT", help="Put a known fault into the model first.")
+@click.option(
+    "--defect", metavar="DEFECT", help="First put this defect (such as D02) into the model."
+)
 @click.option(
     "--timeout",
     type=seconds,
     default=300,
     show_default=True,
-    help="Processor time for each step; what is not decided by then is reported as unknown.",
+    help="Processor seconds for each step. What is undecided by then is reported as unknown.",
 )
 @number(
     "--jobs", said="How many processes work at the same time; by default two, or one on one core."
 )
-@click.option("--fresh", is_flag=True, help="Prove everything again.")
+@click.option("--fresh", is_flag=True, help="Ignore cached proofs.")
 @click.option(
     "--list",
     "is_listed",
@@ -329,20 +330,20 @@ MOST_SEGMENTS = 8
 @click.option(
     "--without",
     multiple=True,
-    metavar="LAW",
-    help="Do not assume this invariant, to see what rests on it; with --repaired, leave out this"
-    " repair. May be given several times.",
+    metavar="INVARIANT",
+    help="Do not assume this invariant, to see which proofs need it. With --repaired, leave"
+    " out this repair. May be repeated.",
 )
 @number(
     "--max-states",
     default=MOST_STATES,
-    said="How many states to search for a run that breaks an invariant which is not proved.",
+    said="If an invariant is not proved, search this many states for a counterexample.",
 )
 @click.option(
     "--smtlib",
     "scripts",
     type=FOLDER,
-    help="Write every question to the solver into this folder, as SMT-LIB.",
+    help="Write every solver query into this folder, as SMT-LIB.",
 )
 @format_option
 def prove(
@@ -363,15 +364,15 @@ def prove(
 ) -> int:
     """Prove with Z3 that no step breaks an invariant, for every offset, size and time.
 
-    With --repaired it proves that the repaired protocol loses no acknowledged record in the mode
-    raft, which production runs. With --mode raft the same attempt fails for the documented
-    protocol, and names the holes.
+    With --repaired, it proves that the repaired protocol loses no acknowledged record in the mode
+    raft, which production runs. With --mode raft, it tries the same proof on the documented
+    protocol, fails, and names the holes.
 
-    Otherwise it proves the invariants of the mode authoritative: those named as LAW, or all. Each
-    proof takes about 40 seconds on two cores the first time, and is kept until the code changes.
+    Otherwise it proves each INVARIANT, or all of them, in the mode authoritative. A proof takes
+    about 40 seconds on two cores, and is cached until the code changes.
 
-    If a step can break an invariant, you see a state with numbers in which it does. What the solver
-    cannot decide is reported as unknown. So is a LAW whose proof assumes one that is not proved.
+    If a step can break an invariant, you see a state in which it does. An invariant is reported as
+    unknown if the solver cannot decide it, or if its proof assumes another that is not proved.
     """
     if repairs and mode == "authoritative":
         raise CommandError("repairs are for the mode raft: drop --mode authoritative")

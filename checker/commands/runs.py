@@ -42,10 +42,10 @@ EXITS = {"as expected": Exit.OK, "undecided": Exit.UNDETERMINED}
 )
 @format_option
 def run_command(paths: tuple[str, ...], is_told: bool, folder: Path | None, form: Format) -> int:
-    """Run cases, and show where a run differs from what its case expects.
+    """Like `judge`, for cases only.
 
-    PATH is a case, or a folder of cases. A case may expect an invariant to break at a given step.
-    `malachi-model judge` does the same, and takes other kinds of files too.
+    PATH is a case, or a folder of cases. Each is run, and compared with what it expects. A case may
+    expect an invariant to break at a given step.
     """
     return run_cases(paths, {}, is_told=is_told, folder=folder).show(form)
 
@@ -207,15 +207,14 @@ WARNED = 5
 """The most recordings without a footer that are listed by name."""
 
 
-@click.command()
+@click.command(hidden=True)
 @click.argument("paths", nargs=-1, required=True, metavar="PATH...")
 @format_option
 def replay(paths: tuple[str, ...], form: Format) -> int:
-    """Replay recordings on the reference, and show each call that differs.
+    """Like `judge`, for recordings only.
 
-    PATH is a recording, or a folder of recordings. After each call, its effects, its reply and the
-    state of frontend, control plane and store are compared. `malachi-model judge` does the same,
-    and takes other kinds of files too.
+    PATH is a recording, or a folder of recordings. Each call is replayed on the reference, and its
+    effects, its reply and the state after it are compared.
     """
     return replay_recordings(paths, {}).show(form)
 

@@ -20,11 +20,11 @@ from malachi_model.checker.wording import counted
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     multiple=True,
     metavar="FILE",
-    help="Show what `conform run --events FILE` found, by clause; may be given for each"
+    help="Show by clause the results that `conform run --events FILE` wrote; repeat it for each"
     " implementation.",
 )
 def site(folder: Path, results: tuple[Path, ...]) -> Exit:
-    """Write the site into FOLDER, empty or an earlier site: open index.html there.
+    """Write the web site into FOLDER, which must be empty or hold an earlier site.
 
     It takes about a minute, and needs the extra: pip install 'malachi-model[site]'.
 
@@ -65,13 +65,13 @@ def site(folder: Path, results: tuple[Path, ...]) -> Exit:
     "--graphs",
     "is_graphs",
     is_flag=True,
-    help="Draw the graphs alone, without the sequence diagrams.",
+    help="Draw only the graphs, not the sequence diagrams.",
 )
 def draw(folder: Path | None, *, is_graphs: bool) -> Exit:
     """Write every generated picture into FOLDER, by default diagrams/ of the checkout.
 
     It takes about 20 seconds. There are state diagrams of a segment, a roll and a view, the
-    packages with their imports, and a sequence diagram for each fault and finding. Each is an SVG
+    packages with their imports, and a sequence diagram for each defect and finding. Each is an SVG
     file with its source in DOT or Mermaid beside it.
     """
     needs_checkout("draw")

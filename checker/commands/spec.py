@@ -28,38 +28,39 @@ WIDEST = 100
     "--trace",
     "is_trace",
     is_flag=True,
-    help="Show the code, tests, invariants and faults that belong to each clause.",
+    help="Show the code, tests, invariants and defects of each clause.",
 )
 @click.option(
     "--properties",
     "is_kept",
     is_flag=True,
-    help="Show what holds each property: invariants, goals or tests.",
+    help="Show which invariants, progress goals or tests check each property.",
 )
 @click.option(
     "--break",
     "is_break",
     is_flag=True,
-    help="For clauses that no fault breaks, look for a changed line of code that does.",
+    help="For each clause that no defect breaks, look for a mutant that does.",
 )
 @formats(
     "text",
     "json",
     "markdown",
     "html",
-    said="Text for people, or one JSON object. Markdown and HTML go with --trace alone.",
+    said="Text for people, or one JSON object. Markdown and HTML need --trace.",
 )
 def spec_command(
     wanted: tuple[str, ...], form: Form, *, is_trace: bool, is_break: bool, is_kept: bool
 ) -> int:
-    """Show what the specification says about each NAME.
+    """Read or search the specification.
 
     NAME is a chapter (rolling), a clause (ROL-7), a property (S5), a function of Malachi
-    (record_seal, awaiting_fence?), a command to the control plane, a reply (already_sealed), or any
-    words (sealed segments): then the clauses that say most of them come first. Without a NAME, you
-    see the chapters and all names.
+    (record_seal, awaiting_fence?), a command to the control plane, or a reply (already_sealed).
+    Other words (sealed segments) are searched for, best match first. Without NAME, it lists the
+    chapters and all names.
 
-    --trace needs a checkout. It fails if a clause has no code, no test, or no fault that breaks it.
+    --trace needs a checkout. It fails if a clause has no code, no test, or no defect that breaks
+    it.
     """
     if is_kept:
         from malachi_model.checker.workshop.properties import keep_properties  # noqa: PLC0415 - as below

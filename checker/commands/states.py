@@ -43,16 +43,15 @@ from malachi_model.checker.world.kinds import Scope
 @click.command("simulate")
 @click.argument("name", metavar="SCOPE")
 @number("--walks", default=100, said="How many walks to take.")
-@number("--steps", default=1_000, said="The most steps of a walk.")
-@number("--seed", default=0, least=0, said="The same seed walks the same way, on any machine.")
-@click.option("--max-seconds", type=seconds, help="Stop after so many seconds.")
+@number("--steps", default=1_000, said="The maximum length of a walk.")
+@number("--seed", default=0, least=0, said="The same seed gives the same walks on any machine.")
+@click.option("--max-seconds", type=seconds, help="Stop after this many seconds.")
 @click.option(
     "--out",
     "folder",
     type=FOLDER,
-    help="Write the walk that breaks an invariant into this folder, or else the longest: as"
-    " a case that `malachi-model run` takes (.toml), as states in the Informal Trace Format"
-    " (.itf.json), and as calls that a broker can be put to (.jsonl).",
+    help="Save the failing walk, or else the longest, in this folder: as a case (.toml), as"
+    " a recording (.jsonl), and as states in the Informal Trace Format (.itf.json).",
 )
 @format_option
 def simulate_command(
@@ -64,10 +63,10 @@ def simulate_command(
     folder: Path | None,
     form: Format,
 ) -> int:
-    """Take random steps in SCOPE, and judge every invariant after each.
+    """Take random walks through SCOPE, and check every invariant after each step.
 
-    If an invariant falls, steps are removed from the walk until none can be left out. A walk that
-    breaks nothing is no proof; `check` searches everything.
+    A walk that breaks an invariant is shrunk until no step can be left out. Passing walks prove
+    nothing: `check` searches every state. To test your own frontend at random, use `cluster`.
     """
     (scope,) = scopes_named([name])
     with progress_line() as show:
@@ -159,7 +158,7 @@ GraphFormat = Literal["dot", "graphml", "json"]
 @click.command("graph")
 @click.argument("name", metavar="SCOPE")
 @formats("dot", "graphml", "json", said="DOT for Graphviz, GraphML for yEd and Gephi, or JSON.")
-@number("--depth", least=0, said="Only states that are at most so many steps from the start.")
+@number("--depth", least=0, said="Only states at most this many steps from the initial state.")
 @click.option(
     "--where",
     "wheres",
@@ -179,15 +178,15 @@ GraphFormat = Literal["dot", "graphml", "json"]
     "parts",
     multiple=True,
     metavar="PART",
-    help="Merge states that agree on this part, or on all parts that are given.",
+    help="Merge states in which this part is equal. If repeated, all named parts must be equal.",
 )
 @click.option(
     "--minimise",
     "is_minimised",
     is_flag=True,
-    help="With --project: merge two states only if no later step tells them apart either.",
+    help="With --project: merge two states only if their futures look the same too.",
 )
-@number("--max-states", default=20_000, said="Refuse a graph that is larger.")
+@number("--max-states", default=20_000, said="Fail if the graph has more states.")
 @click.option("-o", "--output", type=FILE, help="Write to this file instead of standard output.")
 def graph_command(
     name: str,
@@ -202,8 +201,8 @@ def graph_command(
 ) -> int:
     """Write the states and steps of SCOPE as a graph, for other tools.
 
-    Name a part as the nodes of the graph show it. --depth, --where and --around choose states
-    first; --project then merges what is left.
+    PART is a component of the state, by the name that the graph's nodes show. --depth, --where and
+    --around select states; --project then merges the selected ones.
     """
     (scope,) = scopes_named([name])
     if is_minimised and not parts:
@@ -214,7 +213,9 @@ def graph_command(
     if radius is not None:
         graph = near_counterexample(scope, graph, radius)
     if not graph.nodes:
-        raise CommandError("no state is left: the slices have nothing in common", Exit.NOTHING)
+        raise CommandError(
+            "no state matches all of --depth, --where and --around: leave one out", Exit.NOTHING
+        )
     if parts:
         for part in parts:
             check_part(graph, part)

@@ -48,7 +48,7 @@ FEW = 6
 
 @click.group(cls=Once)
 def conform() -> None:
-    """Judge a broker in any language against the reference, over a wire."""
+    """Test a frontend in any language against the reference, or test a running cluster."""
 
 
 conform.add_command(run)
@@ -60,11 +60,15 @@ conform.add_command(replay)
 
 
 @conform.command("serve")
-@click.option("--tcp", is_flag=True, help="Connect to where the environment says.")
-@click.option("--wrong", metavar="DEFECT", help="Be the wrong broker of this defect instead.")
+@click.option(
+    "--tcp",
+    is_flag=True,
+    help="Use TCP: connect to the address that `conform run --tcp` puts in the environment.",
+)
+@click.option("--wrong", metavar="DEFECT", help="Put this defect (such as D09) into the reference.")
 @repair_options
 def serve_command(*, tcp: bool, wrong: str | None, repairs: tuple[str, ...]) -> int:
-    """Be the adapter of the reference: answer protocol 1 on standard input and output."""
+    """Run the reference as an adapter, on standard input and output."""
     adapter = reference_adapter(repairs=repairs)
     if wrong is not None:
         broker = faulty_broker_named(wrong)
@@ -81,10 +85,14 @@ def serve_command(*, tcp: bool, wrong: str | None, repairs: tuple[str, ...]) -> 
 
 @conform.command("smoke", context_settings={"ignore_unknown_options": True})
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED, required=True, metavar="[--] PROGRAM...")
-@click.option("--tcp", is_flag=True, help="The program connects to us, told by its environment.")
-@limit("start_ms", Limits().start_ms, "Time to start.")
+@click.option(
+    "--tcp",
+    is_flag=True,
+    help="Use TCP, not standard input and output. The adapter gets the address in its environment.",
+)
+@limit("start_ms", Limits().start_ms, "How long the adapter may take to start.")
 def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
-    """See whether a PROGRAM speaks the protocol: greet it, open a broker, create a topic."""
+    """Check that the adapter PROGRAM starts, opens a frontend and creates a topic."""
     limits = replace(Limits(), start_ms=start_ms)
     adapter = Adapter(argv, tcp=tcp)
     bench = adapter.bench(limits)
@@ -119,11 +127,22 @@ def smoked(bench: Bench) -> Played:
 
 
 @conform.command("list")
-@click.option("--wrong", is_flag=True, help="The wrong brokers instead.")
-@click.option("--caught", is_flag=True, help="Where each wrong broker is caught, tried out now.")
-@click.option("--coverage", "is_covered", is_flag=True, help="What the scenarios cover instead.")
+@click.option(
+    "--wrong",
+    is_flag=True,
+    help="List the faulty brokers: copies of the reference, each with one defect.",
+)
+@click.option(
+    "--caught", is_flag=True, help="Test each faulty broker, and show which scenario catches it."
+)
+@click.option(
+    "--coverage",
+    "is_covered",
+    is_flag=True,
+    help="Show what the scenarios cover, and what they miss.",
+)
 def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
-    """The scenarios that ship, with their profiles and clauses, and the calls of each profile."""
+    """List the built-in scenarios with their clauses, and the calls of each profile."""
     if caught:
         return say_where_caught()
     if wrong:
@@ -172,7 +191,7 @@ def say_where_caught() -> int:
 @click.option("--lang", required=True, metavar="LANGUAGE", help=f"One of {', '.join(SKELETONS)}.")
 @click.argument("folder", type=click.Path(path_type=Path, file_okay=False), default=Path())
 def init_command(lang: str, folder: Path) -> None:
-    """Write an adapter with marked places, and a configuration file, into FOLDER."""
+    """Write the skeleton of an adapter, and a configuration file, into FOLDER."""
     if lang not in SKELETONS:
         raise unknown_name("skeleton for", lang, SKELETONS, "malachi-model conform init --help")
     skeleton = SKELETONS[lang]
@@ -193,7 +212,7 @@ def init_command(lang: str, folder: Path) -> None:
 @conform.command("known")
 @click.argument("path", type=click.Path(path_type=Path))
 def known_command(path: Path) -> int:
-    """Read a list of known failures, and say what is in it. One that has expired ends it with 1."""
+    """Print a file of known failures, and fail if an entry has expired."""
     try:
         found = read_known(path)
     except KnownError as error:
@@ -215,10 +234,10 @@ def known_command(path: Path) -> int:
 @click.argument("before", type=click.Path(path_type=Path))
 @click.argument("after", type=click.Path(path_type=Path))
 def diff_command(before: Path, after: Path) -> int:
-    """What changed between two runs, from the files that `run --events` wrote.
+    """Compare two test runs, from the files that `conform run --events` wrote.
 
-    Exit codes: 0 nothing changed; 1 a scenario did; 3 a run was interrupted, or no scenario was
-    judged in both; 5 the files hold no results.
+    Exit codes: 0 no result changed; 1 the result of a scenario changed; 3 a run was interrupted, or
+    no scenario was judged in both; 5 the files hold no results.
     """
     try:
         old, new = read(before), read(after)

@@ -15,7 +15,7 @@ from malachi_model.checker.judge.sources import HistoryError, opened
 from malachi_model.checker.protocol.terms import printable
 
 
-@click.command()
+@click.command(hidden=True)
 @click.argument(
     "paths", nargs=-1, required=True, type=click.Path(path_type=Path), metavar="FILE..."
 )
@@ -26,11 +26,10 @@ from malachi_model.checker.protocol.terms import printable
 )
 @format_option
 def history(paths: tuple[Path, ...], form: Format, *, complete: bool) -> Exit:
-    """Find lost, duplicated, reordered and phantom records in a client history.
+    """Like `judge`, for client histories only.
 
-    FILE is a client history (malachi-history/1), a history of Jepsen or Maelstrom, or all logs of
-    Kafka's verifiable producers and consumers. `-` is standard input. `malachi-model judge` does
-    the same, and takes other kinds of files too.
+    FILE is a client history, a history of Jepsen or Maelstrom, or all logs of Kafka's verifiable
+    producers and consumers. `-` is standard input.
     """
     if paths.count(Path("-")) > 1:
         raise CommandError("standard input can be read once")

@@ -215,71 +215,101 @@ def limit(option: str, default: int, said: str) -> Callable[[Callable[..., int]]
 
 @click.command(context_settings={"ignore_unknown_options": True})
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED, metavar="[--] PROGRAM [ARGUMENT...]")
-@click.option("--config", type=OUT, help="A configuration file [malachi-conform.toml].")
+@click.option("--config", type=OUT, help="The configuration file. By default malachi-conform.toml.")
 @click.option(
-    "--connect", "address", metavar="HOST:PORT", help="Use the adapter that listens there."
+    "--connect",
+    "address",
+    metavar="HOST:PORT",
+    help="Connect to an adapter that listens at this address.",
 )
 @click.option(
-    "--tcp", is_flag=True, help="Let the adapter connect to a port that its environment names."
+    "--tcp",
+    is_flag=True,
+    help="Use TCP, not standard input and output. The adapter gets the address in its environment.",
 )
-@click.option("--reference", is_flag=True, help="Judge the reference itself.")
+@click.option("--reference", is_flag=True, help="Test the reference itself; no PROGRAM is needed.")
 @click.option(
-    "--profile", "profiles", multiple=True, help="Only scenarios of this profile; may be repeated."
+    "--profile",
+    "profiles",
+    multiple=True,
+    help="Run only the scenarios of this profile (a group of calls, such as core); may be"
+    " repeated.",
 )
 @click.option(
     "--only",
     multiple=True,
     metavar="PATTERN",
-    help="Only scenarios with this name; * stands for anything.",
+    help="Run only the scenarios whose name matches, with * as a wildcard.",
 )
 @click.option(
     "--scenarios",
     "files",
     multiple=True,
     type=click.Path(path_type=Path, exists=True),
-    help="Your own cases and recordings, or folders of them, instead of those that ship.",
+    help="Run these cases and recordings, or folders of them, instead of the built-in scenarios.",
 )
-@limit("walks", 3, "How many random runs of each profile.")
+@limit("walks", 3, "How many random runs to add for each profile.")
 @click.option("--seed", default=0, show_default=True, help="The seed of the first random run.")
 @click.option(
     "--exhaustive",
     "scopes",
     multiple=True,
     metavar="SCOPE",
-    help=f"Every transition of a frontend in a scope: {', '.join(SOURCES)}; may be repeated.",
+    help="Test every transition of a frontend in this scope; may be repeated."
+    f" One of {', '.join(SOURCES)}.",
 )
 @click.option(
-    "--level", type=click.Choice(LEVELS), help="Judge at this level, whatever the adapter declares."
+    "--level",
+    type=click.Choice(LEVELS),
+    help="How much to compare, whatever the adapter declares: from L0 (only the wire"
+    " protocol) to L3 (also the state after each call).",
 )
 @repair_options
 @click.option(
-    "-j", "--jobs", default=1, show_default=True, help="How many adapters share the scenarios."
+    "-j", "--jobs", default=1, show_default=True, help="How many adapters run in parallel."
 )
-@click.option("--no-shrink", is_flag=True, help="Do not look for the shortest run that fails.")
-@click.option("--known", "known_path", type=OUT, help="A list of known failures.")
-@click.option("--write-known", type=OUT, help="Write today's failures as such a list.")
-@click.option("--events", "events_path", type=OUT, help="Write the results as JSON lines.")
+@click.option("--no-shrink", is_flag=True, help="Do not shrink a failing run.")
+@click.option("--known", "known_path", type=OUT, help="Accept the failures that this file lists.")
+@click.option(
+    "--write-known", type=OUT, help="Write the failures of this run as a file for --known."
+)
+@click.option(
+    "--events", "events_path", type=OUT, help="Write the results as JSON lines, for `conform diff`."
+)
 @click.option("--junit", "junit_path", type=OUT, help="Write a JUnit file.")
 @click.option("--markdown", "markdown_path", type=OUT, help="Write a summary for CI.")
 @click.option("--sarif", "sarif_path", type=OUT, help="Write failures as SARIF 2.1.0.")
-@click.option("--transcript", "transcript_path", type=OUT, help="Write every message.")
-@click.option("--html", "html_path", type=OUT, help="Write a page of HTML.")
+@click.option(
+    "--transcript", "transcript_path", type=OUT, help="Write every message to and from the adapter."
+)
+@click.option("--html", "html_path", type=OUT, help="Write an HTML report.")
 @click.option(
     "--save",
     type=click.Path(path_type=Path, file_okay=False),
     help="Save each failing run as a case.",
 )
-@click.option("-v", "--verbose", is_flag=True, help="Name each unsupported scenario, too.")
+@click.option(
+    "-v",
+    "--verbose",
+    is_flag=True,
+    help="Also list each scenario that needs a call which the adapter lacks.",
+)
 @limit("start_ms", Limits().start_ms, "How long the adapter may take to start.")
-@limit("turn_ms", Limits().turn_ms, "How long it may take to answer.")
-@limit("effects", Limits().effects, "Maximum effects per call.")
+@limit("turn_ms", Limits().turn_ms, "How long the adapter may take to answer.")
+@limit(
+    "effects",
+    Limits().effects,
+    "The maximum number of effects (requests to the control plane or a store) in one call.",
+)
 def run(**given: Any) -> int:  # noqa: ANN401 # click's own
-    """Test a broker against the specification: PROGRAM starts its adapter.
+    """Test a frontend against the specification.
 
-    docs/conformance.md shows how to write one. Exit codes: 0 all that was selected passed or is a
-    known failure; 1 the broker is wrong; 2 the adapter did not start, or an option or file is
-    wrong; 3 some scenarios need calls that it does not have, or none passed; 4 interrupted; 5 a
-    selection names no scenario.
+    PROGRAM starts the adapter: a small program that passes each call to your frontend.
+    docs/guides/test-a-frontend.md shows how to write one.
+
+    Exit codes: 0 every selected scenario passed or is a known failure; 1 the frontend has a
+    mismatch; 2 the adapter did not start, or an option or file is wrong; 3 the adapter lacks calls
+    that scenarios need, or none passed; 4 interrupted; 5 a selection matches no scenario.
     """
     asked = asked_for(with_configuration(given))
     if asked.config is not None:

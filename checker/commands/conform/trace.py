@@ -106,9 +106,9 @@ def cookie_from(path: Path | None) -> bytes:
     type=size,
     default="128M",
     show_default=True,
-    help="Detach when the tracer takes more of the node's memory.",
+    help="Detach if the tracer needs more than this much of the node's memory.",
 )
-@number("--skew-ms", least=0, default=250, said="How far the node's clock is off at most.")
+@number("--skew-ms", least=0, default=250, said="The maximum error of the node's clock.")
 def trace(
     node: str,
     out: Path,
@@ -119,12 +119,13 @@ def trace(
     *,
     values: bool,
 ) -> Exit:
-    """Write the event log of a running Malachi node for `judge`, by Erlang's call tracing.
+    """Write the event log of a running Malachi node, for `judge`.
 
-    NODE is its name, such as malachi@10.0.0.1. The node needs OTP 27 or later, and no change. Its
-    cookie is read from the variable MALACHI_COOKIE. Ctrl-C detaches. See docs/tracing.md.
+    NODE is the node's name, such as malachi@10.0.0.1. It uses Erlang's call tracing, so the node
+    needs OTP 27 or later, but no change. The cookie is read from the variable MALACHI_COOKIE.
+    Ctrl-C detaches. See docs/guides/check-a-cluster.md.
 
-    Exit codes: 0 the log is whole; 2 the node cannot be traced; 4 the log ends with a gap; 5 the
+    Exit codes: 0 the log is complete; 2 the node cannot be traced; 4 the log ends with a gap; 5 the
     node had no event.
     """
     if not NODE.fullmatch(node):
