@@ -1,6 +1,7 @@
 """The explorer in Chromium: served by the command, and on the site with and without Pyodide."""
 
 import json
+import random
 import shutil
 from base64 import b64encode
 from http.client import HTTPConnection
@@ -14,6 +15,7 @@ from malachi_model.checker.commands.explore import link_to
 from malachi_model.checker.commands.main import run as main
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages.explorer import bundle
+from malachi_model.checker.pages.explorer.lessons import lessons
 from malachi_model.checker.pages.explorer.screens import answer, link_to_text
 from malachi_model.checker.pages.explorer.server import Server
 from malachi_model.checker.search.explore import search
@@ -87,6 +89,64 @@ def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path
     page.click("#steps li:last-child button")
     assert "Frontend <i>a</i>" in text(page, ".frontend")
     assert page.locator("i").count() == 0
+
+
+IS_IN_REACH = """(element) => {
+  const { left, right, top, bottom } = element.getBoundingClientRect();
+  const isOnTop = (y) => element.contains(document.elementFromPoint((left + right) / 2, y));
+  return left >= 0 && right <= innerWidth && isOnTop(top + 2) && isOnTop(bottom - 2);
+}"""
+PHONES = pytest.mark.parametrize(("width", "height"), [(390, 844), (360, 640)])
+
+
+def is_in_reach(element):
+    """Whether all of an element is on the screen, and nothing covers it."""
+    return element.evaluate(IS_IN_REACH)
+
+
+def tap(page, element):
+    """Click an element where it is. Playwright's own click would first scroll to it."""
+    assert is_in_reach(element), element.inner_text()
+    box = element.bounding_box()
+    page.mouse.click(box["x"] + box["width"] / 2, box["y"] + box["height"] / 2)
+    page.evaluate("queue")
+
+
+@pytest.mark.slow
+@PHONES
+def test_on_a_phone_every_lesson_is_done_without_scrolling(page, server, width, height):
+    page.set_viewport_size({"width": width, "height": height})
+    for name, lesson in lessons().items():
+        page.goto("about:blank")
+        page.goto(f"{server.address}#{name}")
+        page.evaluate("queue")
+        for task in lesson.tasks:
+            assert is_in_reach(page.locator("#guide h2 + p")), task.text
+            tap(page, page.locator("#choices button", has_text=task.step).first)
+            assert text(page, "#now").endswith(task.step)
+
+
+@pytest.mark.slow
+@PHONES
+def test_on_a_phone_the_next_steps_stay_in_reach_in_a_long_run(page, server, width, height):
+    page.set_viewport_size({"width": width, "height": height})
+    page.goto(f"{server.address}#open-rolled:acts=9")
+    page.evaluate("queue")
+    chance, choices = random.Random(1), page.locator("#choices button")
+
+    for step in range(1, 21):
+        reached = choices.evaluate_all(f"(all) => all.map({IS_IN_REACH})")
+        assert all(reached[:3]), step
+        tap(page, choices.nth(chance.randrange(sum(reached))))
+        assert text(page, "#now").startswith(f"Step {step} ")
+        assert page.locator("#dock").bounding_box()["y"] > height / 2
+
+    page.evaluate("scrollTo(0, document.body.scrollHeight)")
+    assert page.evaluate("document.documentElement.scrollWidth") <= width
+    assert all(is_in_reach(page.locator(each)) for each in ("#save", "#back"))
+    assert is_in_reach(choices.first)
+    choices.last.focus()
+    assert is_in_reach(choices.last)
 
 
 def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path):

@@ -116,6 +116,7 @@ function showCatalog({ catalog, questions }) {
 
 function show(screen) {
   const focused = document.activeElement, region = focused.closest("section")?.id;
+  const isChosen = $("dock").contains(focused);
   const opened = [...$("sides").querySelectorAll("details")].map((each) => each.open);
   const isCompared = shown && !shown.beside && screen.beside;
   shown = screen;
@@ -143,11 +144,19 @@ function show(screen) {
   if (!focused.isConnected || region === "past") {
     const near = { past: $("steps").querySelector("[aria-current]"), guide: $("guide") }[region];
     (near ?? $(screen.is_log ? "now" : "next-title")).focus({ preventScroll: true });
-    // On a phone the choices stand below the picture, and their effect is above.
-    const top = screen.guide && !screen.beside ? $("guide") : $("state");
-    if (!screen.searched && top.getBoundingClientRect().top < 0) top.scrollIntoView();
+    if (!screen.searched) showEffect(screen, isChosen);
   }
   if (isCompared) $("state").scrollIntoView();
+}
+
+// Scrolls to the lesson's next task or to the picture. A phone keeps the part of the picture that
+// its user is watching, unless the chosen step broke an invariant.
+function showEffect({ guide, beside, breaking, at }, isChosen) {
+  const isTask = guide && !beside, part = $(isTask ? "guide" : "state");
+  const { top, bottom } = part.getBoundingClientRect();
+  const isPhone = getComputedStyle($("dock")).position === "fixed";
+  const isWatched = isPhone && !isTask && top < 0 && bottom > innerHeight / 3 && !breaking.includes(at);
+  if (isPhone && isChosen ? !isWatched : top < 0) part.scrollIntoView();
 }
 
 function box({ kind, title, text, boxes, style, note, is_changed, was }) {
@@ -232,12 +241,18 @@ function showChoices({ link, choices, ahead, guide, switches, beside }) {
   const choice = (each) => {
     const [token, label] = each, isAhead = token === ahead && !guide;
     const words = make("span", label, isAhead && make("small", " (next in this run)"));
-    return button([make("kbd", String(choices.indexOf(each) + 1)), words],
-      () => go({ link, take: [token] }), `choice ${isAhead ? "ahead" : ""}`);
+    return button([make("kbd", String(choices.indexOf(each) + 1)), words], ({ currentTarget }) => {
+      currentTarget.focus({ preventScroll: true }); // Safari does not focus a button that is tapped
+      go({ link, take: [token] });
+    }, `choice ${isAhead ? "ahead" : ""}`);
   };
   fill($("choices"), !choices.length && make("p", "Nothing more can happen within the limits of this scope."),
     grouped(choices, ([, , group]) => group).map(([group, some]) =>
       make(`div ${group === "Faults" ? "faults" : ""}`, make("h3", group), some.map(choice))));
+  fill($("count"), choices.length && `(${choices.length})`);
+  // A list that is too long for a phone starts where the next step of the lesson or run is visible.
+  const due = $("choices").querySelectorAll("button")[choices.findIndex(([token]) => token === ahead)];
+  $("choices").scrollTop = due ? due.offsetTop + due.offsetHeight + 8 - $("choices").clientHeight : 0;
   if ($("rules").dataset.of !== String(switches)) {
     $("rules").dataset.of = String(switches);
     fill($("rules"), new Option("No comparison", ""), grouped(switches, ([group]) => group).map(([label, some]) =>
