@@ -6,6 +6,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
+from bench import picture
 from malachi_model.checker.pages.explanations import of_defect
 from malachi_model.checker.pages.graphs import (
     Drawing,
@@ -55,6 +56,15 @@ def test_the_picture_of_a_counterexample_is_not_stale() -> None:
 
     assert committed("D02.mmd") == story.told.diagram
     assert committed("D02.svg") == story.svg
+
+
+def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invariant() -> None:
+    """Run `python -m bench.picture`, and commit what it writes."""
+    png, shown = picture.FILE.read_bytes(), picture.screen()
+
+    assert png[picture.HEADER :].startswith(picture.mark(shown))
+    assert len(png) < 150_000
+    assert [bool(side.violations) for side in shown.sides] == [False, True]
 
 
 def test_a_segment_lives_from_its_listing_over_its_latch_to_its_removal(
