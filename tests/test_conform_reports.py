@@ -205,7 +205,8 @@ def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported() -> N
     assert len([line for line in whole if line.startswith(f"{shipped()[1].id}: fail/reply")]) == 1
     said = "unsupported, as the adapter does not have room for so many brokers: 1 (-v names them)"
     assert said in short
-    assert "  cache    L3   2 pass, 2 fail/reply, 1 unsupported, 1 error/exit, 1 flaky" in short
+    others = "2 fail/reply, 1 unsupported, 1 error/exit, 1 flaky"
+    assert f"  cache: 2 of 7 pass, {others}; reaches L3" in short
 
 
 @pytest.mark.parametrize(("found", "is_told"), [("ROL-25", True), ("ROL-26", False), ("", False)])

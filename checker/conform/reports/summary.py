@@ -426,7 +426,7 @@ def counted_line(summary: Summary) -> str:
 
 
 def profile_lines(summary: Summary) -> Iterator[str]:
-    """Yield a line per profile with its level and outcomes, such as `core L3 61 pass`.
+    """Yield a line per profile with its outcomes, such as `core: 61 of 61 pass; reaches L3`.
 
     A scenario counts for every profile that it tests.
     """
@@ -441,7 +441,7 @@ def profile_lines(summary: Summary) -> Iterator[str]:
     reached = heights(shown)
     for profile in PROFILES:
         if profile in counts:
-            level = LEVELS[reached[profile]] if reached[profile] >= 0 else "none"
             found = counts[profile]
-            said = ", ".join(f"{found[one]:,} {one}" for one in OUTCOMES if found[one])
-            yield f"{profile:<8} {level:<4} {said}"
+            others = [f", {found[one]:,} {one}" for one in OUTCOMES if one != "pass" and found[one]]
+            level = f"; reaches {LEVELS[reached[profile]]}" if reached[profile] >= 0 else ""
+            yield f"{profile}: {found['pass']:,} of {found.total():,} pass{''.join(others)}{level}"
