@@ -42,8 +42,12 @@ MADE_UP = {
 }
 """The recordings in which a caller records an end that no fence has answered, or installs a view
 that is older than a commit."""
-PAGE = (Path(__file__).parent.parent / "docs" / "cases.md").read_text("utf-8")
-EXAMPLES = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)
+DOCS = Path(__file__).parent.parent / "docs"
+PAGE = "".join(
+    (DOCS / each).read_text("utf-8")
+    for each in ("guides/reproduce-an-incident.md", "reference/cases.md", "reference/calls.md")
+)
+EXAMPLES = re.findall(r"```toml\n(format.*?)```", PAGE, re.DOTALL)
 
 
 def name_of(path: Path) -> str:

@@ -13,7 +13,7 @@ from tests.cluster_logs import anomalies_in, endless_log, has_emptied_a_range, j
 
 @pytest.mark.parametrize("faults", [FAULTS, tuple(set(FAULTS) - {"expire"})], ids=["all", "kept"])
 def test_an_anomaly_in_the_history_of_a_run_is_harm_in_that_run(faults):
-    """Some losses of expired records break no invariant: see the limits in docs/cluster.md."""
+    """Some losses of expired records break no invariant: see docs/reference/cluster.md."""
     runs = [run_of(seed, faults=faults) for seed in range(40)]
 
     anomalous = [run for run in runs if anomalies_in(run)]

@@ -1,26 +1,32 @@
 """The manual of `conform run`: true for every language, and nothing is left out."""
 
+import json
 import re
 import shutil
+import subprocess
+import sys
+from dataclasses import fields
 from pathlib import Path
 
 import pytest
 
-import malachi_model.checker.conform
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.configuration import KEYS
+from malachi_model.checker.conform.messages import Capabilities
 from malachi_model.checker.conform.skeletons import CONFIG, SKELETONS
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.checker.protocol.operations import OPERATIONS
 from tests.test_docs import is_shown, typed
 
-PAGE = (Path(__file__).parent.parent / "docs" / "conformance.md").read_text("utf-8")
+DOCS = Path(__file__).parent.parent / "docs"
+GUIDE = (DOCS / "guides" / "test-a-frontend.md").read_text("utf-8")
+PAGE = (DOCS / "reference" / "conformance.md").read_text("utf-8")
 
 
-def section(title: str) -> str:
-    """The text below a heading of the page."""
-    return PAGE.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+def section(page: str, title: str) -> str:
+    """The text below a heading of a page."""
+    return page.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
 
 
 @pytest.mark.parametrize("language", ["python", "javascript", "go", "elixir-port"])
@@ -29,23 +35,55 @@ def test_a_new_adapter_in_every_language_has_the_first_verdict_of_the_page(
 ) -> None:
     if shutil.which(SKELETONS[language].program[0]) is None:
         pytest.skip(f"{SKELETONS[language].program[0]} is not installed")
-    assert f"`malachi-model conform init --lang {language} my-broker`" in PAGE
+    assert f"\n| `{language}` |" in GUIDE
     assert run(["conform", "init", "--lang", language, str(tmp_path)]) == Exit.OK
     capsys.readouterr()
 
     limits = ("--start-ms", "120000", "--turn-ms", "60000")
     code = run(["conform", "run", "--config", str(tmp_path / CONFIG), *limits])
 
-    _, (_, shown) = typed(section("The first verdict").split("```")[1].partition("\n")[2])
+    _, (_, shown) = typed(section(GUIDE, "The first report").split("```")[1].partition("\n")[2])
     assert code == Exit.UNDETERMINED
     assert is_shown(shown.partition("\n")[2], capsys.readouterr().out.partition("\n")[2])
 
 
-def test_the_page_explains_every_setting_and_every_exit_code() -> None:
-    settings = re.findall(r"^\| (`.*?) \|", section("Configuration"), re.MULTILINE)
-    codes = re.findall(r"^\| (\d+) \|", section("What a run ends with"), re.MULTILINE)
+def test_the_oracles_of_the_guide_work_in_a_new_adapter(tmp_path: Path) -> None:
+    assert run(["conform", "init", "--lang", "python", str(tmp_path)]) == Exit.OK
+    adapter = tmp_path / "adapter.py"
+    lines = adapter.read_text("utf-8").splitlines(keepends=True)
+    (added,) = re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL)
+    adapter.write_text("".join([*lines[:-2], added, *lines[-2:]]), "utf-8")
+    call = {"type": "call", "id": 1, "broker": "", "now": 0}
+    key = {"tag": "some", "value": {"#bytes": "YQ=="}}
+    messages = [
+        {"type": "hello"},
+        {**call, "op": "position", "args": {"key": key, "size": 4}},
+        {**call, "op": "rank", "args": {"brokers": ["b2", "b1"]}},
+    ]
+    asked = "".join(f"{json.dumps(each)}\n" for each in messages)
 
-    assert {name for each in settings for name in re.findall(r"`(\w+)`", each)} == KEYS.keys()
+    said = subprocess.check_output([sys.executable, adapter], input=asked, text=True)
+
+    welcome, position, rank = map(json.loads, said.splitlines())
+    assert welcome["capabilities"]["position"] == welcome["capabilities"]["placement"] == "oracle"
+    assert position["value"] in range(4)
+    assert rank["value"] == ["b1", "b2"]
+    assert run(["conform", "smoke", "--", sys.executable, str(adapter)]) == Exit.OK
+
+
+def names_in(table: str) -> set[str]:
+    """The names in the first column of a table."""
+    cells = re.findall(r"^\| (`.*?) \|", table, re.MULTILINE)
+    return {name for each in cells for name in re.findall(r"`(\w+)`", each)}
+
+
+def test_the_manual_explains_every_setting_capability_and_exit_code() -> None:
+    wire = (DOCS / "reference" / "wire-protocol.md").read_text("utf-8")
+    exits = (DOCS / "reference" / "exit-codes.md").read_text("utf-8")
+    codes = re.findall(r"^\| (\d+) \|", section(exits, "All commands"), re.MULTILINE)
+
+    assert names_in(section(PAGE, "Configuration")) == KEYS.keys()
+    assert names_in(section(wire, "Capabilities")) == {each.name for each in fields(Capabilities)}
     assert [int(each) for each in codes] == sorted(Exit)
 
 
@@ -56,7 +94,6 @@ def test_the_known_failure_of_the_page_can_be_read(tmp_path: Path) -> None:
     assert run(["conform", "known", str(path)]) == Exit.OK
 
 
-PROTOCOL = Path(malachi_model.checker.conform.__file__).parent / "protocol.md"
 WORDS = {"array": "a list", "boolean": "`true` or `false`", "object": "a record or a map"}
 
 
@@ -70,15 +107,18 @@ def kinds_of(schema):
 
 
 def row_of(operation):
-    """A call as the page has it."""
+    """The cells that the table of calls has for a call on the wire."""
     arguments = ", ".join(f"`{name}`" for name in operation.arguments)
     effects = ", ".join(operation.effects)
     replies = ", ".join(kinds_of(operation.reply.schema))
-    return f"| {operation.profile} | `{operation.name}` | {arguments} | {effects} | {replies} |"
+    return f"| `{operation.name}` | {operation.profile} | {arguments} | {effects} | {replies} |"
 
 
-def test_the_page_of_the_protocol_lists_every_call():
+def test_the_table_of_calls_lists_every_call_on_the_wire():
     calls = sorted(OPERATIONS.values(), key=lambda each: PROFILES.index(each.profile))
-    table = "\n".join(map(row_of, calls))
+    page = (DOCS / "reference" / "calls.md").read_text("utf-8")
+    table = re.sub(r"(none)?; in files: [^|]* \|", " |", section(page, "Calls of a frontend"))
 
-    assert table in PROTOCOL.read_text("utf-8"), f"the table has to be\n{table}"
+    rows = re.findall(r"^(\| `.* \|) [^|]* \|$", table, re.MULTILINE)
+
+    assert rows == list(map(row_of, calls))

@@ -162,7 +162,7 @@ def test_junit_and_markdown_show_a_value_as_text(action):
 
 
 def test_the_manual_shows_what_a_defect_prints(capsys, tmp_path, monkeypatch):
-    blocks = BLOCK.findall((ROOT / "docs" / "live.md").read_text("utf-8"))
+    blocks = BLOCK.findall((ROOT / "docs" / "guides" / "check-a-cluster.md").read_text("utf-8"))
     ((command, shown),) = next(typed(text) for _, kind, text in blocks if kind == "text")
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
@@ -174,13 +174,16 @@ def test_the_manual_shows_what_a_defect_prints(capsys, tmp_path, monkeypatch):
 
 
 def test_the_fault_files_of_the_manual_are_read_and_their_commands_are_valid_shell(tmp_path):
-    blocks = BLOCK.findall((ROOT / "docs" / "live.md").read_text("utf-8"))
-    files = {name: text for name, kind, text in blocks if kind == "toml"}
+    pages = (ROOT / "docs" / each for each in ("guides/check-a-cluster.md", "reference/live.md"))
+    blocks = BLOCK.findall("".join(each.read_text("utf-8") for each in pages))
+    files = {name: text for name, kind, text in blocks if kind == "toml" and "\ndo = " in text}
+    every = ["kill", "pause", "cut-off", "split"]
+    expected = {"faults.toml": ["kill"], "compose.toml": every, "kubernetes.toml": every}
 
-    assert set(files) == {"compose.toml", "kubernetes.toml"}
+    assert set(files) == set(expected)
     for name, text in files.items():
         (tmp_path / name).write_text(text)
         faults = read_plan(tmp_path / name).faults
-        assert [each.name for each in faults] == ["kill", "pause", "cut-off", "split"]
+        assert [each.name for each in faults] == expected[name]
         for action in (one for each in faults for one in (each.do, each.undo) if one):
             subprocess.run(["sh", "-n", "-c", action.args[0]], check=True)  # noqa: S607

@@ -218,12 +218,16 @@ def test_what_the_schema_refuses_never_agrees(tmp_path: Path) -> None:
 
 
 def test_the_manual_lists_every_call_with_its_arguments() -> None:
-    page = (Path(__file__).parent.parent / "docs" / "recordings.md").read_text("utf-8")
-    rows = re.findall(r"^\| `(\w+)` \| ([^|]*) \|", page.partition("\n## Calls\n")[2], re.MULTILINE)
+    page = (Path(__file__).parent.parent / "docs" / "reference" / "calls.md").read_text("utf-8")
+    inner, _, outer = page.partition("\n## Calls around the frontend\n")
+    rows = [
+        *re.findall(r"^\| `(\w+)` \| \w+ \| ([^|]*) \|(?!.*not in files)", inner, re.MULTILINE),
+        *re.findall(r"^\| `(\w+)` \| ([^|]*) \|", outer, re.MULTILINE),
+    ]
 
     listed = {}
     for call, arguments in rows:
-        required, _, optional = arguments.partition("(")
+        required, _, optional = arguments.rpartition("in files:")[2].partition("(")
         listed[call] = [set(re.findall(r"`(\w+)`", each)) for each in (required, optional)]
 
     assert listed == {

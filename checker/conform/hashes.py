@@ -20,7 +20,7 @@ from malachi_model.spec.vocabulary import RangeId, Record, TopicName
 
 CURE = (
     'Declare `"{name}": "oracle"` among the capabilities of its welcome and answer the call'
-    " `{call}` (checker/conform/protocol.md); or port `phash2` from reference/hashing.py."
+    " `{call}` (docs/guides/test-a-frontend.md); or port `phash2` from reference/hashing.py."
 )
 PLACEMENT = Mistake(
     "placement",

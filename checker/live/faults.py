@@ -93,7 +93,7 @@ def read_plan(path: Path) -> Plan:
     try:
         return _plan_of(content)
     except ValueError as error:
-        raise CommandError(f"{path}: {error} (docs/live.md has examples)") from None
+        raise CommandError(f"{path}: {error} (docs/reference/live.md has examples)") from None
 
 
 def _plan_of(content: Mapping[str, object]) -> Plan:

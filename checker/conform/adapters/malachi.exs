@@ -175,8 +175,8 @@ defmodule Conform.Checkout do
   @doc "Ends the program, and says in one line why the adapter cannot drive this checkout."
   def refuse(why) do
     stop(
-      "cannot drive this checkout: #{why}; use a version that docs/conformance.md names, " <>
-        "or edit the adapter"
+      "cannot drive this checkout: #{why}; use a version that " <>
+        "docs/reference/conformance.md names, or edit the adapter"
     )
   end
 

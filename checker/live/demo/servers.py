@@ -214,7 +214,8 @@ async def started(wanted: Wanted) -> AsyncIterator[Demo]:
         finally:
             if crash.done() and wanted.wrong:
                 said = f"with the defect {wanted.wrong} a node raises {crash.exception()!r}"
-                raise CommandError(f"{said}: docs/live.md lists defects that the demo can run")
+                hint = "docs/reference/live.md lists defects that the demo can run"
+                raise CommandError(f"{said}: {hint}")
             if crash.done():
                 crash.result()
 
