@@ -174,7 +174,7 @@ def unread(source: Source, looks: str) -> HistoryError:
     return OtherFormatError(
         f"{source.name} looks like {looks}; it is no client history. "
         f"`malachi-model schema history` prints the schema of {FORMAT}, and "
-        "docs/histories-from-other-tools.md lists the other formats that are read",
+        "docs/reference/histories.md lists the other formats that are read",
         looks,
     )
 
