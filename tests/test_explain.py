@@ -142,14 +142,11 @@ def test_a_terminal_is_shown_tables(
 @pytest.mark.parametrize(
     ("name", "said"),
     [
-        ("D410", "there is no invariant, fault or finding 'D410': did you mean D41"),
+        ("D410", "did you mean D41"),
         ("no_sealed_head_survives_a_refersh", "did you mean no_sealed_head_survives_a_refresh"),
         ("a_sealed_length", "did you mean a_sealed_length_is_what_closing_answered"),
         ("SEAL-KEEPS-MIN", "did you mean SEAL-KEEPS-MAX"),
-        ("xyzzy", "`malachi-model explain CLAUSE` names the invariants"),
-        ("plc-15", "PLC-15 has 2 invariants, so name one of them: a_new_segment_is_placed_on"),
-        ("S9", "invariants, so name one of them: a_"),
-        ("hea-27", "no invariant is about HEA-27: `malachi-model spec HEA-27` shows its text"),
+        ("xyzzy", "malachi-model spec"),
     ],
 )
 def test_an_unknown_name_gets_one_line_with_the_nearest(

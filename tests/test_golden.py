@@ -103,7 +103,14 @@ QUICK = """
 2 check nothing
 2 explain nothing
 2 findings F999
+0 explain keep-edge
+0 explain lost
+2 explain expired-rang
 2 judge missing.jsonl
+2 judge notes.txt
+2 judge case.toml --all
+1 judge unfenced.jsonl
+1 judge case.toml recording.jsonl lost.jsonl
 """
 """Each line has an exit code and the arguments that give it; `;` and `| head` are as in a shell."""
 SLOW = """

@@ -1,94 +1,132 @@
-"""`malachi-model explain`: describes an invariant, defect or finding, with its counterexample."""
+"""`malachi-model explain`: describes any id that another command prints."""
 
+from collections.abc import Iterator, Sequence
 from io import StringIO
 from typing import Literal
 
 import click
 
 from malachi_model.checker.commands.options import formats
-from malachi_model.checker.exits import CommandError
+from malachi_model.checker.exits import CommandError, Exit
 from malachi_model.checker.output import is_watched, say, write_json
+from malachi_model.checker.pages import stories
 from malachi_model.checker.pages.explanations import (
     Explanation,
     explanation_of,
     known_names,
     laws_about,
 )
+from malachi_model.checker.pages.ids import CLAUSES, OTHERS, PROOF, Entry, entries_of
 from malachi_model.checker.pages.recorded import record_of, search_recorded
-from malachi_model.checker.pages.stories import Told, as_json, drawn, markdown, plain, told_of
+from malachi_model.checker.pages.stories import Told
 from malachi_model.checker.wording import unknown
-from malachi_model.spec.clauses import clauses
+from malachi_model.checker.world.defects import defect_named
+from malachi_model.checker.world.findings import finding_named
+from malachi_model.checker.world.scopes import no_such_scope, scope_named
 
 Form = Literal["text", "json", "mermaid", "markdown"]
 
 
 @click.command()
-@click.argument("name")
+@click.argument("name", metavar="ID")
 @formats(
     "text",
     "json",
     "mermaid",
     "markdown",
-    said="Text for people, one JSON object, the sequence diagram alone, or a page in Markdown.",
+    said="Text for people, one JSON object, only the sequence diagram, or a Markdown page.",
 )
 def explain(name: str, form: Form) -> int:
-    """Explain an invariant, a fault (D02) or a finding (F5), by the name that other commands print.
+    """Explain any id that another command prints.
 
-    NAME may also be a clause that exactly one invariant covers. You see the clause, the functions
-    that keep it, and the shortest run that breaks it, with a sequence diagram.
+    ID is a clause (ROL-3), an invariant, a defect (D02), a finding (F6), a hole (expired-range), a
+    repair, a remedy (F1-remedy), an assumption (A1), a scope, a chapter, a lesson, a call, a
+    conformance scenario, a faulty broker, or a check or anomaly of `judge`. Letter case does not
+    matter. An id with several meanings gets all of them.
+
+    For an invariant, a defect or a finding, you also see the shortest counterexample.
     """
-    about = laws_about(name)
-    found = explanation_of(name) or (explanation_of(about[0]) if len(about) == 1 else None)
-    if found is None:
-        raise nothing_named(name, about)
-    searched = search_recorded([] if found.shown_by is None else [record_of(found.shown_by)])
-    told = Told()
-    for each in searched.caught:
-        told = told if each.trace is None else told_of(found, each.record, each.trace)
+    found, entries = resolved(name)
+    if found is None and form == "mermaid":
+        said = f"{entries[0].heading} has no sequence diagram"
+        raise CommandError(f"{said}: name an invariant, a defect or a finding")
+    told, code = Told(), Exit.OK
+    if found is not None:
+        searched = search_recorded([] if found.shown_by is None else [record_of(found.shown_by)])
+        code = searched.exit
+        for each in searched.caught:
+            told = told if each.trace is None else stories.told_of(found, each.record, each.trace)
     match form:
         case "json":
-            write_json("explain", as_json(found, told))
+            content = {} if found is None else stories.as_json(found, told)
+            rows = list(map(entry_json, entries))
+            write_json("explain" if found else "explain-id", content | {"entries": rows})
         case "mermaid":
             say(told.diagram, nl=False)
         case "markdown":
-            say(markdown(found, told), nl=False)
+            pages = [
+                "\n".join([*stories.markdown_facts(it.heading, it.facts), ""]) for it in entries
+            ]
+            say("\n".join([*pages, stories.markdown(found, told)] if found else pages), nl=False)
         case "text":
-            write_text(found, told)
-    return searched.exit
+            say("\n\n".join(texts(found, told, entries)))
+    return code
 
 
-def nothing_named(name: str, about: tuple[str, ...]) -> CommandError:
-    """Return the error for a name that cannot be explained.
+def resolved(name: str) -> tuple[Explanation | None, list[Entry]]:
+    """Return the invariant, defect or finding with this id, and its other meanings.
 
-    For a clause or a property, the message lists its invariants.
+    A clause or a property with exactly one invariant means that invariant. Raises CommandError for
+    an unknown id.
     """
-    wanted = name.upper()
-    if about:
-        names = ", ".join(about)
-        return CommandError(f"{wanted} has {len(about)} invariants, so name one of them: {names}")
-    if any(wanted == each.id or wanted in each.properties for each in clauses()):
-        return CommandError(
-            f"no invariant is about {wanted}: `malachi-model spec {wanted}` shows its text, and"
-            " `malachi-model spec --trace` the code and the tests that keep it"
-        )
-    said = unknown("invariant, fault or finding", name, known_names())
-    if "did you mean" in said:
-        return CommandError(said)
-    return CommandError(
-        f"{said}: `malachi-model defects` and `malachi-model findings` tell those,"
-        " and `malachi-model explain CLAUSE` names the invariants of a clause"
-    )
+    wanted = name.strip().strip("[]`,:")
+    others = entries_of(wanted, OTHERS)
+    about = laws_about(wanted)
+    if len(about) == 1:
+        return explanation_of(about[0]), others
+    entries = entries_of(wanted, CLAUSES) + others
+    if defect_named(wanted) or finding_named(wanted):
+        return explanation_of(wanted), entries
+    if entries:
+        return None, entries
+    # Listing the invariants takes a second, because it builds every scope.
+    spelled = {each.lower(): each for each in known_names()}
+    if wanted.lower() in spelled:
+        return explanation_of(spelled[wanted.lower()]), []
+    if entries := entries_of(wanted, [PROOF]):
+        return None, entries
+    if ":" in wanted and scope_named(wanted.lower().partition(":")[0]):
+        raise CommandError(no_such_scope(wanted.lower()))
+    said = unknown("id", name, dict.fromkeys(every_id()))
+    hint = "" if "did you mean" in said else ": `malachi-model spec WORD...` searches for words"
+    raise CommandError(said + hint)
 
 
-def write_text(found: Explanation, told: Told) -> None:
-    """Print an explanation: with drawn tables on a terminal, otherwise as plain text."""
+def every_id() -> Iterator[str]:
+    """Yield every id that can be explained, apart from generated ones such as `walk-core-7`."""
+    yield from known_names()
+    for catalogue in (*CLAUSES, *OTHERS, PROOF):
+        yield from catalogue.names()
+
+
+def entry_json(entry: Entry) -> dict[str, object]:
+    """Return one meaning of an id as a JSON object."""
+    facts = [{"what": what, "said": said} for what, said in entry.facts]
+    return {"kind": entry.kind, "name": entry.name, "facts": facts}
+
+
+def texts(found: Explanation | None, told: Told, entries: Sequence[Entry]) -> Iterator[str]:
+    """Yield the text of each meaning: with drawn tables on a terminal, otherwise plain."""
     if not is_watched():
-        say("\n".join(plain(found, told)))
+        yield from ("\n".join(stories.plain_facts(it.heading, it.facts)) for it in entries)
+        yield from ["\n".join(stories.plain(found, told))] if found else []
         return
     from rich.console import Console  # noqa: PLC0415 - not needed in a pipe, and slow to import
 
-    content = StringIO()
-    console = Console(file=content, force_terminal=True)
-    for piece in drawn(found, told):
-        console.print(piece)
-    say(content.getvalue(), nl=False)
+    parts = [stories.drawn_facts(each.heading, each.facts) for each in entries]
+    for pieces in [*parts, stories.drawn(found, told)] if found else parts:
+        content = StringIO()
+        console = Console(file=content, force_terminal=True)
+        for piece in pieces:
+            console.print(piece)
+        yield content.getvalue().removesuffix("\n")

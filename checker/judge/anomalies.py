@@ -9,6 +9,16 @@ from malachi_model.checker.exits import Exit
 from malachi_model.checker.wording import counted
 
 Kind = Literal["lost", "duplicated", "reordered", "phantom", "position"]
+MEANINGS = {
+    "lost": "A reading lacks a record that was acknowledged, or that another reading has.",
+    "duplicated": "A reading has a record more often than it was sent.",
+    "reordered": "A reading has two records of one key in another order than they were sent in, or"
+    " than another reading has them in.",
+    "phantom": "A reading has a record that nobody sent, or whose every send was refused.",
+    "position": "A consumer group gets a position that it never committed, or an older one than the"
+    " same node had acknowledged.",
+}
+"""What each kind of anomaly means. A reading is what one client read of one stream."""
 Outcome = Literal["ok", "fail", "lost"]
 NEVER = float("inf")
 """The timestamp of an event that never happens, or is not known to happen."""

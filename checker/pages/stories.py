@@ -1,6 +1,6 @@
 """Presents the shortest counterexample of an invariant as text, Markdown, tables and a diagram."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from itertools import pairwise
 from textwrap import wrap
@@ -86,13 +86,7 @@ def facts(found: Explanation) -> Iterator[tuple[str, str]]:
 
 def plain(found: Explanation, told: Told) -> Iterator[str]:
     """Yield an explanation as lines of plain text, with columns aligned by spaces."""
-    said = list(facts(found))
-    yield heading(found)
-    width = max(len(what) for what, _ in said)
-    for what, text in said:
-        first, *more = wrapped(text, WIDTH - width)
-        yield f"  {what:<{width}}  {first}"
-        yield from (f"  {'':<{width}}  {line}" for line in more)
+    yield from plain_facts(heading(found), list(facts(found)))
     yield ""
     if not told.steps:
         yield UNBROKEN
@@ -110,6 +104,16 @@ def plain(found: Explanation, told: Told) -> Iterator[str]:
     yield ""
     yield DIAGRAM
     yield told.diagram.rstrip("\n")
+
+
+def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
+    """Yield a title, and below it labelled facts in two aligned columns."""
+    yield title
+    width = max(len(what) for what, _ in said)
+    for what, text in said:
+        first, *more = wrapped(text, WIDTH - width)
+        yield f"  {what:<{width}}  {first}"
+        yield from (f"  {'':<{width}}  {line}" for line in more)
 
 
 def wrapped(text: str, width: int) -> list[str]:
@@ -132,13 +136,14 @@ def markdown(found: Explanation, told: Told) -> str:
     return "\n".join(_page(found, told)) + "\n"
 
 
+def markdown_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yield a Markdown heading, and below it a table of labelled facts."""
+    yield from (f"# {cell(title)}", "", "| | |", "| --- | --- |")
+    yield from (f"| {what} | {cell(text)} |" for what, text in said)
+
+
 def _page(found: Explanation, told: Told) -> Iterator[str]:
-    yield f"# {cell(heading(found))}"
-    yield ""
-    yield "| | |"
-    yield "| --- | --- |"
-    for what, text in facts(found):
-        yield f"| {what} | {cell(text)} |"
+    yield from markdown_facts(heading(found), facts(found))
     yield ""
     if not told.steps:
         yield UNBROKEN
@@ -239,6 +244,18 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
 
+def drawn_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["RenderableType"]:
+    """Yield a title and a table of labelled facts as Rich renderables, for a terminal."""
+    from rich.table import Table  # noqa: PLC0415 - not needed in a pipe, and slow to import
+    from rich.text import Text  # noqa: PLC0415
+
+    yield Text(title, style="bold")
+    table = Table(show_header=False, box=None, pad_edge=False)
+    for what, text in said:
+        table.add_row(Text(what, style="dim"), Text(text))
+    yield table
+
+
 def drawn(found: Explanation, told: Told) -> Iterator["RenderableType"]:
     """Yield an explanation as Rich renderables, with tables, for a terminal."""
     # Only here: a pipe needs none of it, and it is slow to import.
@@ -246,11 +263,7 @@ def drawn(found: Explanation, told: Told) -> Iterator["RenderableType"]:
     from rich.table import Table  # noqa: PLC0415
     from rich.text import Text  # noqa: PLC0415
 
-    yield Text(heading(found), style="bold")
-    said = Table(show_header=False, box=None, pad_edge=False)
-    for what, text in facts(found):
-        said.add_row(Text(what, style="dim"), Text(text))
-    yield said
+    yield from drawn_facts(heading(found), facts(found))
     yield ""
     if not told.steps:
         yield Text(UNBROKEN)
