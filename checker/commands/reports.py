@@ -398,7 +398,8 @@ def failure(searched: Searched, *, is_whole: bool = False) -> Iterator[str]:
     law, scope = first.law, first.scope
     steps, is_abridged = _steps(shown_by(scope, first.trace), is_whole=is_whole)
     count = counted(len(first.trace.moves), "step")
-    yield from ("", f"The shortest run has {count}, in {scope.name}:", *steps, "")
+    which = " to the most harmful one" if others else ""
+    yield from ("", f"The shortest run{which} has {count}, in {scope.name}:", *steps, "")
     yield f"broken: {law.name} [{law.clause}]"
     sentence = next((each.sentence for each in clauses() if each.id == law.clause), law.sentence)
     yield wrapped(f"Rule: {sentence}", "  ")
