@@ -8,6 +8,8 @@ from bench.agreement import compared
 from malachi_model.checker.world.fencecore import fencecore
 from tests.toys import relay
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(("size", "has_defect"), [((2, 1, 1), False), ((2, 2, 1), True)])
 def test_symmetry_changes_no_verdict(size, has_defect):

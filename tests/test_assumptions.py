@@ -32,6 +32,7 @@ SMALL = 40_000
 """Larger worlds are searched by the command, and not by a test."""
 
 
+@pytest.mark.slow_except(every=7)
 @pytest.mark.parametrize("assumption", RESTED_ON, ids=lambda each: each.name)
 def test_a_law_falls_without_an_assumption(assumption: Assumption) -> None:
     trace = search(assumption.build()).trace

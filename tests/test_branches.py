@@ -5,12 +5,15 @@ import tomllib
 from fnmatch import fnmatchcase
 from pathlib import Path
 
+import pytest
 from coverage import Coverage
 
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.world.harms import CLIENT_SCOPES
 from malachi_model.checker.world.kinds import Level
 from malachi_model.checker.world.scopes import scope_named
+
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[1]
 LISTED = tomllib.loads((ROOT / "tests/data/unreached.toml").read_text("utf-8"))["unreached"]

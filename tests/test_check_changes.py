@@ -24,7 +24,10 @@ from tests.search_models import below, counters
 
 WRITING, REFRESHING = "moves", "overlap"
 ROLLING, SCOPES = "reference/rolling.py", "checker/world/scopes.toml"
-pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="git is not installed")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("git"), reason="git is not installed"),
+]
 
 
 @pytest.fixture(scope="module")

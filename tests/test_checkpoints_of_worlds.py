@@ -12,6 +12,8 @@ import pytest
 
 from malachi_model.checker.world.scopes import scope_named
 
+pytestmark = pytest.mark.slow
+
 HASHES = """
 from malachi_model.checker.search.checkpoints import rules_hash
 from malachi_model.checker.world.scopes import SCOPES
@@ -65,7 +67,6 @@ def run_and_kill(folder: Path, scope: str, draw: random.Random) -> str:
         return (said + running.stdout.read()).splitlines()[-1]
 
 
-@pytest.mark.slow
 def test_a_world_that_is_killed_twenty_times_counts_the_same(tmp_path: Path) -> None:
     scope, kills = "race", 20
     draw = random.Random(21)

@@ -72,6 +72,7 @@ def test_each_job_of_a_matrix_has_its_own_artifact(index, total, name, tmp_path)
     assert f"\nartifact={name}\nspare={name}-" in output.read_text()
 
 
+@pytest.mark.slow
 def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path: Path) -> None:
     inputs = {name: each["default"] for name, each in ACTION["inputs"].items()}
     inputs["arguments"] = "roll 'fencecore-1-1-1'"
@@ -113,6 +114,7 @@ def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path
     assert re.search(r"^hash=[0-9a-f]{16}$", (tmp_path / "output").read_text(), re.MULTILINE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("accept", "ended", "code"),
     [("", 0, 0), ("", 3, 3), ("3", 3, 0), ("3", 1, 1), ("3", 70, 70), ("3 5", 5, 0)],
@@ -171,6 +173,7 @@ def test_actionlint_finds_nothing_in_the_action_and_in_the_workflows_of_the_manu
     assert (done.returncode, done.stdout) == (0, "")
 
 
+@pytest.mark.slow
 def test_what_the_container_file_runs_installs_the_command(tmp_path: Path) -> None:
     lines = (ROOT / "Dockerfile").read_text("utf-8").replace("\\\n", " ").splitlines()
     runs = [line.removeprefix("RUN ") for line in lines if line.startswith("RUN ")]

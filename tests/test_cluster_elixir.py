@@ -12,9 +12,10 @@ from malachi_model.checker.judge.logs.events import RECOMMENDED
 from tests.cluster_logs import judged
 from tests.test_conform_elixir import ADAPTER, BROKER, ELIXIRC, TODAY, compiled
 
-pytestmark = pytest.mark.skipif(
-    ELIXIRC is None, reason="elixir is not installed: apt-get install elixir"
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(ELIXIRC is None, reason="elixir is not installed: apt-get install elixir"),
+]
 CALL = "Calls.call(op, brokers[name], args, effects)"
 SERVE = "Conform.Serve.run(checkout)"
 EDITS = {

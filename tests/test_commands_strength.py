@@ -29,6 +29,7 @@ def report_of(names: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int
     return code, report
 
 
+@pytest.mark.slow
 def test_what_both_catch_and_what_only_the_search_does_stand_in_one_table(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -42,6 +43,7 @@ def test_what_both_catch_and_what_only_the_search_does_stand_in_one_table(
     assert "2 defects: 1 both, 1 search only, 0 prover only, 0 neither" in out
 
 
+@pytest.mark.slow
 def test_the_same_is_told_to_machines(capsys: pytest.CaptureFixture[str]) -> None:
     code, report = report_of(["D09"], capsys)
 

@@ -43,9 +43,10 @@ FAULTS = {
 }
 """Where the real faults of production show, and the clauses that they break."""
 
-pytestmark = pytest.mark.skipif(
-    ELIXIRC is None, reason="elixir is not installed: apt-get install elixir"
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(ELIXIRC is None, reason="elixir is not installed: apt-get install elixir"),
+]
 
 
 def compiled(into: Path, *sources: Path) -> Path:

@@ -69,6 +69,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize("behaviour", CASES)
 def test_a_hostile_adapter_gives_its_own_outcome_in_time(behaviour: str) -> None:
     outcome, said = CASES[behaviour]

@@ -219,6 +219,7 @@ def peak() -> int:
     return int(found[1]) // 1024
 
 
+@pytest.mark.slow_except(every=12)
 @pytest.mark.parametrize("name", SAID)
 def test_a_hostile_reply_is_told_in_a_line_in_little_time_and_memory(
     server: Server, capsys: pytest.CaptureFixture[str], name: str

@@ -120,6 +120,7 @@ def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
     assert is_minimal(bench_of(broker), result)
 
 
+@pytest.mark.slow_except(every=10)
 @pytest.mark.parametrize("broker", FAILING, ids=lambda each: each.name)
 def test_every_wrong_broker_is_named_over_the_wire_as_it_is_without(broker: FaultyBroker) -> None:
     pinned = CAUGHT[broker.name]
@@ -160,6 +161,7 @@ def test_a_wrong_broker_is_caught_at_the_lowest_level_that_shows_it(
     assert caught(broker, shipped()) == expected
 
 
+@pytest.mark.slow_except(every=10)
 @pytest.mark.parametrize("broker", FAULTY_BROKERS, ids=lambda each: each.name)
 def test_no_wrong_broker_is_caught_later_than_it_was(broker: FaultyBroker) -> None:
     """Freedom loosens nothing that is promised. What was seen in production shows to clients."""

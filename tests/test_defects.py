@@ -10,6 +10,7 @@ from malachi_model.spec.clauses import clause_of
 from tests.written_cases import verdict_of
 
 
+@pytest.mark.slow_except(every=6)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
 def test_a_named_defect_is_caught_by_its_law_at_its_known_length(defect: Defect) -> None:
     trace = search(defect.build()).trace

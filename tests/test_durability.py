@@ -60,6 +60,7 @@ def proved(monkeypatch):
     monkeypatch.setattr(command, "worked", lambda *_, **__: [*map(result_of, STEPS)])
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("proved")
 def test_the_repaired_protocol_is_proved_and_the_report_begins_with_the_theorem(capsys):
     """[ROL-32, ROL-35] With one listed segment, so that the test is short."""
@@ -77,6 +78,7 @@ def test_the_repaired_protocol_is_proved_and_the_report_begins_with_the_theorem(
         assert name not in short
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("proved")
 def test_the_report_names_the_functions_that_ran_and_each_module_has_a_defect(capsys):
     run(["prove", "--repaired", "--segments", "1", "--format", "json"])
@@ -154,6 +156,7 @@ def test_a_head_that_follows_its_sealed_segment_is_refuted():
         assert refuted_in("an empty plan is sent") == {"a_head_is_as_it_was_opened"}
 
 
+@pytest.mark.slow
 def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys):
     steps = [*dict.fromkeys(need.steps[0] for need in NEEDED.values())]
     monkeypatch.setattr(command, "STEPS", steps)

@@ -77,7 +77,7 @@ RUNS = {
 """For each command: lines that all pass, and a string that the last one prints."""
 
 ELSEWHERE = {
-    "site": "test_explorer_page::test_without_pyodide_the_site_says_what_it_left_out",
+    "site": "test_site::test_the_command_builds_a_small_manual_and_reports_its_broken_links",
     "conform demo-server": (
         "test_live_server::test_the_server_alone_prints_its_addresses_and_ends_with_ctrl_c"
     ),

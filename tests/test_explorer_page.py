@@ -56,6 +56,7 @@ def text(page, selector):
     return page.inner_text(selector)
 
 
+@pytest.mark.slow
 def test_a_reader_does_a_lesson_saves_it_and_opens_a_file(page, server, tmp_path):
     page.goto(server.address)
     page.click("text=Why a sealed length")
@@ -149,6 +150,7 @@ def test_on_a_phone_the_next_steps_stay_in_reach_in_a_long_run(page, server, wid
     assert is_in_reach(choices.last)
 
 
+@pytest.mark.slow
 def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path):
     bundle.write_explorer(tmp_path / "bare", None, {})
     page.goto(f"{tmp_path.as_uri()}/bare/index.html#D02")
@@ -221,6 +223,7 @@ def test_a_port_that_is_taken_is_one_line(server, capsys):
     assert "name another" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_a_refused_log_opens_by_a_short_address_and_stays_text(page, server):
     link = link_to_text("log", text_of(night()).replace("b1", "<i>b</i>"))
 

@@ -16,6 +16,8 @@ from malachi_model.checker.pages.exunit.steps import UnsayableError, lines_of, t
 from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.world.today import HOLES, STATUSES, status_of
 
+pytestmark = pytest.mark.slow
+
 ELIXIR = Path(__file__).parent / "elixir"
 TESTED = [each for each in STATUSES.values() if each.promise]
 FIXES = [

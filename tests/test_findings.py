@@ -49,6 +49,7 @@ REMEDIED = [each for each in FINDINGS if each.remedy is not None]
 SMALL = [each for each in REMEDIED if remedy_of(each).states < LARGE]
 
 
+@pytest.mark.slow_except(every=16)
 @pytest.mark.parametrize("finding", SMALL, ids=lambda finding: finding.name)
 def test_a_remedy_keeps_the_law_and_breaks_only_what_it_names(finding: Finding) -> None:
     closed = try_remedy(finding, finding.scope)

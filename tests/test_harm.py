@@ -59,6 +59,7 @@ def searched_with_labels(scope):
     return report, labels
 
 
+@pytest.mark.slow
 def test_the_reference_harms_nobody_though_each_fault_happens_and_each_invariant_speaks():
     speaking = set()
     for scope in CLIENT_SCOPES:
@@ -71,6 +72,7 @@ def test_the_reference_harms_nobody_though_each_fault_happens_and_each_invariant
     assert speaking >= HARMS
 
 
+@pytest.mark.slow_except(every=22)
 @pytest.mark.parametrize("defect", HARMFUL, ids=lambda defect: defect.name)
 def test_a_seeded_fault_harms_users_unless_the_list_says_why_not(defect):
     assert harm_of(defect) is not None

@@ -11,6 +11,8 @@ import pytest
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages.citations import ROOT
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:

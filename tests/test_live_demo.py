@@ -48,6 +48,7 @@ def test_the_demo_passes_under_every_fault(generation, capsys, tmp_path):
     assert all(map(validator("history").is_valid, history_in(tmp_path)))
 
 
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize(
     ("defect", "generation", "kind"),
     [

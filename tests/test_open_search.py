@@ -60,6 +60,7 @@ def assert_both_searches_agree(build):
     return own
 
 
+@pytest.mark.slow_except(every=14)
 @pytest.mark.parametrize(
     "name", [*CLIENT_SCOPES[::3], *(f"{each}:acts=1" for each in OPEN), "open-expired:acts=2"]
 )
@@ -67,6 +68,7 @@ def test_the_search_of_the_cluster_reports_what_the_plain_search_does(name):
     assert assert_both_searches_agree(scope_named(name).build).verdict == "holds"
 
 
+@pytest.mark.slow_except(every=30)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda each: each.name)
 def test_both_searches_end_alike_with_each_defect(defect):
     scope = SHOWN_IN.get(defect.name, "open-replicated:acts=1")
@@ -155,6 +157,7 @@ def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, caps
     capsys.readouterr()
 
 
+@pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize(
     "finding", [each for each in FINDINGS if is_scripted(each.scope)], ids=lambda each: each.name
 )

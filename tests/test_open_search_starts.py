@@ -47,6 +47,8 @@ from malachi_model.spec.vocabulary import (
     VnodeId,
 )
 
+pytestmark = pytest.mark.slow
+
 Consume = Callable[[Frontend, RangeId, ConsumeCursor, Count, ReadFun], Page | Refusal]
 Plan = Callable[..., tuple[Command, ...]]
 Answers = Mapping[SegmentId, Iterable[FenceAnswer]]

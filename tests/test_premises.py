@@ -153,6 +153,7 @@ def test_every_law_speaks_in_some_default_world() -> None:
     assert {each.law for each in to_negate()} == laws
 
 
+@pytest.mark.slow_except(every=14)
 @pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.law}-{each.scope.name}")
 def test_a_law_that_is_negated_falls_at_once(negated: Negated) -> None:
     """Its conclusion is denied where its premise is met; it falls on a shortest way there."""

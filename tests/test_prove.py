@@ -58,6 +58,7 @@ def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple
     return code, report
 
 
+@pytest.mark.slow
 def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str]) -> None:
     """[ROL-4, PRD-27, ROL-35] For a range of one segment, so that the test is short."""
     code, report = report_of(["--segments", "1"], capsys)
@@ -126,6 +127,7 @@ def test_every_rule_of_the_world_is_proved_or_idle_for_a_reason() -> None:
     assert rules == set(STATES_BEFORE) | set(IDLE)
 
 
+@pytest.mark.slow_except(every=14)
 @pytest.mark.parametrize("defect", REFUTED)
 def test_a_defect_is_refuted_by_a_step_that_can_be_taken_again(defect: str) -> None:
     """On plain integers, by the same functions."""

@@ -188,6 +188,7 @@ def test_a_program_that_was_written_against_the_release_prints_the_same(first, t
     assert (done.stdout, done.stderr) == (printed, "")
 
 
+@pytest.mark.slow_except("scopes")
 @pytest.mark.parametrize("command", ["scopes", "defects", "findings"])
 def test_every_scope_defect_and_finding_is_reported_as_in_both_releases(command, capsys):
     run([command, "--format", "json"])
@@ -204,6 +205,7 @@ def test_every_released_name_is_still_offered_by_the_explorer():
     assert {*released(SECOND, "catalog")} - gone - {each.name for each in catalog()} == set()
 
 
+@pytest.mark.slow
 def test_every_released_link_leads_to_the_same_state():
     """The links are of lessons, random walks in scopes, counterexamples, cases and an event log."""
     today = {}

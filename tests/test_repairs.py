@@ -52,6 +52,7 @@ def strictly(name, rules=None):
     return search(scripted(name, world.script, world.faults, rules or rules_of(name), WATCHFUL))
 
 
+@pytest.mark.slow_except(every=10)
 @pytest.mark.parametrize("repair", REPAIRS)
 def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
     start, _, kinds = SHOWN_IN[repair].partition(":")
@@ -75,6 +76,7 @@ def test_a_refusal_that_brings_the_winner_is_not_enough(start):
     assert strictly(name, exchanged(repaired(RAFT), {"bring": on_refusal})).trace is not None
 
 
+@pytest.mark.slow
 def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys):
     scopes = with_repairs(tuple(REPAIRS), scopes_named([]), are_named=False)
     scripts = [each for each in scopes if not world_named(each.name).script.acts]

@@ -20,6 +20,8 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from tests.schemas import validator
 
+pytestmark = pytest.mark.slow
+
 ROLLING = "reference/rolling.py"
 LENGTH = "length = Count(end_offset - start)"
 ACCIDENTS = """

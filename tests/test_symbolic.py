@@ -91,6 +91,7 @@ def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None
     assert found.numbers["f1.1.bytes"] == 1 << 32
 
 
+@pytest.mark.slow_except(every=10)
 @pytest.mark.parametrize("name", NUMERIC)
 def test_a_numeric_defect_is_caught_by_the_same_law_in_as_many_steps(name: str) -> None:
     """Any number of records includes the one of the explicit search."""

@@ -40,16 +40,19 @@ def told(*acts, callers="today", **settings):
     return labels
 
 
+@pytest.mark.slow_except(every=10)
 @each_scripted
 def test_a_script_harms_with_todays_callers_exactly_if_its_finding_is_reachable(status):
     assert (shortest_run(status.scope) is not None) == status.is_reachable
 
 
+@pytest.mark.slow_except(every=10)
 @each_scripted
 def test_the_same_script_harms_with_the_documented_callers_unless_the_finding_is_new(status):
     assert (shortest_run(status.scope.partition(":")[0]) is None) == status.is_new
 
 
+@pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize(
     "status", [each for each in SCRIPTED if each.is_reachable], ids=lambda each: each.finding
 )
