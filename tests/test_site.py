@@ -90,7 +90,7 @@ SMALL = {
     "docs/index.md": "# Manual\n\n[Not listed](b.md)\n\n## Guides\n\n- [`A`](guides/a.md): why\n",
     "docs/b.md": "# B\n\n[a](gone.md) [b](guides/a.md#nowhere) ![far](//pictures.invalid/a)",
     "docs/guides/a.md": f"# A\n\n## 1. Run `a_b`\n\n{TEXT}\n\n% of all\n\n<!-- hidden -->\n\n"
-    "![dot](../../dot.svg)\n\n```mermaid\n<!-- shown -->\n```\n",
+    "![dot](../../dot.svg)\n\n```mermaid\n<!-- shown -->\n```\n\n```{raw} html\n<u>\n```\n",
     "dot.svg": '<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 8 8"/>',
     "code/a.py": "x = 1\ny = '<i>'\n",
 }
@@ -118,6 +118,7 @@ def test_the_command_builds_a_small_manual_and_reports_its_broken_links(
     guide = parsed(made / "docs/guides/a.html")
     assert all(each in guide.words for each in (TEXT.replace("`", ""), "% of", "<!-- shown -->"))
     assert "hidden -->" not in guide.words
+    assert "<u>" in guide.words
     assert [each["alt"] for each in guide.tags["img"]] == ["dot"]
     assert "y = '<i>'" in parsed(made / "source/code/a.py.html").words
 
@@ -256,7 +257,7 @@ def test_no_link_of_the_manual_or_of_a_generated_page_is_broken(of_checkout):
 
 
 @slow
-def test_an_installed_package_builds_all_but_the_tests_and_says_so(whole):
+def test_an_installed_package_builds_all_but_the_tests_and_says_so(whole, of_checkout):
     said = (whole.parent / "stderr").read_text()
 
     assert "tests of each clause are left out" in said
@@ -266,7 +267,8 @@ def test_an_installed_package_builds_all_but_the_tests_and_says_so(whole):
     assert not (whole / "source" / "tests").exists()
     pages = [*map(manual.page_name, manual.files(ROOT)), *(each.name for each in everything())]
     assert [each for each in pages if not (whole / f"{each}.html").is_file()] == []
-    assert parsed(whole / "docs" / "architecture.html").tags["img"]
+    for name in (f"{manual.page_name(each)}.html" for each in manual.files(ROOT)):
+        assert parsed(whole / name).tags["img"] == parsed(of_checkout / name).tags["img"], name
     assert "only in a checkout)" not in parsed(whole / "docs" / "index.html").words
 
 

@@ -26,7 +26,7 @@ from malachi_model.checker.wording import counted
 def site(folder: Path, results: tuple[Path, ...]) -> Exit:
     """Write the web site into FOLDER, which must be empty or hold an earlier site.
 
-    It takes about a minute, and needs the extra: pip install 'malachi-model[site]'.
+    It takes about 2 minutes, and needs the extra: pip install 'malachi-model[site]'.
 
     The site has the manual, the specification with the code, invariants and counterexamples of each
     clause, a search, and the explorer. Reading it needs neither a server nor a network. For the

@@ -29,6 +29,7 @@ from malachi_model.checker.pages.site.tables import TableRow
 from malachi_model.checker.workshop.traceability import Row
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.findings import FINDINGS
+from malachi_model.checker.world.kinds import Level
 from malachi_model.checker.world.scopes import SCOPES
 from malachi_model.checker.world.today import HOLES
 from malachi_model.spec.clauses import CHAPTERS, clause_of
@@ -44,6 +45,13 @@ KINDS = {
     "noun": "Terms",
 }
 """The heading for each kind of name in the specification."""
+LEVELS = {
+    Level.QUICK: "Searched by default",
+    Level.DEEP: "Searched with --deep",
+    Level.EXHAUSTIVE: "Searched with --exhaustive",
+    None: "Other scopes",
+}
+"""The heading for the scopes of each level."""
 
 
 def counterexample(story: stories.Story) -> nodes.section:
@@ -58,7 +66,7 @@ def counterexample(story: stories.Story) -> nodes.section:
     verdict = paragraph("This breaks ", code(law.name), f" [{law.clause}]: {law.sentence}")
     return section(
         f"{name} {story.record.title}",
-        paragraph(story.record.words),
+        paragraph(f"{story.record.words.removesuffix('.')}."),
         paragraph(
             f"This is the shortest run in the scope `{story.record.scope}`. ",
             link("Open it in the explorer", f"{EXPLORER}#{name}"),
@@ -180,17 +188,18 @@ def traceability(rows: Sequence[Row], *, has_tests: bool) -> nodes.section:
 
 def scopes() -> nodes.section:
     """Return the page of all scopes, by level."""
-    levels = {each.name: f"Level {each.level}" if each.level else "No level" for each in SCOPES}
+    levels = {each.name: each.level for each in SCOPES}
     rows = []
-    for each in tables.scopes():
+    for each in sorted(tables.scopes(), key=lambda each: list(LEVELS).index(levels[each.id])):
         purpose, (states,), (transitions,), (depth,), (verdict,) = each.cells
-        size = (f"{states} states", f"{transitions} transitions", f"depth {depth}")
+        lines = (f"{states} states", f"{transitions} transitions", f"depth {depth}")
+        size = tuple(line.replace(" ", "\N{NO-BREAK SPACE}") for line in lines)
         cells = ((*purpose, f"Verdict: {verdict}."), () if states == "-" else size)
         rows.append(replace(each, cells=cells))
     return section(
         "All scopes",
         paragraph("Every scope, with the number of states that a complete search has to find."),
-        *_tables(("scope", "what it is for", "size"), rows, lambda each: levels[each.id]),
+        *_tables(("scope", "what it is for", "size"), rows, lambda each: LEVELS[levels[each.id]]),
     )
 
 

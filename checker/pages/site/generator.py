@@ -19,7 +19,7 @@ from sphinx.util.docutils import docutils_namespace, patch_docutils
 
 from malachi_model.checker.pages.site.book import Book
 from malachi_model.checker.pages.site.links import Links
-from malachi_model.checker.pages.site.manual import without_comments
+from malachi_model.checker.pages.site.manual import as_on_github
 from malachi_model.checker.pages.site.ranking import Ranking
 from malachi_model.checker.pages.site.sources import source_pages
 
@@ -40,6 +40,7 @@ SETTINGS = {
     "html_title": "malachi-model",
     "html_static_path": [str(Path(__file__).with_name("static"))],
     "html_css_files": ["site.css"],
+    "html_js_files": ["tables.js"],
     "html_favicon": str(Path(__file__).with_name("static") / "icon.svg"),
     "html_permalinks_icon": "#",
     "html_copy_source": False,
@@ -49,7 +50,7 @@ SETTINGS = {
 LONG_WORD, LONG_CELL = 26, 60
 """The most characters of a word that stays on one line, and of a cell that may be narrow."""
 EARLY = 100
-"""The priority of a handler that runs before Sphinx collects titles and pictures."""
+"""The priority of a handler that runs before those of Sphinx and Furo."""
 
 
 def setup(app: Sphinx) -> None:
@@ -67,6 +68,7 @@ def generate(book: Book, folder: Path, show: Callable[[str], None]) -> list[str]
         handlers = Handlers(book, Links(book, sources), show)
         app.connect("doctree-read", handlers.complete, EARLY)
         app.connect("html-page-context", handlers.add_scripts)
+        app.connect("html-page-context", handlers.share_sidebar, EARLY)
         app.connect("html-collect-pages", handlers.source_pages)
         app.build()
     (folder / "_static" / "weights.js").write_text(handlers.ranking.script(), "utf-8")
@@ -82,6 +84,7 @@ class Handlers:
     def __init__(self, book: Book, links: Links, show: Callable[[str], None]) -> None:
         self.book, self.links, self.show = book, links, show
         self.ranking = Ranking(cache(SearchEnglish({}).stem))
+        self.sidebars: dict[str, str] = {}
         self.languages = {alias for _, aliases, _, _ in get_all_lexers() for alias in aliases}
 
     def complete(self, app: Sphinx, document: nodes.document) -> None:
@@ -108,6 +111,20 @@ class Handlers:
         if name == "search":
             app.add_js_file("weights.js", loading_method="defer")
             app.add_js_file("ranking.js", loading_method="defer")
+
+    def share_sidebar(
+        self, _app: Sphinx, name: str, _template: str, context: dict[str, Any], _document: object
+    ) -> None:
+        """Render the sidebar once for all pages of a folder that it does not list. It is slow."""
+        render, folder = context["toctree"], name.rpartition("/")[0]
+
+        def shared(**options: object) -> str:
+            if folder not in self.sidebars:
+                self.sidebars[folder] = render(**options)
+            return self.sidebars[folder]
+
+        if not any(name in titles for titles in self.book.sidebar.values()):
+            context["toctree"] = shared
 
     def source_pages(self, _: Sphinx) -> Iterator[tuple[str, dict[str, Any], str]]:
         """Yield a page for each source file that some page links to."""
@@ -153,7 +170,7 @@ def _write_sources(book: Book, folder: Path) -> None:
     for name, page in book.pages.items():
         text = (book.root / page.file).read_text("utf-8-sig") if page.file else ""
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / f"{name}.md").write_text(without_comments(text), "utf-8")
+        (folder / f"{name}.md").write_text(as_on_github(text), "utf-8")
 
 
 def _redirect(address: str) -> str:

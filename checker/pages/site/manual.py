@@ -1,6 +1,7 @@
 """Finds the pages of the manual, and reads their order from `docs/index.md`."""
 
 import posixpath
+import re
 from collections.abc import Iterable
 from itertools import pairwise
 from pathlib import Path
@@ -11,11 +12,13 @@ from markdown_it import MarkdownIt
 INDEX = "docs/index.md"
 RELEASED = {
     **{name: name for name in ("architecture", "cases", "ci", "cluster", "commands", "compare")},
-    **{name: name for name in ("events", "explorer", "formats", "histories", "judge")},
-    **{name: name for name in ("histories-from-other-tools", "performance", "recordings")},
+    **{name: name for name in ("events", "explorer", "formats", "histories", "performance")},
     "clients": "promises",
     "conformance": "test-a-frontend",
     "counterexamples": "change-a-rule",
+    "histories-from-other-tools": "histories",
+    "judge": "log-checks",
+    "recordings": "recordings",
     "worlds": "scopes",
 }
 """For each manual page of an earlier site, the stem of the Markdown file with its subject."""
@@ -59,11 +62,15 @@ def redirects(pages: Iterable[str]) -> dict[str, str]:
     return {old: stems.get(stem, page_name(INDEX)) for old, stem in RELEASED.items()}
 
 
-def without_comments(text: str) -> str:
-    """Blank the HTML comments between the blocks of a Markdown page, which GitHub hides too."""
+def as_on_github(text: str) -> str:
+    """Return a Markdown page without its HTML comments, and with no code block a MyST directive."""
     lines = text.split("\n")
-    for token in MarkdownIt().parse(text) if "<!--" in text else ():
-        block = token.content.strip()
-        if token.type == "html_block" and token.map and block[:4] + block[-3:] == "<!---->":
-            lines[slice(*token.map)] = [""] * (token.map[1] - token.map[0])
+    for token in MarkdownIt().parse(text):
+        first, end = token.map or (0, 0)
+        if token.type == "html_block" and re.fullmatch(
+            r"\s*<!--.*-->\s*", token.content, re.DOTALL
+        ):
+            lines[first:end] = [""] * (end - first)
+        elif token.type == "fence" and token.info.lstrip().startswith("{"):
+            lines[first] = lines[first].removesuffix(token.info)
     return "\n".join(lines)
