@@ -245,7 +245,7 @@ def test_an_interrupt_keeps_the_scopes_that_finished_out_of_order(monkeypatch, c
     default_check(monkeypatch, "-v", a=interrupted, b=lambda: counters(3, laws=(below(9),)))
 
     said = capsys.readouterr()
-    assert re.search(r"^b +16 states.*\na: not searched$", said.out, re.MULTILINE)
+    assert re.search(r"(?ms)^b +16 states.*^a: not searched$", said.out)
     assert said.err == "malachi-model: interrupted before a\n"
 
 

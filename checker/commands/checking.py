@@ -427,10 +427,10 @@ class Run:
             seen = self.seen[scope.name]
             if seen.complaints or seen.traces or seen.parts:
                 yield from details(scope, report, seen, is_verbose=False)
-        yield from left_open(self.reports)
         yield from differences(self.reports, self.expected, is_whole=self.is_verbose)
         for seen in self.seen.values():
             yield from ("", *seen.difference, "") if seen.difference else ()
+        yield from left_open(self.reports)
 
     def totals(self) -> str:
         """Return the line with the verdict, and the numbers of scopes, states and invariants."""

@@ -60,7 +60,7 @@ def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
         which = "It" if len(holes) == 1 else f"{len(losing)} of them"
         yield f"{which} lost acknowledged records, or hid them from consumers."
     if holes and searched:
-        yield "Apart from these holes, no invariant breaks in any scope that was searched."
+        yield "Apart from that, no invariant breaks in any scope that was searched."
     yield from _repaired(searched)
     if expected is not None:
         if defects := len(expected.defects.caught):
