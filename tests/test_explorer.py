@@ -357,3 +357,18 @@ def test_what_a_script_lets_go_wrong_stands_with_the_faults():
     groups = [each.group for one in screens for each in one.choices if each.token == one.ahead]
 
     assert groups == ["Frontend f1", "Faults", "Frontend f1", "Faults", "Brokers", OTHERS]
+
+
+@pytest.mark.parametrize(
+    ("scope", "rules", "offered"),
+    [
+        ("open-rolled", "As specified", ["With all repairs"]),
+        ("open-rolled-repaired", "With all repairs", []),
+        ("client-roll:repairs=fetch-topic", "With fetch-topic", ["With all repairs"]),
+    ],
+)
+def test_a_panel_names_the_repairs_of_its_scope(scope, rules, offered):
+    screen = look(scope)
+
+    assert screen.sides[0].rules == rules
+    assert [each.words for each in screen.switches if each.group == "Rules"] == offered

@@ -291,7 +291,7 @@ def side_of(walk: Walk, rule: str, path: Path, picture: list[Box], notes: list[s
         verdict = "The invariant holds" if judged == 1 else f"All {judged} invariants hold"
     failed = reported(walk, path)
     return Side(
-        rule_in_words(rule),
+        rule_in_words(rule, walk.subject.scope),
         picture,
         verdict + " in the reference, which the picture shows" * bool(failed),
         failed + broken,

@@ -26,7 +26,7 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
 from malachi_model.checker.wording import unknown
 from malachi_model.checker.world.assumptions import ASSUMPTIONS, Assumption, assumption_named
-from malachi_model.checker.world.behaviours.worlds import is_scripted, rules_of
+from malachi_model.checker.world.behaviours.worlds import is_scripted, parsed, rules_of
 from malachi_model.checker.world.defects import DEFECTS, defect_named
 from malachi_model.checker.world.findings import FINDINGS, Finding, finding_named
 from malachi_model.checker.world.kinds import Scope
@@ -157,8 +157,9 @@ def model_of(scope: Scope, rule: str) -> Model:
     return worlds.whole_model(world, scope_of(world.scope))[0]
 
 
-def rule_in_words(rule: str) -> str:
-    """Return a description of the named set of rules, for display."""
+def rule_in_words(rule: str, scope: str = "") -> str:
+    """Return a description of the named set of rules, with the repairs that the scope has."""
+    repairs = [each for each in REPAIRS if each in {*repairs_in(rule), *parsed(scope).repairs}]
     match evidence_named(rule.removesuffix(REMEDY)):
         case Defect() as defect:
             return f"{defect.name}: {defect.change}"
@@ -166,8 +167,8 @@ def rule_in_words(rule: str) -> str:
             return f"Remedy of {name}: {remedy.rule}"
         case Assumption() as assumption:
             return f"Without {assumption.name}: {assumption.without}"
-        case None if repairs := repairs_in(rule):
-            return "With all repairs" if rule == REPAIRED else f"With {', '.join(repairs)}"
+        case None if repairs:
+            return f"With {'all repairs' if len(repairs) == len(REPAIRS) else ', '.join(repairs)}"
         case None if rule != SPECIFIED:
             return f"Mode {rule}"
         case _:
@@ -196,9 +197,12 @@ def switches(scope: str, rule: str) -> list[Entry]:
                 if each.mode != "raft" or rules_of(scope).is_raft
             ],
         }
-    if scope and is_scripted(scope) and REPAIRED not in groups["Rules"]:
+    lacks_repairs = REPAIRS.keys() - parsed(scope).repairs
+    if scope and is_scripted(scope) and lacks_repairs and REPAIRED not in groups["Rules"]:
         groups["Rules"].append(REPAIRED)
-    return [Entry(group, each, rule_in_words(each)) for group in groups for each in groups[group]]
+    return [
+        Entry(group, each, rule_in_words(each, scope)) for group in groups for each in groups[group]
+    ]
 
 
 def catalog() -> Iterator[Entry]:
