@@ -6,7 +6,8 @@ from typing import get_args
 import pytest
 
 from malachi_model.checker.commands.main import run
-from malachi_model.checker.pages.causes import assumed, overview
+from malachi_model.checker.pages.causes import assumed, in_short, overview
+from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.world.causes import ASSUMED, CAUSES, FOREMOST, Likelihood
 from malachi_model.checker.world.findings import FINDINGS, finding_named
@@ -77,3 +78,11 @@ def test_the_name_of_a_hole_is_shown_and_selects_its_findings(capsys):
 def test_a_corrected_finding_names_the_defect_that_it_became(capsys):
     assert run(["findings", "F13"]) == 2
     assert "malachi-model defects D150" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("cause", CAUSES, ids=lambda cause: cause.name)
+def test_the_short_text_of_every_hole_names_a_repair(cause):
+    named = " ".join(in_short(cause)).partition("Repair: ")[2].replace(",", " ").split()
+
+    assert named
+    assert {*named} <= REPAIRS.keys()

@@ -106,8 +106,8 @@ def in_short(cause: Cause) -> Iterator[str]:
     likelihood = f"{cause.likelihood}; " if status_of(cause).is_reachable else ""
     yield indented("", f"{cause.seen_as} ({likelihood}{names})")
     yield indented("", today_of(cause))
-    if repairs := [name for each in statuses if each.is_reachable for name in each.repairs]:
-        yield indented("", f"Repair: {', '.join(with_needs(repairs))}")
+    needed_today = [name for each in statuses if each.is_reachable for name in each.repairs]
+    yield indented("", f"Repair: {', '.join(with_needs(needed_today or cause.repairs))}")
 
 
 def indented(heading: str, text: str) -> str:
