@@ -10,11 +10,13 @@ from malachi_model.checker.compare.comparison import Task, attempt
 from malachi_model.checker.compare.product import Product
 from malachi_model.checker.compare.reports import COMMENT, Report
 from malachi_model.checker.compare.results import Cause, Difference, Ending, Gap, Result, Verdicts
+from malachi_model.checker.compare.scopes import changes_of
 from malachi_model.checker.compare.values import Values
 from malachi_model.checker.compare.versions import opened
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Guard, Law, Model, Outcome, Step, StepLaw
+from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 
 def parted(old, new, laws=()):
@@ -250,3 +252,16 @@ def test_text_stays_text_and_the_page_fits_in_a_comment():
     assert "\x1b" not in report.text()
     assert len(report.markdown()) < COMMENT + 100
     assert "left out" in report.markdown().splitlines()[-1]
+
+
+def test_differing_values_are_printed_in_words_and_a_subclass_by_the_fields_that_differ():
+    plain = make_dataclass("Segment", ["replicas", "length"])
+    moved = make_dataclass("MovedSegment", ["moves"], bases=(plain,))
+    first, second = (SegmentId(RangeId("t", 0), seq) for seq in (0, 1))
+    old = {first: plain(("b1",), 1)}
+    new = {first: moved(("b1",), 1, 2), second: plain(("b1", "b2"), None)}
+
+    assert [(e.name, e.old, e.new) for e in changes_of(Values().places(old, new, "listed"))] == [
+        ("listed[t.0.0].moves", "nothing", "2"),
+        ("listed[t.0.1]", "nothing", "segment (replicas [b1, b2], length none)"),
+    ]

@@ -1,6 +1,7 @@
 """What a report says of a failure, which inputs it uses, and what a known failure covers."""
 
 import json
+import re
 from dataclasses import replace
 from datetime import date
 
@@ -66,6 +67,13 @@ def test_a_seal_without_a_fence_is_reported_in_words():
     assert "a create_topic(t, bits 1): " in said
     assert said.count("  <- not allowed") == 1
     assert not [word for word in ("RangeId", "Record(", "Effect", "...") if word in said]
+
+
+def test_a_reply_that_was_due_is_not_printed_as_a_python_value():
+    said = report_of([run_one(wrong("D02"), shipped_named("roll-a-range-owes-one-roll"), "L3")])
+
+    assert "segment_id t.0.1, primary b2" in said
+    assert not re.search(r"[A-Z]\w*\(", said)
 
 
 def test_every_clause_has_a_harm_and_every_harm_a_clause():

@@ -193,7 +193,7 @@ SAID: dict[str, tuple[Say, str]] = {
     ),
     "control-characters": (
         reply(b'{"tag":"error","value":{"tag":"failed","value":"\\u001b[31m\\u202e"}}'),
-        r"observed: Failed(reason=\x1b[31m\u202e)",
+        r"observed: failed (reason \x1b[31m\u202e)",
     ),
 }
 

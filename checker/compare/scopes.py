@@ -19,9 +19,10 @@ from malachi_model.checker.compare.results import (
     Result,
     Searched,
 )
-from malachi_model.checker.compare.values import Places, Values, shape_of
+from malachi_model.checker.compare.values import Places, Values, narrowed, shape_of
 from malachi_model.checker.compare.versions import Pair, Version
 from malachi_model.checker.conform.outcomes import brief
+from malachi_model.checker.conform.phrases import with_short_ids
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.search.model import Model, Parts
 from malachi_model.checker.search.report import ModelError, Report
@@ -180,7 +181,11 @@ class Scope:
 
 def changes_of(places: Places) -> tuple[Change, ...]:
     """Convert differing values to `Change` entries with short display strings."""
-    return tuple(Change(each.path, brief(each.before), brief(each.after)) for each in places)
+    return tuple(
+        Change(with_short_ids(path), brief(old), brief(new))
+        for place in places
+        for path, old, new in narrowed(place)
+    )
 
 
 def shown_along(stage: Stage, moves: Moves) -> list[Parts]:

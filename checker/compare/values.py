@@ -34,6 +34,18 @@ def field_names(places: Iterable[Difference]) -> tuple[str, ...]:
     return tuple(sorted({re.sub(r"\[.*?\]", "", each.path) for each in places}))
 
 
+def narrowed(place: Difference) -> Places:
+    """Return the fields that differ if one value's class extends the other's; else the place."""
+    kinds = type(place.before), type(place.after)
+    old, new = ({each.__name__ for each in kind.__mro__} for kind in kinds)
+    if not (old < new or new < old):
+        return (place,)
+    names = dict.fromkeys(name for kind in kinds for name in fields_of(kind) or ())
+    pairs = ((name, *(getattr(each, name, ABSENT) for each in place[1:])) for name in names)
+    found = (Values().places(one, other, f"{place.path}.{name}") for name, one, other in pairs)
+    return tuple(each for some in found for each in some) or (place,)
+
+
 class Values:
     """Compares values of two versions on the fields that both have.
 

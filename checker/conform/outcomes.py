@@ -7,7 +7,7 @@ from functools import cache
 from typing import Literal, NamedTuple, get_args
 
 from malachi_model.checker.cases.clauses import CALLS, OF_CALL, READS, SENT, STATE, VIEWS
-from malachi_model.checker.conform.phrases import act_in_words, compact, with_short_ids
+from malachi_model.checker.conform.phrases import act_in_words, compact, in_words, with_short_ids
 from malachi_model.checker.differences import ABSENT, Difference, differences, shown, single
 from malachi_model.checker.inputs import shipped_toml
 from malachi_model.checker.protocol.environment import (
@@ -174,7 +174,7 @@ def difference_in_words(place: Difference) -> str:
 
 def brief(value: object) -> str:
     """Format a value on one line, truncated if it is long."""
-    text = compact(value) or with_short_ids(worded(value))
+    text = compact(value) or in_words(value)
     return text if len(text) <= WIDTH else text[: WIDTH - 3] + "..."
 
 

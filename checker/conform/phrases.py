@@ -5,9 +5,11 @@
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from enum import Enum
 from typing import Any
 
 from malachi_model.checker.conform.steps import Call, Fork, Load, Look, Step, ViewOf
+from malachi_model.checker.differences import content_of, single
 from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.environment import (
     CommandEffect,
@@ -44,6 +46,27 @@ SEGMENT = re.compile(r"SegmentId\(range_id=([^,()]*), seq=(\d+)\)")
 def with_short_ids(text: str) -> str:
     """Return the string with range ids shortened to `t.0`, and segment ids to `t.0.1`."""
     return SEGMENT.sub(r"\1.\2", RANGE.sub(r"\1.\2", text))
+
+
+def in_words(one: object) -> str:
+    """Format any value without Python's syntax: `roll (segment_id t.0.1, primary b2)`.
+
+    Classes are recognised by name, because `compare` loads those of two versions.
+    """
+    content, kind = content_of(one), type(one).__name__
+    if content is None:
+        return str(one.value) if isinstance(one, Enum) else single(one)
+    if not content.has_names:
+        opening, closing = "{}" if content.opening == "{" else "[]"
+        return opening + ", ".join(map(in_words, content.members.values())) + closing
+    members = {with_short_ids(key.strip(".[]")): in_words(x) for key, x in content.members.items()}
+    if kind in {"RangeId", "SegmentId"}:
+        return ".".join(members.values())
+    if isinstance(one, Mapping):
+        return f"{{{', '.join(f'{key}: {said}' for key, said in members.items())}}}"
+    name = re.sub(r"(?<=.)(?=[A-Z])", "_", kind).lower()
+    inside = ", ".join(f"{key} {said}" for key, said in members.items())
+    return f"{name} ({inside})" if inside else name
 
 
 def compact(one: object) -> str | None:
