@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import signal
 import ssl
 import subprocess
@@ -471,10 +472,13 @@ def test_a_command_that_fails_is_still_undone_and_fails_the_run(
 ):
     monkeypatch.chdir(tmp_path)
     with demo() as cluster:
-        code, _, err = against(cluster, "--faults", fault_file(tmp_path, tables))
+        code, out, err = against(cluster, "--faults", fault_file(tmp_path, tables))
 
     assert code == 2
     assert words in err.splitlines()[-1]
+    said = " ".join(out.split())
+    listed = re.search(r"faults: (\d+) (kill|whose command did not succeed)", said)
+    assert f"{listed[1]} fault" in said.partition("judged:")[2]
     assert (tmp_path / "undone").exists()
 
 

@@ -7,6 +7,7 @@ import shlex
 import subprocess
 import sys
 from itertools import combinations
+from pathlib import Path
 
 import pytest
 import tinyhtml5
@@ -15,6 +16,9 @@ from junitparser import JUnitXml
 from markdown_it import MarkdownIt
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.judge.history import events
+from malachi_model.checker.judge.verdict import judge
+from malachi_model.checker.live import reports
 from malachi_model.checker.live.faults import read_plan
 from malachi_model.checker.live.page import LETTER, WIDTH, labels_of
 from malachi_model.checker.live.timeline import Span
@@ -65,6 +69,24 @@ def test_a_defect_fails_the_run(defect, generation, kind, capsys, tmp_path):
 
     assert code == 1
     assert kind in {each["kind"] for each in report["judged"]["anomalies"]}
+
+
+def test_a_failing_run_is_reported_in_short_lines_without_advice_on_a_header(capsys, tmp_path):
+    with simulated_time():
+        code, out, _ = live(capsys, tmp_path, "--demo", "--wrong", "D02", "--seconds", "2")
+    *said, history, _, _ = out.splitlines()
+
+    assert code == 1
+    assert max(map(len, said)) <= reports.WIDTH
+    assert "header" not in out
+    assert "retention" in str(judge(events(Path(history.removeprefix("history: ")))).notes)
+
+
+def test_a_record_cannot_start_a_wrapped_line_with_a_command_of_github():
+    parts = reports.wrapped("line 1: phantom: " + "a ::error " * 40)
+
+    assert len(parts) > 1
+    assert not [each for each in parts if each.lstrip().startswith("::")]
 
 
 def test_in_simulated_time_a_run_is_the_same_in_every_process(action, capsys, tmp_path):

@@ -26,6 +26,10 @@ LONGEST = 100
 """The most characters of a value or a name that a report shows."""
 
 
+ADVICE = " into the header"
+"""How every note ends that suggests a setting for the header of a history."""
+
+
 def brief(text: str) -> str:
     """Return a string from the user's input, truncated if it is long."""
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}... ({len(text):,} characters)"

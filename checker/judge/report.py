@@ -29,23 +29,23 @@ RESULTS = {
 }
 
 
-def lines(verdict: Verdict) -> Iterator[str]:
-    """Yield the lines of the human-readable report on a history."""
+def lines(verdict: Verdict, shown: int = SHOWN) -> Iterator[str]:
+    """Yield the text report on a history, with `shown` readers and anomalies of each kind."""
     counts: Counter[Kind] = Counter()
     readers: defaultdict[Client, Counter[Kind]] = defaultdict(Counter)
     for each in verdict.anomalies:
         counts[each.kind] += 1
         for reader in each.sightings:
             readers[reader][each.kind] += 1
-        if counts[each.kind] <= SHOWN:
+        if counts[each.kind] <= shown:
             yield f"{each.first.spot}: {each.kind}: {each.text}"
     for kind, count in sorted(counts.items()):
-        if count > SHOWN:
-            yield f"and {count - SHOWN:,} more {kind}"
-    for reader, own in list(readers.items())[:SHOWN]:
+        if count > shown:
+            yield f"and {count - shown:,} more {kind}"
+    for reader, own in list(readers.items())[:shown]:
         yield f"seen by {reader}: {listed(own)}"
-    if len(readers) > SHOWN:
-        yield f"and by {len(readers) - SHOWN:,} more readers"
+    if len(readers) > shown:
+        yield f"and by {len(readers) - shown:,} more readers"
     yield from reasons(verdict)
     yield from verdict.notes
     yield from summary(verdict)

@@ -10,6 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
 from malachi_model.checker.judge.anomalies import (
+    ADVICE,
     NEVER,
     Anomalies,
     Effort,
@@ -328,7 +329,7 @@ class Judge:
         self._found.add(kind, about or record, record.subject(), page.sighting(), how, *related)
 
     def _advise(self, condition: str, setting: str) -> None:
-        self._advice[f"if {condition}, write {setting} into the header"] = None
+        self._advice[f"if {condition}, write {setting}{ADVICE}"] = None
 
 
 def name_of(page: Page) -> str:

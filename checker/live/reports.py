@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from textwrap import wrap
 from typing import get_args
 
 from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite
@@ -17,6 +18,9 @@ from malachi_model.checker.live.running import Ran
 from malachi_model.checker.wording import counted
 
 RESULTS = {**report.RESULTS, Exit.USAGE: "not carried out as asked", Exit.UNFINISHED: "interrupted"}
+SHOWN = 3
+"""The most anomalies of each kind, and the most readers, in the text report. The page has more."""
+WIDTH = 100
 PROMISES: dict[Kind, str] = {
     "lost": "no acknowledged record is lost",
     "duplicated": "no record is delivered twice",
@@ -64,9 +68,11 @@ class Result:
         """A line that describes the tested cluster, the seed and the faults."""
         ran = self.ran
         where = self.demo or ", ".join(ran.nodes)
-        faults = ", ".join(f"{count} {name}" for name, count in sorted(ran.faults.items()))
+        faults = [f"{count} {name}" for name, count in sorted(ran.faults.items())]
+        if failed := max(0, self.verdict.faults - sum(ran.faults.values())):
+            faults.append(f"{failed} whose command did not succeed")
         said = f"{where}, protocol {ran.generation}, {ran.seconds:.0f} s, seed {ran.seed}"
-        return f"{said}; faults: {faults or 'none'}"
+        return f"{said}; faults: {', '.join(faults) or 'none'}"
 
     @property
     def caveats(self) -> list[str]:
@@ -84,12 +90,25 @@ class Result:
 def lines(result: Result) -> Iterator[str]:
     """Yield the lines of the text report."""
     yield result.setting
-    *judged, _ = report.lines(result.verdict)
+    *judged, _ = report.lines(result.verdict, SHOWN)
+    judged = [each.replace(f" in {result.ran.topic}", "") for each in judged]
     yield from (*judged, *result.caveats, *filter(None, [result.remains]))
     yield f"history: {result.history}"
     yield f"page: {result.page}"
     sent, delivered = counted(result.verdict.produced, "record"), result.verdict.delivered
     yield f"{sent} sent, {delivered:,} delivered; {result.word}"
+
+
+def wrapped(line: str) -> list[str]:
+    """Wrap a line of the text report. Paths stay whole, and so does a line that only names one."""
+    if line.startswith(("history: ", "page: ")):
+        return [line]
+    # GitHub takes a line that starts with `::` for a command, and a record may contain that.
+    glued = line.replace(" ::", "\0::")
+    parts = wrap(
+        glued, WIDTH, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False
+    )
+    return [each.replace("\0", " ") for each in parts]
 
 
 def content(result: Result) -> dict[str, object]:

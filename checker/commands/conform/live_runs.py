@@ -14,6 +14,7 @@ from typing import BinaryIO, NoReturn
 
 from malachi_model.checker.commands.options import Format
 from malachi_model.checker.exits import CommandError, Exit
+from malachi_model.checker.judge.anomalies import ADVICE
 from malachi_model.checker.judge.history import events
 from malachi_model.checker.judge.verdict import judge
 from malachi_model.checker.live import page, reports, running
@@ -187,8 +188,11 @@ def test(asked: Asked) -> Exit:
     history = writable(asked.out) / f"{settings.topic}.jsonl"
     with REQUEST:
         ran = _recorded(run, history)
+        verdict = judge(events(history))
+        # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
+        verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
         result = reports.Result(
-            ran, judge(events(history)), history, history.with_suffix(".html"), asked.demo_name()
+            ran, verdict, history, history.with_suffix(".html"), asked.demo_name()
         )
         _report(asked, result)
     if ran.problems:
@@ -238,11 +242,10 @@ def _report(asked: Asked, result: reports.Result) -> None:
         write_json("conform-live", reports.content(result))
     else:
         is_in_action = os.environ.get("GITHUB_ACTIONS") == "true"
-        for line in (
-            *(reports.annotations(result) if is_in_action else ()),
-            *reports.lines(result),
-        ):
+        for line in reports.annotations(result) if is_in_action else ():
             say(printable(line))
+        for line in reports.lines(result):
+            say("\n".join(reports.wrapped(printable(line))))
     for path, text in (
         (result.page, page.html),
         (asked.junit, reports.junit),
