@@ -77,7 +77,8 @@ def test_a_failing_run_is_reported_in_short_lines_without_advice_on_a_header(cap
     *said, history, _, _ = out.splitlines()
 
     assert code == 1
-    assert max(map(len, said)) <= reports.WIDTH
+    assert max(len(each) for each in said if each.startswith(("line ", " "))) <= reports.WIDTH
+    assert sum(": lost: " in each for each in said) == reports.SHOWN
     assert "header" not in out
     assert "retention" in str(judge(events(Path(history.removeprefix("history: ")))).notes)
 

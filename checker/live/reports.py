@@ -91,7 +91,6 @@ def lines(result: Result) -> Iterator[str]:
     """Yield the lines of the text report."""
     yield result.setting
     *judged, _ = report.lines(result.verdict, SHOWN)
-    judged = [each.replace(f" in {result.ran.topic}", "") for each in judged]
     yield from (*judged, *result.caveats, *filter(None, [result.remains]))
     yield f"history: {result.history}"
     yield f"page: {result.page}"
@@ -100,8 +99,8 @@ def lines(result: Result) -> Iterator[str]:
 
 
 def wrapped(line: str) -> list[str]:
-    """Wrap a line of the text report. Paths stay whole, and so does a line that only names one."""
-    if line.startswith(("history: ", "page: ")):
+    """Wrap a line of the text report if it describes an anomaly."""
+    if not line.startswith("line "):
         return [line]
     # GitHub takes a line that starts with `::` for a command, and a record may contain that.
     glued = line.replace(" ::", "\0::")
