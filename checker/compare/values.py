@@ -36,7 +36,7 @@ def field_names(places: Iterable[Difference]) -> tuple[str, ...]:
 
 def narrowed(place: Difference) -> Places:
     """Return the fields that differ if one value's class extends the other's; else the place."""
-    kinds = type(place.before), type(place.after)
+    kinds: tuple[type, type] = type(place.before), type(place.after)
     old, new = ({each.__name__ for each in kind.__mro__} for kind in kinds)
     if not (old < new or new < old):
         return (place,)
