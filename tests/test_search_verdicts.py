@@ -78,6 +78,11 @@ INNER = 135
 def quoted(value: "Alias"): return 0
 Alias = Literal[136]
 def unused(): return "never"
+@dataclass(frozen=True, slots=True, repr=True)
+class Slots:
+    held: object = field(default=0, repr=True, compare=True)
+    def __hash__(self): return 137
+SLOTS = Slots([138])
 
 def rule():
     it = Options()
@@ -86,12 +91,16 @@ def rule():
         CLOSURE(), PARTIAL(), LAMBDAS[0](), *generator(), decorated(), Kind.ONE, Pair(), it,
         it.SHARED, it.inherited(), it.derived, it.kept, it.static(), it.of_class(), OPTIONS.size,
         OPTIONS.made(), helper.mark, in_a_class(), combine(2, 3), 1 < LIMIT,
-        get_type_hints(quoted), LIMIT or unused(),
+        get_type_hints(quoted), LIMIT or unused(), {SLOTS: 0}.popitem(), SLOTS.__hash__(),
+        SLOTS == Slots(), "Slots(" in str(SLOTS),
     ))
 """
 CHANGES = [
-    *((str(number), "999") for number in range(100, 137)),
+    *((str(number), "999") for number in range(100, 139)),
     ("add as", "mul as"),
+    ("default=0, repr=True", "default=0, repr=False"),
+    ("compare=True", "compare=False"),
+    ("slots=True, repr=True", "slots=True, repr=False"),
     ("), True", "), 1"),
     ("1 < LIMIT", "1 > LIMIT"),
     ('"a": 102, "b": 0', '"b": 0, "a": 102'),

@@ -24,6 +24,7 @@ from dataclasses import Field
 from enum import Enum
 from functools import cached_property
 from hashlib import sha256
+from operator import attrgetter
 from types import (
     BuiltinFunctionType,
     CellType,
@@ -78,6 +79,12 @@ DEFINITIONS = (FunctionType, type)
 ATOMS = frozenset({NoneType, bool, int, float, str, bytes, type(...)})
 SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 IMPORT_NAME, LOAD_GLOBAL = dis.opmap["IMPORT_NAME"], dis.opmap["LOAD_GLOBAL"]
+GENERATED = ("__init__", "__repr__", "__eq__", "__hash__", "__setattr__", "__delattr__")
+GENERATORS = ("__create_fn__.", "_recursive_repr.")
+"""How the qualified name of a method's code begins if `dataclass` generated the method."""
+OF_FIELD = attrgetter(
+    "name", "default", "default_factory", "init", "repr", "hash", "compare", "kw_only"
+)
 SHORT = 200
 """A value's description is hashed only from this length on, since hashing takes time."""
 FEW_NAMES = 128
@@ -236,6 +243,12 @@ class Fingerprints:
         kind = type(value)
         if kind is tuple:
             return tuple(value)
+        if kind is dict or kind is list:
+            self._hold(value)
+            return (*value, *value.values()) if kind is dict else tuple(value)
+        if _is_record(kind):
+            self._hold(value)
+            return kind, *(getattr(value, each) for each in kind.__slots__)
         if kind is frozenset:
             return sorted(map(self._of, value))
         if kind is CellType:
@@ -248,13 +261,13 @@ class Fingerprints:
                 return self._of_function(value)
             case type() if value.__module__.startswith(PROJECT):
                 self._hold(namespace := vars(value))
-                return value.__qualname__, kind, *value.__bases__, "", *_items(namespace)
+                return value.__qualname__, kind, *value.__bases__, "", *_items(_written(namespace))
             case type():
                 return (self._library(value.__module__, value.__qualname__),)
             case MemberDescriptorType() | GetSetDescriptorType():
                 return (repr(value),)
             case Field():
-                return value.name, value.default, value.default_factory, value.init, value.compare
+                return tuple(OF_FIELD(value))
             case ModuleType() if value.__name__.startswith(PROJECT):
                 self._hold(vars(value))
                 for name in sorted(vars(value).keys() - BOOKKEEPING):
@@ -283,12 +296,8 @@ class Fingerprints:
                 self._hold(value)
                 return members
 
-    def _of_object(self, value: Any) -> Iterable[object]:  # noqa: ANN401, PLR0911 - a case for each kind
+    def _of_object(self, value: Any) -> Iterable[object]:  # noqa: ANN401 - any value
         kind = type(value)
-        if kind is dict:
-            return *value, *value.values()
-        if kind is list:
-            return tuple(value)
         if kind is set:
             return sorted(map(self._of, value))
         match value:
@@ -384,6 +393,29 @@ def _home(value: object) -> Namespace | None:
         if namespace.get(value.__qualname__) is value:
             return namespace
     return None
+
+
+def _written(namespace: Mapping[str, object]) -> Mapping[str, object]:
+    """Return a class's attributes, with only a name for each method that `dataclass` generated.
+
+    Such a method follows from the fields and options of the class, which are attributes too.
+    """
+    if "__dataclass_params__" not in namespace:
+        return namespace
+    methods = {name: namespace[name] for name in GENERATED if name in namespace}
+    names = {
+        name: each.__qualname__
+        for name, each in methods.items()
+        if type(each) is FunctionType and each.__code__.co_qualname.startswith(GENERATORS)
+    }
+    return {**namespace, **names}
+
+
+def _is_record(kind: type) -> bool:
+    """Return whether a class is a dataclass of the project that has all its values in slots."""
+    held = kind.__dict__
+    is_plain = "__dataclass_params__" in held and "__slots__" in held and not kind.__dictoffset__
+    return is_plain and kind.__bases__ == (object,) and kind.__module__.startswith(PROJECT)
 
 
 def _items(namespace: Mapping[str, object]) -> list[object]:
