@@ -15,7 +15,6 @@ from malachi_model.checker.search.fingerprints import PROJECT, UnknownValueError
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import NoMachineCodeError, Report, collector_paused
 from malachi_model.checker.search.verdicts import Verdicts, remove_oldest
-from malachi_model.checker.world.behaviours.model import model_of
 from malachi_model.checker.world.behaviours.worlds import model_of_scope
 
 SWITCH = "MALACHI_MODEL_NO_CACHE"
@@ -69,8 +68,12 @@ class Searches(ExitStack):
 
     @cached_property
     def _verdicts(self) -> Verdicts | None:
+        if not self._is_cached:
+            return None
+        from malachi_model.checker.world.behaviours.model import model_of  # noqa: PLC0415 - slow to import
+
         try:
-            return Verdicts((model_of_scope, model_of), RULES) if self._is_cached else None
+            return Verdicts((model_of_scope, model_of), RULES)
         except UnknownValueError as error:
             self._say(str(error))
             return None
