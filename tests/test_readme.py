@@ -1,26 +1,47 @@
-"""The README: what it shows is what the commands print."""
+"""The README installs the command, and its numbers are those of the program."""
 
+import os
 import re
+import subprocess
+import sysconfig
 from pathlib import Path
 
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.protocol.repairs import REPAIRS
+from malachi_model.checker.world.today import HOLES, VERSION, status_of
 
 ROOT = Path(__file__).resolve().parent.parent
 README = (ROOT / "README.md").read_text("utf-8")
 
 
-@pytest.mark.parametrize(
-    ("command", "shown"),
-    re.findall(r"```console\n\$ malachi-model ([^\n]*)\n(.*?)```", README, re.DOTALL),
-)
-def test_the_readme_shows_what_the_command_prints(
-    command: str, shown: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    run(command.split())
+@pytest.mark.slow
+def test_the_readme_installs_the_command(tmp_path: Path) -> None:
+    """The dependencies are this environment's, so the test needs no network."""
+    script = re.search(r"```sh\n(.*?)```", README, re.DOTALL)[1].replace("URL", ROOT.as_uri())
+    offline = {"PIP_NO_DEPS": "1", "PIP_NO_BUILD_ISOLATION": "0", "PIP_IGNORE_INSTALLED": "1"}
+    found = "python -c 'import malachi_model.spec as each; print(each.__file__)'"
 
-    assert shown == capsys.readouterr().out
+    done = subprocess.run(
+        ["bash", "-ec", f"{script}malachi-model check race\n{found}"],  # noqa: S607 - the reader's shell
+        cwd=tmp_path,
+        env=os.environ | offline | {"PYTHONPATH": sysconfig.get_path("purelib")},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+    assert done.returncode == 0, done.stderr
+    assert done.stdout.splitlines()[-1].startswith(str(tmp_path / "malachi-env"))
+
+
+def test_the_readme_counts_holes_and_repairs_as_they_are_listed() -> None:
+    real = [each for each in HOLES if status_of(each).is_reachable]
+
+    assert f"has {len(HOLES)} flaws" in README
+    assert f"{len(real)} of the holes can happen in Malachi {VERSION}" in README
+    assert f"[{len(REPAIRS)} repairs]" in README
 
 
 @pytest.mark.parametrize("command", ["prove", "site", "draw", "findings", "defects", "mutants"])
