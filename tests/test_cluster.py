@@ -138,6 +138,14 @@ def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
     assert hole["story"]
 
 
+def test_a_commit_that_an_old_view_drops_is_attributed_to_its_hole(capsys):
+    _, report = reported(capsys, "--seed", 4)
+
+    (hole,) = report["holes"]
+    assert "F78" in json.dumps(hole)
+    assert "stale-replay" in json.dumps(hole["holes"])
+
+
 def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys):
     runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
     seed = next(e.schedule.seed for e in runs if {one.kind for one in e.harm} == {"position"})

@@ -165,6 +165,15 @@ def test_a_command_that_undoes_another_outlasts_an_older_read():
     assert run.last == "keys of t: 4"
 
 
+def test_a_commit_for_a_range_that_the_view_lacked_outlasts_an_older_read():
+    """[REP-1, REP-2]"""
+    script = world_named("client-unknown-range").script
+
+    run = Played(*script.first, together=script.together, last=script.last)
+
+    assert "g in r1 of t: 0.2" in run.last
+
+
 def test_a_topic_stays_when_its_new_vnode_is_silent():
     """[REP-3]"""
     script = world_named("client-new-vnode").script

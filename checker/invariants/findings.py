@@ -265,6 +265,11 @@ def lost_after_delivery(it: Subject) -> Found:
     return None
 
 
+def dropped_commit(it: Subject) -> Found:
+    """Return the finding F78 if the frontend's view lacks the range of a confirmed commit."""
+    return "F78" if block_in(it.event.before.view, it.range_id) is None else None
+
+
 OF_REGISTRATIONS: tuple[tuple[str, ...], tuple[Need, ...]] = ("F6", "F7"), ("control", "copies")
 RECOGNISERS: Mapping[str, Recogniser] = {
     "acknowledged_records_lie_below_the_edge": Recogniser(hidden_batch, *OF_REGISTRATIONS),
@@ -279,6 +284,7 @@ RECOGNISERS: Mapping[str, Recogniser] = {
     "a_page_delivers_what_is_stored_between_its_cursors": Recogniser(passed_records),
     "a_page_lists_what_it_passed_and_is_no_longer_stored": Recogniser(untold_loss),
     "a_page_lists_every_loss_that_it_passed": Recogniser(untold_loss),
+    "a_group_resumes_where_it_committed": Recogniser(dropped_commit),
     "a_consumer_stands_within_the_log": Recogniser(lost_after_delivery),
     "a_delivered_record_lies_below_the_edge": Recogniser(lost_after_delivery),
     "a_queue_grows_at_its_back_alone": Recogniser(lost_after_delivery),

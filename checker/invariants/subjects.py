@@ -203,7 +203,7 @@ def each_promise(step: Transition, event: AnyEvent) -> Iterator[Subject]:
         block = block_in(after.plane, range_id)
         if block is not None and block.state is vocabulary.State.ACTIVE:
             resumed = event.reply.get(range_id, START)
-            yield Subject(step, event).given({"promised": promised, "resumed": resumed})
+            yield Subject(step, event, range_id).given({"promised": promised, "resumed": resumed})
 
 
 # States

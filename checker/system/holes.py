@@ -174,6 +174,18 @@ def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
     return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes
 
 
+@opens("stale-replay", "no-replay")
+def commit_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
+    """Return whether a commit for a range that the view lacks succeeded during a refresh.
+
+    The view drops that position. If nothing else changes there, the journal omits the commit.
+    """
+    if not isinstance(it.command, commands.CommitOffset) or it.came != it.held:
+        return False
+    unknown = {*it.command.positions} - {*metadata_of(it.held, it.command.topic).ranges}
+    return bool(unknown) and it.reply == Ok() and cluster.name in cluster.callers.refreshes
+
+
 @opens("older-read", "no-replay")
 def read_takes_back(it: Installed, cluster: Cluster) -> bool:
     """Return whether a refresh replaced a topic's up-to-date metadata by an older version.
