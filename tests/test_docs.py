@@ -24,8 +24,6 @@ ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(DOCS.rglob("*.md"))]
 SOURCES = ("spec", "reference", "checker", "src")
-QUICK: frozenset[str] = frozenset()
-"""The pages whose commands take less than a second together."""
 WORDS_OF_GUIDES = 8_800
 """The guides are meant to have about 8,000 words."""
 
@@ -86,13 +84,10 @@ def clone(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "page",
-    [
-        pytest.param(page, marks=() if name_of(page) in QUICK else pytest.mark.slow)
-        for page in PAGES
-        if any(kind == "console" for _, kind, _ in blocks_of(page))
-    ],
+    [page for page in PAGES if any(kind == "console" for _, kind, _ in blocks_of(page))],
     ids=name_of,
 )
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, clone: Path) -> None:
