@@ -3,17 +3,17 @@
 import pytest
 
 from malachi_model.checker.cases.kinds import World
-from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.world.defects import DEFECTS, defect_named
 from malachi_model.checker.world.seeding import Defect
 from malachi_model.spec.clauses import clause_of
+from tests.searched import report_of
 from tests.written_cases import verdict_of
 
 
 @pytest.mark.slow_except(every=6)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.name)
 def test_a_named_defect_is_caught_by_its_law_at_its_known_length(defect: Defect) -> None:
-    trace = search(defect.build()).trace
+    trace = report_of(defect.name).trace
 
     assert trace is not None
     assert (trace.law.name, len(trace.moves)) == (defect.caught_by, defect.steps)

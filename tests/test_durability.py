@@ -34,6 +34,7 @@ from malachi_model.spec.vocabulary import Record
 from tests.large_defects import BY_FUNCTION, DEFECTS, edited_code, seeded
 from tests.reached import judge_search
 from tests.schemas import validator
+from tests.sharing import shared
 from tests.test_prove_refuted import second
 
 REPAIRED = rules_with(REPAIRS)
@@ -45,6 +46,7 @@ def own_folder(tmp_path, monkeypatch):
 
 
 @cache
+@shared
 def result_of(step):
     return prove_step(step, REPAIRED, 1)
 

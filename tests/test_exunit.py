@@ -15,6 +15,7 @@ from malachi_model.checker.pages.exunit.runs import shortest_run
 from malachi_model.checker.pages.exunit.steps import UnsayableError, lines_of, term
 from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.world.today import HOLES, STATUSES, status_of
+from tests.searched import shared_with_commands
 
 pytestmark = pytest.mark.slow
 
@@ -54,7 +55,8 @@ def checkout(tmp_path_factory):
     folder = tmp_path_factory.mktemp("checkout")
     for source in ("malachi", "today"):
         shutil.copytree(ELIXIR / source, folder / "lib", dirs_exist_ok=True)
-    assert run(["findings", "--exunit", str(folder / "test" / "holes")]) == 0
+    with shared_with_commands():
+        assert run(["findings", "--exunit", str(folder / "test" / "holes")]) == 0
     (folder / "mix.exs").write_text(PROJECT, "utf-8")
     (folder / "test" / "test_helper.exs").write_text("ExUnit.start()\n", "utf-8")
     return folder

@@ -24,6 +24,7 @@ from malachi_model.spec.laws import recovering as recovering_laws
 from malachi_model.spec.laws import refreshing as refreshing_laws
 from malachi_model.spec.laws import rolling as rolling_laws
 from malachi_model.spec.premises import is_tempting
+from tests.searched import report_of
 from tests.written_cases import verdict_of
 
 DEFAULT = [scope for scope in SCOPES if scope.is_searched_at(Level.QUICK)]
@@ -68,7 +69,7 @@ def test_every_law_of_the_default_scopes_has_a_defect_or_a_mutant() -> None:
 @pytest.mark.slow_except(every=10)
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
 def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
-    report = search(finding.build())
+    report = report_of(finding.name)
 
     assert report.trace is not None
     assert (report.trace.law.name, len(report.trace.moves)) == (finding.law, finding.steps)

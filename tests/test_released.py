@@ -38,6 +38,7 @@ from tests.releases import (
     unlisted,
 )
 from tests.schemas import validator
+from tests.searched import shared_with_commands
 
 FIRST, SECOND = RELEASES
 KEYS = {"reason", "gone", "now", "as_in_9734c5a", "reworded", "wrong"}
@@ -191,7 +192,8 @@ def test_a_program_that_was_written_against_the_release_prints_the_same(first, t
 @pytest.mark.slow_except("scopes")
 @pytest.mark.parametrize("command", ["scopes", "defects", "findings"])
 def test_every_scope_defect_and_finding_is_reported_as_in_both_releases(command, capsys):
-    run([command, "--format", "json"])
+    with shared_with_commands():
+        run([command, "--format", "json"])
 
     report = json.loads(capsys.readouterr().out)
     validator(command).validate(report)

@@ -9,7 +9,6 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.pages.causes import overview
 from malachi_model.checker.pages.checklist import PARTS, checklist
-from malachi_model.checker.pages.exunit.runs import shortest_run
 from malachi_model.checker.protocol.repairs import with_needs
 from malachi_model.checker.protocol.rules import RAFT
 from malachi_model.checker.protocol.today import as_today
@@ -22,6 +21,7 @@ from malachi_model.checker.world.causes import CAUSES
 from malachi_model.checker.world.scopes import scope_named
 from malachi_model.checker.world.today import HOLES, STATUSES, VERSION, status_of
 from tests.schemas import validator
+from tests.searched import shortest_run
 
 SCRIPTED = [each for each in STATUSES.values() if each.scope]
 each_scripted = pytest.mark.parametrize("status", SCRIPTED, ids=lambda each: each.finding)
