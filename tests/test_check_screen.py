@@ -7,6 +7,7 @@ import subprocess
 import sys
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -145,6 +146,18 @@ def test_a_failure_ends_with_one_run_its_rule_its_harm_and_the_command(check, ar
     assert "D09" in line_with("a_recorded_seal_sets_the_counter_to_the_edge", screen)
     assert re.search(r"toy-0, .* and \d+ more$", line_with("below_1", screen))
     assert screen.endswith(": malachi-model check D02")
+
+
+@pytest.mark.parametrize("count", [2, 6, 7, 30])
+def test_each_further_broken_invariant_is_named_or_counted(check, count):
+    laws = [replace(below(1), name=f"law_{at}") for at in range(count)]
+    scopes = [Scope(f"of-{it.name}", "", partial(counters, 2, laws=(it,))) for it in laws]
+
+    _, said = check(scopes)
+
+    rest = re.search(r"(\d+) more invariants", said)
+    assert fits(said)
+    assert len(re.findall(r"broken: law_", said)) + (int(rest[1]) if rest else 0) == count
 
 
 def test_the_command_of_a_failure_shows_what_each_step_changes(check):

@@ -391,10 +391,11 @@ def failure(searched: Searched, *, is_whole: bool = False) -> Iterator[str]:
     if not laws:
         return
     first, *others = laws
-    for each in others[:MOST]:
+    shown = others if len(others) <= MOST + 1 else others[:MOST]
+    for each in shown:
         yield listed(f"also broken: {each.law.name} [{each.law.clause}] in ", each.scopes)
-    if len(others) > MOST:
-        yield f"also broken: {counted(len(others) - MOST, 'invariant')} more; -v lists them"
+    if len(shown) < len(others):
+        yield f"also broken: {len(others) - len(shown)} more invariants; -v lists them"
     law, scope = first.law, first.scope
     steps, is_abridged = _steps(shown_by(scope, first.trace), is_whole=is_whole)
     count = counted(len(first.trace.moves), "step")
