@@ -261,3 +261,9 @@ def test_a_terminal_shows_progress_and_the_pipe_gets_only_the_report():
     assert all(f"{done} of 2 searched" in plain for done in range(3))
     assert b"of 2 searched" not in piped
     assert b"\x1b" not in piped
+
+
+def test_the_script_of_a_finding_names_that_finding_alone(capsys):
+    assert run(["check", "client-quiet-range"]) == Exit.BROKEN
+
+    assert re.findall(r"\bF\d+", capsys.readouterr().out) == ["F15"]

@@ -12,7 +12,7 @@ from malachi_model.checker.pages.traces import shown_by, told, trace_json
 from malachi_model.checker.search.audit import Complaint
 from malachi_model.checker.search.report import GoalReport, LawReport, Report, Trace
 from malachi_model.checker.wording import counted
-from malachi_model.checker.world.behaviours.worlds import findings_in
+from malachi_model.checker.world.behaviours.worlds import findings_in, parsed
 from malachi_model.checker.world.counts import count_problem
 from malachi_model.checker.world.idling import idle_problems, may_be_idle, why_idle
 from malachi_model.checker.world.kinds import Scope
@@ -407,7 +407,7 @@ def failure(searched: Searched, *, is_whole: bool = False) -> Iterator[str]:
     yield f"  Harm: {harm_of(law.clause).sentence}"
     if more := [name for name in first.scopes if name != scope.name]:
         yield listed("  Also in: ", more)
-    yield from known_of(law.name) if scope.size is None else ()
+    yield from known_of(scope, law.name) if scope.size is None else ()
     yield f"To see what else breaks, add --without {law.name}"
     yield f"See it again{', with what each step changes' * is_abridged}: {scope.command}"
 
@@ -480,16 +480,22 @@ def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> It
         yield f"  within these bounds: {missed}; -v lists them"
 
 
-def known_of(law: str) -> Iterator[str]:
-    """Yield a hint that names the known findings which break an invariant.
+def known_of(scope: Scope, law: str) -> Iterator[str]:
+    """Yield a hint that names the known findings that a failure may be.
 
-    A search with the user's own limits may have found one of them again.
+    These are the findings that the scope was written to show, or else all that break the invariant.
     """
     from malachi_model.checker.world.findings import FINDINGS  # noqa: PLC0415 - slow to import
+    from malachi_model.checker.world.today import STATUSES  # noqa: PLC0415 - slow to import
 
-    names = [each.name for each in FINDINGS if each.law == law]
-    if names:
+    own = [name for name, each in STATUSES.items() if is_script_of(scope, each.scope)]
+    if names := own or [each.name for each in FINDINGS if each.law == law]:
         yield listed("  This may be a known finding (`malachi-model explain ID`): ", names)
+
+
+def is_script_of(scope: Scope, name: str) -> bool:
+    """Return whether a scope runs the same script as the scope `name`, with any settings."""
+    return parsed(scope.name).world == parsed(name).world
 
 
 def symbolic_lines(scope: Scope, report: Report, seen: Seen, *, is_whole: bool) -> Iterator[str]:
