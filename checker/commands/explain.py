@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from io import StringIO
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 import click
 
@@ -10,19 +10,22 @@ from malachi_model.checker.commands.options import formats
 from malachi_model.checker.exits import CommandError, Exit
 from malachi_model.checker.output import is_watched, say, write_json
 from malachi_model.checker.pages import stories
+from malachi_model.checker.pages.citations import laws_written
 from malachi_model.checker.pages.explanations import (
     Explanation,
     explanation_of,
     known_names,
     laws_about,
 )
-from malachi_model.checker.pages.ids import CLAUSES, OTHERS, PROOF, Entry, entries_of
 from malachi_model.checker.pages.recorded import record_of, search_recorded
 from malachi_model.checker.pages.stories import Told
 from malachi_model.checker.wording import unknown
 from malachi_model.checker.world.defects import defect_named
 from malachi_model.checker.world.findings import finding_named
 from malachi_model.checker.world.scopes import no_such_scope, scope_named
+
+if TYPE_CHECKING:
+    from malachi_model.checker.pages.ids import Entry
 
 Form = Literal["text", "json", "mermaid", "markdown"]
 
@@ -73,21 +76,37 @@ def explain(name: str, form: Form) -> int:
     return code
 
 
-def resolved(name: str) -> tuple[Explanation | None, list[Entry]]:
+def resolved(name: str) -> tuple[Explanation | None, list["Entry"]]:
     """Return the invariant, defect or finding with this id, and its other meanings.
 
     A clause or a property with exactly one invariant means that invariant. Raises CommandError for
     an unknown id.
     """
     wanted = name.strip().strip("[]`,:")
-    others = entries_of(wanted, OTHERS)
+    if evidence := defect_named(wanted) or finding_named(wanted):
+        # A title may have other meanings: NO-REPLAY is a defect, and no-replay a repair.
+        return explanation_of(wanted), others_of(wanted) if evidence.title == wanted.upper() else []
+    if wanted.lower() in laws_written() and (found := explanation_of(wanted.lower())):
+        return found, []
+    return other_meanings(wanted)
+
+
+def others_of(wanted: str) -> list["Entry"]:
+    """Return the meanings of an id apart from invariants, defects, findings and clauses."""
+    from malachi_model.checker.pages.ids import OTHERS, entries_of  # noqa: PLC0415 - slow to import
+
+    return entries_of(wanted, OTHERS)
+
+
+def other_meanings(wanted: str) -> tuple[Explanation | None, list["Entry"]]:
+    """Return the meanings of an id that is no defect, finding or invariant of `spec.laws`."""
+    from malachi_model.checker.pages.ids import CLAUSES, OTHERS, PROOF, entries_of  # noqa: PLC0415 - slow to import
+
+    others = others_of(wanted)
     about = laws_about(wanted)
     if len(about) == 1:
         return explanation_of(about[0]), others
-    entries = entries_of(wanted, CLAUSES) + others
-    if defect_named(wanted) or finding_named(wanted):
-        return explanation_of(wanted), entries
-    if entries:
+    if entries := entries_of(wanted, CLAUSES) + others:
         return None, entries
     # Listing the invariants takes a second, because it builds every scope.
     spelled = {each.lower(): each for each in known_names()}
@@ -97,25 +116,19 @@ def resolved(name: str) -> tuple[Explanation | None, list[Entry]]:
         return None, entries
     if ":" in wanted and scope_named(wanted.lower().partition(":")[0]):
         raise CommandError(no_such_scope(wanted.lower()))
-    said = unknown("id", name, dict.fromkeys(every_id()))
+    listed = (name for each in (*CLAUSES, *OTHERS, PROOF) for name in each.names())
+    said = unknown("id", wanted, dict.fromkeys([*listed, *spelled.values()]))
     hint = "" if "did you mean" in said else ": `malachi-model spec WORD...` searches for words"
     raise CommandError(said + hint)
 
 
-def every_id() -> Iterator[str]:
-    """Yield every id that can be explained, apart from generated ones such as `walk-core-7`."""
-    yield from known_names()
-    for catalogue in (*CLAUSES, *OTHERS, PROOF):
-        yield from catalogue.names()
-
-
-def entry_json(entry: Entry) -> dict[str, object]:
+def entry_json(entry: "Entry") -> dict[str, object]:
     """Return one meaning of an id as a JSON object."""
     facts = [{"what": what, "said": said} for what, said in entry.facts]
     return {"kind": entry.kind, "name": entry.name, "facts": facts}
 
 
-def texts(found: Explanation | None, told: Told, entries: Sequence[Entry]) -> Iterator[str]:
+def texts(found: Explanation | None, told: Told, entries: Sequence["Entry"]) -> Iterator[str]:
     """Yield the text of each meaning: with drawn tables on a terminal, otherwise plain."""
     if not is_watched():
         yield from ("\n".join(stories.plain_facts(it.heading, it.facts)) for it in entries)

@@ -94,7 +94,9 @@ class Input:
 
 def is_regular(path: Path) -> bool:
     """Return whether a path names a regular file, which can be read more than once."""
-    return path != STANDARD_INPUT and os.path.isfile(path)  # noqa: PTH113 - Path raises where access is denied
+    # On macOS, opening a descriptor's path again does not go back to the start of its file.
+    is_descriptor = path == STANDARD_INPUT or str(path).startswith(("/dev/stdin", "/dev/fd/"))
+    return not is_descriptor and os.path.isfile(path)  # noqa: PTH113 - Path raises where access is denied
 
 
 def examined(path: Path, stack: ExitStack, kind: Kind | None = None) -> Input:
