@@ -235,7 +235,7 @@ def test_judge_names_the_command_for_a_history_of_another_tool(tmp_path, capsys)
     log = Path(__file__).parent / "data" / "logs" / "real-broker-names.jsonl"
 
     assert run(["judge", str(log), "--history", str(tmp_path / "history.edn")]) == 2
-    assert "judge it with `malachi-model conform history`" in capsys.readouterr().err
+    assert "`malachi-model judge" in capsys.readouterr().err
 
 
 def test_final_readers_that_differ_in_an_unacknowledged_record_decide_nothing(judge):
