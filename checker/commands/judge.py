@@ -184,12 +184,12 @@ def grouped(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> li
     # An empty or damaged part of a run must not be left out: the rest might look like a loss.
     run = next((each for each in OF_ONE_RUN if any(one.kind == each for one in found)), None)
     groups: dict[object, Group] = {}
-    for at, one in enumerate(found):
-        taken = one.kind or (run if one.names else None)
+    for at, part in enumerate(found):
+        taken = part.kind or (run if part.names else None)
         key = at if taken is None or taken in ALONE else taken
-        group = groups.setdefault(key, Group(taken, [], exit=one.exit))
-        group.inputs += one.inputs
-        group.names += one.names
+        group = groups.setdefault(key, Group(taken, [], exit=part.exit))
+        group.inputs += part.inputs
+        group.names += part.names
     # Event logs come last, because a pipe of events may stay open.
     return sorted(groups.values(), key=lambda each: each.kind == "events")
 
@@ -225,7 +225,8 @@ def refuse_unused(options: Mapping[str, object], groups: Sequence[Group]) -> Non
     known = [(each.kind, each.inputs[0]) for each in groups if each.kind]
     for parameter in judge.params if known else ():
         kinds = OPTIONS.get(parameter.name or "")
-        if kinds and options[parameter.name or ""] and not any(each in kinds for each, _ in known):
+        is_given = options.get(parameter.name or "")
+        if kinds and is_given and not any(each in kinds for each, _ in known):
             meant, (kind, first) = " and ".join(WORDS[each][1] for each in kinds), known[0]
             said = f"{parameter.opts[0]} is for {meant}, and {first.name} is {WORDS[kind][0]}"
             raise CommandError(f"{said}: leave it out")
@@ -262,7 +263,7 @@ def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> Out
     outcome = judge_logs([each.path for each in inputs], begun, **options)
     if options["mapping"] and not outcome.content()["events"]:
         regular = (examined(each.path, ExitStack()) for each in inputs if is_regular(each.path))
-        refuse_unused(dict.fromkeys(OPTIONS) | options, [Group(e.kind, [e]) for e in regular])
+        refuse_unused(options, [Group(each.kind, [each]) for each in regular])
     return outcome
 
 
