@@ -22,7 +22,7 @@ from importlib.resources import files
 from math import isinf
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, NoReturn
+from typing import Any, NoReturn, cast
 
 import orjson
 
@@ -147,7 +147,7 @@ def read_batches(
     try:
         raw = path.open("rb", buffering=0) if isinstance(path, Path) else path
         with io.BufferedReader(raw, size) as file:
-            source, first = opened(file, longest)
+            source, first = opened(cast("io.BufferedReader", file), longest)
             lines = [first]
             while lines[0]:
                 if len(lines[0]) > longest:

@@ -93,8 +93,8 @@ def folder(tmp_path_factory):
 COMMANDS = [
     ("judge good.log", 0, "17 of 17 invariants judged whole"),
     ("judge", 2, "name a file"),
-    ("judge empty", 2, "holds no event"),
-    ("judge folder", 2, "cannot be read"),
+    ("judge empty", 2, "is empty"),
+    ("judge folder", 2, "in this folder"),
     ("judge header.log", 5, "0 events"),
     ("judge idle.log", 5, "0 events"),
     ("judge cut.log", 3, "without a footer"),

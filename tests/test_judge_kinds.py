@@ -315,7 +315,8 @@ def test_an_interrupt_keeps_the_reports_so_far(typed, monkeypatch):
 
 
 def test_a_folder_means_its_cases_recordings_and_histories(typed, tmp_path):
-    assert typed("judge", tmp_path)[0] == Exit.NOTHING
+    assert typed("judge", tmp_path)[0] == Exit.USAGE
+    assert typed("judge", tmp_path, "--kind", "case")[0] == Exit.NOTHING
     assert typed("judge", CASE, "--out", tmp_path / "saved")[0] == Exit.OK
     (tmp_path / "saved" / "case.toml").write_bytes(CASE.read_bytes())
     (tmp_path / "history.jsonl").write_bytes(HISTORY.read_bytes())

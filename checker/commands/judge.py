@@ -55,8 +55,6 @@ class Group:
     inputs: list[Input]
     names: list[str] = field(default_factory=list)
     """The arguments that named these files, or their folders."""
-    exit: Exit = Exit.USAGE
-    """The exit code if the files cannot be judged."""
 
     def heading(self) -> str:
         """Return the line that says which kind the files were taken for."""
@@ -187,7 +185,7 @@ def grouped(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> li
     for at, part in enumerate(found):
         taken = part.kind or (run if part.names else None)
         key = at if taken is None or taken in ALONE else taken
-        group = groups.setdefault(key, Group(taken, [], exit=part.exit))
+        group = groups.setdefault(key, Group(taken, []))
         group.inputs += part.inputs
         group.names += part.names
     # Event logs come last, because a pipe of events may stay open.
@@ -217,7 +215,7 @@ def in_folder(folder: Path, stack: ExitStack) -> Iterator[Group]:
     yield from (Group(None, [Input(folder, None, each)]) for each in refusals)
     if not paths and not refusals:
         said = f"{folder}: no .toml or .jsonl file in this folder: name the files to judge"
-        yield Group(None, [Input(folder, None, said)], exit=Exit.NOTHING)
+        yield Group(None, [Input(folder, None, said)])
 
 
 def refuse_unused(options: Mapping[str, object], groups: Sequence[Group]) -> None:
@@ -235,7 +233,7 @@ def refuse_unused(options: Mapping[str, object], groups: Sequence[Group]) -> Non
 def outcome_of(group: Group, options: Mapping[str, Any]) -> Outcome:
     """Judge a group of files, importing only the judge of their kind. Raises CommandError."""
     if group.kind is None:
-        raise CommandError(group.inputs[0].refusal, group.exit)
+        raise CommandError(group.inputs[0].refusal)
     own = {name: options[name] for name, kinds in OPTIONS.items() if group.kind in kinds}
     if group.kind == "events":
         return judge_event_logs(group.inputs, own)
@@ -291,7 +289,7 @@ def show_no_events(groups: Sequence[Group], options: Mapping[str, Any]) -> Exit:
         complain(shortened(each.refusal))
     with suppress(CommandError):
         outcome_of(Group("events", inputs), options).show("json")
-    return worst(each.exit for each in groups)
+    return Exit.USAGE
 
 
 def show_several(groups: Sequence[Group], options: Mapping[str, Any], form: Format) -> Exit:
