@@ -265,6 +265,7 @@ def test_an_installed_package_builds_all_but_the_tests_and_says_so(whole, of_che
     assert "WARNING" not in said
     assert broken_links(whole) == []
     assert not (whole / "source" / "tests").exists()
+    assert list((whole.parent / "installed").glob("*.md")) == []
     pages = [*map(manual.page_name, manual.files(ROOT)), *(each.name for each in everything())]
     assert [each for each in pages if not (whole / f"{each}.html").is_file()] == []
     for name in (f"{manual.page_name(each)}.html" for each in manual.files(ROOT)):
