@@ -1,4 +1,4 @@
-"""How well `conform run` explains the faulty brokers that ship, and how tight its lists are.
+"""How well `conform run` explains the defective brokers that ship, and how tight its lists are.
 
 `python -m bench.causes` prints for how many the first cause names the clause of the defect. It then
 writes a list of known failures for each, and counts the brokers with a second defect that pass it.
@@ -34,7 +34,7 @@ def clauses_of(broker: FaultyBroker) -> list[str]:
 
 
 def results_of(broker: FaultyBroker) -> list[Result]:
-    """Play the fixed scenarios that make a faulty call of a broker."""
+    """Play the fixed scenarios that make a defective call of a broker."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     telling = (each for each in shipped() if each.ops & broker.calls.keys())

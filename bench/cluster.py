@@ -63,7 +63,7 @@ def number(name: str, default: int) -> Callable[[Any], Any]:
 
 
 def brokers_of(_context: click.Context, _option: object, given: str | None) -> list[FaultyBroker]:
-    """The faulty brokers of a module, or some or all of those that ship."""
+    """The defective brokers of a module, or some or all of those that ship."""
     if given and given.endswith(".py"):
         return list(runpy.run_path(given)["FAULTY_BROKERS"])
     # A broker that only leaves a hole of the protocol open is the reference itself.
@@ -106,7 +106,7 @@ def hunt(seeds: int, enough: Damage, broker: FaultyBroker) -> tuple[dict[Damage,
 @click.option("--promises", is_flag=True, help="Go on behind worse service, to a broken promise.")
 @workers_option
 def harm(brokers: Sequence[FaultyBroker], seeds: int, promises: bool, workers: int) -> None:
-    """After how many seeds `cluster` shows each faulty broker's departure, and its harm."""
+    """After how many seeds `cluster` shows each defective broker's mismatch, and its harm."""
     work = partial(hunt, seeds, Damage.PROMISE if promises else Damage.SERVICE)
     totals: Counter[Damage] = Counter()
     print("broker  departs    harm promise")
@@ -135,7 +135,7 @@ def detected(brokers: Sequence[FaultyBroker], seed: int) -> Counter[tuple[str, s
             found[broker.name, name] += bool(wrong)
             found[broker.name, "allowed"] += name == "all" and bool(report.variations) and not wrong
             if wrong and name == "all" and run.departure:
-                # A log may differ within a freedom first; `cluster` knows the first departure.
+                # A log may differ within a freedom first; `cluster` knows the first mismatch.
                 first = next(at for at, each in enumerate(lines) if each != correct[at]) + 1
                 del run.steps[run.departure.step + 1 :]
                 departs = sum(1 for _ in log_of(run, has_stamps=False)) - 1

@@ -44,13 +44,13 @@ HIGH = 2**63 - 2**32
 
 
 def run_of(seed, faulty=None, **shape):
-    """A run whose first frontend may be a faulty broker."""
+    """A run whose first frontend may be a defective broker."""
     schedule = schedule_of(str(seed), Shape(**shape))
     return play(schedule, [Local(faulty), *[Local()] * (schedule.shape.frontends - 1)])
 
 
 def departing(faulty, **shape):
-    """Return the first run in which a faulty broker departs."""
+    """Return the first run in which a defective broker has a mismatch."""
     runs = (run_of(seed, faulty, **shape) for seed in range(100))
     return next(each for each in runs if each.departure)
 

@@ -1,4 +1,4 @@
-"""Faulty brokers beside those that ship, as `python -m bench.cluster ... --brokers` takes them.
+"""Defective brokers beside those that ship, as `python -m bench.cluster ... --brokers` takes them.
 
 The fifteen are model-written, after `cluster` and `judge` were finished and without reading their
 code: a held-out set. Do not tune them to what is found.

@@ -1,4 +1,4 @@
-"""`cluster` still catches every faulty broker that it caught at release 9734c5a."""
+"""`cluster` still catches every defective broker that it caught at release 9734c5a."""
 
 import tomllib
 from pathlib import Path
@@ -19,7 +19,7 @@ BROKERS = {
 
 
 def departs(broker, first, seeds):
-    """Return whether one of so many steered seeds shows a departure of a broker."""
+    """Return whether one of so many steered seeds shows a mismatch of a broker."""
     campaign = Campaign([Local(broker), Local(broker), Local()], Shape())
     return any(campaign.departures for _ in campaign.played(first, seeds))
 

@@ -60,7 +60,7 @@ def test_three_frontends_in_elixir_keep_the_protocol_beside_the_reference(played
 
     assert code == Exit.OK, said
     assert said.count("Malachi.Broker in Elixir") == 3
-    assert "none with a departure" in said
+    assert "none with a mismatch" in said
 
 
 def test_the_recorder_logs_the_recommended_kinds_so_that_all_are_judged(played):

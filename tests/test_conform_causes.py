@@ -235,7 +235,7 @@ def test_a_cluster_puts_up_with_a_known_failure_and_judges_on(tmp_path, capsys):
     assert run([*command, "D43,reference"]) == Exit.OK
     assert "known failure: fences_to_send, state.rolling (2 runs)" in capsys.readouterr().out
     assert run([*command, "D43,D58"]) == Exit.BROKEN
-    assert "f2 departs from the specification in read_consume" in capsys.readouterr().out
+    assert "f2 has a mismatch with the specification in read_consume" in capsys.readouterr().out
     assert departures_of(read_known(path), date(3000, 1, 1)) == set()
 
 

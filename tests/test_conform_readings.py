@@ -1,4 +1,4 @@
-"""A broker that reads the source another way passes; one that departs from it is named."""
+"""A broker that reads the source another way passes; one with a mismatch is named."""
 
 import tomllib
 

@@ -1,4 +1,4 @@
-"""Runs in this process: the reference fits, and whoever departs is named at the first message."""
+"""Runs in this process: the reference fits, and a mismatch is reported at its first message."""
 
 from dataclasses import replace
 

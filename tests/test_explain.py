@@ -62,7 +62,7 @@ def test_a_defect_is_told_from_its_clause_to_its_diagram(
         "the clause    ROL-6 ",
         "the property  S9: A counter is raised or set only",
         "record_seal: Record a seal at what the fence answered",
-        "faulty code   checker/world/faults/rolling.py:",
+        "changed code  checker/world/faults/rolling.py:",
         "3. f1's fence closes s0 at 0\n     s0 at its primary  nothing  ->  no record from 0",
         "This breaks a_recorded_seal_sets_the_counter_to_the_edge [ROL-6]",
         "See it again: malachi-model defects D09",

@@ -67,7 +67,7 @@ IDS = {
     "conformance scenario": [*shipped_names(), "walk-mixed-7", "local-race-3", "local-read-3-1"],
     "conformance profile": [*PROFILES, "defensive"],
     "conformance level": LEVELS,
-    "faulty broker|defect": with_titles((*FAULTY_BROKERS, *ACCEPTED)),
+    "defective broker|defect": with_titles((*FAULTY_BROKERS, *ACCEPTED)),
     "freedom": names(FREEDOMS),
     "known deviation": names(known_deviations().kinds),
     "check of event logs": LAWS,

@@ -1,4 +1,4 @@
-"""A second held-out set of faulty brokers, in the form of `tests/more_brokers.py`.
+"""A second held-out set of defective brokers, in the form of `tests/more_brokers.py`.
 
 The fifteen are model-written, from the specification and the reference, without reading the code
 of `judge` or seeing what it finds. Do not tune them to what is found.

@@ -159,7 +159,7 @@ class Node:
         )
         run.steps.insert(at, called)
         run.calls += 1
-        if type(reply) is Crashed:  # on a state that a faulty call has left
+        if type(reply) is Crashed:  # on a state that a defective call has left
             raise self._crash(run, op, reply)
         if after is not before:
             if self.member.own:

@@ -91,7 +91,7 @@ class Member(Protocol):
 
 
 class Local:
-    """An implementation in this process: the reference, or a faulty variant of it."""
+    """An implementation in this process: the reference, or a copy of it with one defect."""
 
     def __init__(self, faulty: FaultyBroker | None = None, repairs: Collection[str] = ()) -> None:
         plain = operations_of(repaired(RAFT, repairs))
@@ -117,7 +117,7 @@ class Local:
         effects: Environment,
         log: LoggedView | None,
     ) -> Made:
-        """Run the call's function. If a faulty broker raises, the reply is `Crashed`."""
+        """Run the call's function. If a defective broker raises, the reply is `Crashed`."""
         del node, log
         try:
             front, reply = self._operations[op].run(front, args, effects)

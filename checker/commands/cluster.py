@@ -181,8 +181,8 @@ class Asked:
 @click.option(
     "--frontends",
     metavar="A,B,...",
-    help="What each frontend is: `reference`, `adapter` (yours), or a faulty broker such as `D03`."
-    " By default three of the reference, or two of yours and one of the reference.",
+    help="What each frontend is: `reference`, `adapter` (yours), or a defective broker such as"
+    " `D03`. By default three of the reference, or two of yours and one of the reference.",
 )
 @click.option("--config", type=FILE, help="Take the adapter from this file of `conform run`.")
 @click.option("--seed", metavar="SEED", help="Run this seed; with --runs, start from it.")
@@ -346,7 +346,7 @@ def repairs_of(asked: Asked, remotes: list[Remote]) -> tuple[str, ...]:
 def members_of(
     names: list[str], remotes: Iterable[Remote], repairs: Collection[str]
 ) -> Iterator[Member]:
-    """Yield the implementation for each frontend: an adapter, the reference or a faulty broker."""
+    """Yield each frontend's implementation: an adapter, the reference or a defective broker."""
     left = iter(remotes)
     for name in names:
         if name == OWN:
@@ -572,8 +572,8 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     repairs = "all" if len(report["repairs"]) == len(REPAIRS) else ", ".join(report["repairs"])
     yield f"{', '.join(names)}; mode {report['mode']}" + (repairs and f"; repairs: {repairs}")
     for each in report["departures"]:
-        who = f"{each['frontend']} departs from the specification in {each['call']}"
-        yield f"FAULT OF THE IMPLEMENTATION: {who} ({counted(each['runs'], 'run')})"
+        who = f"{each['frontend']} has a mismatch with the specification in {each['call']}"
+        yield f"DEFECT OF THE IMPLEMENTATION: {who} ({counted(each['runs'], 'run')})"
         yield f"  {each['text']}"
         yield f"  {each['clause']}: {sentence_of(each['clause'])}"
         yield from details_of(each, "conform run --scenarios")
@@ -608,7 +608,7 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     wrong, harmed = (sum(each["runs"] for each in report[key]) for key in ("departures", "holes"))
     yield (
         f"{counted(report['runs'], 'run')}, {counted(report['calls'], 'call')}:"
-        f" {wrong or 'none'} with a departure, {harmed or 'none'} with a hole of the protocol"
+        f" {wrong or 'none'} with a mismatch, {harmed or 'none'} with a hole of the protocol"
     )
     if "unplayed" in report:
         yield f"unfinished: {counted(report['unplayed'], 'seed')} not played"

@@ -44,7 +44,7 @@ def explain(name: str, form: Form) -> int:
 
     ID is a clause (ROL-3), an invariant, a defect (D02), a finding (F6), a hole (expired-range), a
     repair, a remedy (F1-remedy), an assumption (A1), a scope, a chapter, a lesson, a call, a
-    conformance scenario, a faulty broker, or a check or anomaly of `judge`. Letter case does not
+    conformance scenario, a defective broker, or a check or anomaly of `judge`. Letter case does not
     matter. An id with several meanings gets all of them.
 
     For an invariant, a defect or a finding, you also see the shortest counterexample.

@@ -98,7 +98,7 @@ def findings(
             raise CommandError(said)
         return show_places(form)
     for name in sorted(CORRECTED.keys() & map(str.upper, names)):
-        said = f"{name} was a fault of the reference, and is corrected"
+        said = f"{name} was a bug in the reference, and is corrected"
         raise CommandError(f"{said}: `malachi-model defects {CORRECTED[name]}` shows its run")
     variants = {hole.name: tuple(hole.variants) for hole in HOLES}
     names = tuple(each for name in names for each in variants.get(name.lower(), (name,)))

@@ -92,7 +92,7 @@ def left_open(searched: Searched) -> Iterator[str]:
         if report.stopped_by is not None:
             scopes.setdefault(f"stopped by {report.stopped_by}", []).append(scope.name)
         elif (reason := why_undetermined(report)) is not None:
-            scopes.setdefault(f"undetermined, as {reason}", []).append(scope.name)
+            scopes.setdefault(f"undecided, as {reason}", []).append(scope.name)
     return (listed(f"{reason}: ", names) for reason, names in scopes.items())
 
 

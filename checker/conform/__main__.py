@@ -1,4 +1,4 @@
-"""Runs the reference or a faulty broker as an adapter: `python -m malachi_model.checker.conform`.
+"""Serves the reference or a defective broker: `python -m malachi_model.checker.conform`.
 
 This is the same as `malachi-model conform serve`, but starts faster.
 """

@@ -1,9 +1,9 @@
-"""Uses the shipped faulty brokers to find one defect that explains several failures.
+"""Uses the shipped defective brokers to find one defect that explains several failures.
 
-A faulty broker is the reference with one seeded defect. One defect shows in many calls and breaks
-many clauses. So each failing run is replayed against the faulty brokers: if one sends the same
-wrong message there, it has the same defect. The module also finds the scenario that catches each
-faulty broker.
+A defective broker is the reference with one seeded defect. One defect shows in many calls and
+breaks many clauses. So each failing run is replayed against the defective brokers: if one sends the
+same wrong message there, it has the same defect. The module also finds the scenario that catches
+each defective broker.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -28,7 +28,7 @@ Runs = Mapping[CauseKey, tuple[Scenario, tuple[Step, ...]]]
 
 
 def diagnosed(results: Iterable[Result], level: Level) -> Mistakes:
-    """Map failure causes to the faulty broker's defect that reproduces them.
+    """Map failure causes to the defective broker's defect that reproduces them.
 
     The defect that explains the most causes is chosen first. A defect that explains only one cause
     is left out, because it adds no information.
@@ -57,7 +57,7 @@ def shortest(results: Iterable[Result]) -> Runs:
 
 
 def shared(broker: FaultyBroker, runs: Runs, level: Level) -> set[CauseKey]:
-    """Return the failure causes that a faulty broker reproduces in the same runs."""
+    """Return the failure causes that a defective broker reproduces in the same runs."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     found = set()
@@ -82,7 +82,7 @@ class Caught:
 
 
 def caught(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Caught | None:
-    """Return the scenario and level that detect a faulty broker, or None if it passes them all."""
+    """Return the scenario and level that detect a defective broker, or None if all pass."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     telling = [each for each in scenarios if each.ops & broker.calls.keys()]
@@ -96,7 +96,7 @@ def caught(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Caught | None
 
 
 def is_caught(broker: FaultyBroker, played: Played) -> bool:
-    """Return whether a run detects a faulty broker's defect.
+    """Return whether a run detects a defective broker's defect.
 
     Usually that means that the run fails. If the broker only leaves a hole of the protocol open,
     the run must report that hole as open.
@@ -107,7 +107,7 @@ def is_caught(broker: FaultyBroker, played: Played) -> bool:
 
 
 def shrunk(broker: FaultyBroker, bench: Bench, scenario: Scenario, level: Level) -> int:
-    """Shrink a scenario that catches a faulty broker, and return the number of calls left."""
+    """Shrink a scenario that catches a defective broker, and return the number of calls left."""
     if broker.hole:
         steps = Shrinker[Step](
             lambda some: is_caught(broker, bench.play(scenario, some, level))
@@ -122,7 +122,7 @@ def shrunk(broker: FaultyBroker, bench: Bench, scenario: Scenario, level: Level)
 def catching(
     broker: FaultyBroker, bench: Bench, scenarios: Iterable[Scenario], level: Level
 ) -> Iterator[Caught]:
-    """Yield a `Caught` for every scenario that catches a faulty broker at a level."""
+    """Yield a `Caught` for every scenario that catches a defective broker at a level."""
     for scenario in scenarios:
         played = bench.play(scenario, scenario.steps, level)
         if is_caught(broker, played):

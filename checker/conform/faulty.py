@@ -1,4 +1,4 @@
-"""Faulty brokers: the reference with one seeded defect, or with a bug seen in production.
+"""Defective brokers: the reference with one seeded defect, or with a bug seen in production.
 
 The defects are those seeded in the model. A defect in a function that the harness calls replaces
 that function. A defect of the control plane, a store or a caller is imitated by changing how the
@@ -94,7 +94,7 @@ class FaultyBroker:
         return {**OPERATIONS, **wrong}
 
     def adapter(self, repairs: Collection[str] = ()) -> ReferenceAdapter:
-        """Return an adapter that serves this faulty broker."""
+        """Return an adapter that serves this defective broker."""
         return reference_adapter(
             self.operations(), f"wrong broker {self.name} {self.title}", repairs
         )
@@ -289,7 +289,7 @@ def seen(
     hole: str = "",
     sentence: str = "",
 ) -> FaultyBroker:
-    """Build a faulty broker by wrapping each of several calls with the same bug."""
+    """Build a defective broker by wrapping each of several calls with the same bug."""
     calls = {op: mistake(OPERATIONS[op].run) for op in ops}
     return FaultyBroker(name, title, calls, hole, sentence)
 
@@ -301,7 +301,7 @@ SEEDED = (
     *("D44", "D45", "D46", "D46b", "D47", "D49", "D52", "D53", "D54", "D55", "D57", "D58", "D59"),
     *("D61", "D81"),
 )
-"""The seeded defects that are played as faulty brokers."""
+"""The seeded defects that are played as defective brokers."""
 PLAYED_AS = {
     "D05": "D119",
     "D08": "D121",
@@ -311,7 +311,7 @@ PLAYED_AS = {
 
 
 def seeded(name: str) -> FaultyBroker:
-    """Return the faulty broker that has the named seeded defect."""
+    """Return the defective broker that has the named seeded defect."""
     played = PLAYED_AS.get(name, name)
     fault = FAULTS.get(name, FAULTS[played])
     sentence = fault.change[:1].upper() + fault.change[1:]
@@ -362,9 +362,9 @@ FAULTY_BROKERS: tuple[FaultyBroker, ...] = (
     seen("P7", "REFUSED-MOVE-FOLLOWED", HEALS, as_documented, hole="F23"),
 )
 ACCEPTED = (seeded("D37"),)
-"""Faulty brokers that pass the tests, because Malachi's document permits their defect (F53)."""
+"""Defective brokers that pass the tests, because Malachi's document permits their defect (F53)."""
 
 
 def faulty_broker_named(name: str) -> FaultyBroker | None:
-    """Return the faulty broker with this name, or None."""
+    """Return the defective broker with this name, or None."""
     return next((each for each in (*FAULTY_BROKERS, *ACCEPTED) if each.name == name), None)

@@ -239,7 +239,7 @@ class Mistake:
     """A defect of a broker that explains failures in several calls."""
 
     name: str
-    """The name of the faulty broker that has the same defect, such as `D09`."""
+    """The name of the defective broker that has the same defect, such as `D09`."""
     text: str
     """A one-sentence description of the defect."""
     clause: str = ""

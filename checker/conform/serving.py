@@ -1,6 +1,6 @@
 """Serves the reference as an adapter, which the conformance tests can call like any broker.
 
-Calls are dispatched through a table, so a faulty broker is this adapter with one entry replaced.
+Calls are dispatched through a table, so a defective broker is this adapter with one entry replaced.
 """
 
 import os
@@ -58,7 +58,7 @@ BROKERS = 64
 
 
 class CrashError(Exception):
-    """Raised by a deliberately faulty broker at the point where the real broker crashes."""
+    """Raised by a deliberately defective broker at the point where the real broker crashes."""
 
     def __init__(self, kind: str, message: str) -> None:
         super().__init__(message)

@@ -213,13 +213,13 @@ def of_level(name: str) -> Facts:
 
 
 def brokers() -> Iterator[str]:
-    """Yield the ids and titles of the faulty brokers that are not explained as defects."""
+    """Yield the ids and titles of the defective brokers that are not explained as defects."""
     names = (name for each in (*FAULTY_BROKERS, *ACCEPTED) for name in (each.name, each.title))
     return (name for name in names if defect_named(name) is None)
 
 
 def of_broker(name: str) -> Facts:
-    """Describe a faulty broker, given its id or its title."""
+    """Describe a defective broker, given its id or its title."""
     broker = next(it for it in (*FAULTY_BROKERS, *ACCEPTED) if name in {it.name, it.title})
     said = broker.sentence or f"the reference itself, with its finding {broker.hole}"
     yield "the defect", f"{broker.name} {broker.title}: {said}"
@@ -339,7 +339,7 @@ OTHERS = (
     ),
     Catalogue("conformance profile", lambda: (*PROFILES, DEFENSIVE), of_profile),
     Catalogue("conformance level", lambda: LEVELS, of_level),
-    Catalogue("faulty broker", brokers, of_broker),
+    Catalogue("defective broker", brokers, of_broker),
     Catalogue("freedom", lambda: (each.name for each in FREEDOMS), of_freedom),
     Catalogue(
         "known deviation", lambda: (it.name for it in known_deviations().kinds), of_deviation

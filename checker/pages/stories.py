@@ -81,7 +81,7 @@ def facts(found: Explanation) -> Iterator[tuple[str, str]]:
         yield from found.facts
     for place in found.changed:
         is_told = place.said.lower() == f"{found.words}.".lower()
-        yield "faulty code", place.text() if is_told else f"{place.text()}: {place.said}"
+        yield "changed code", place.text() if is_told else f"{place.text()}: {place.said}"
 
 
 def plain(found: Explanation, told: Told) -> Iterator[str]:

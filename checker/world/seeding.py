@@ -1,8 +1,8 @@
 """Seeds defects: functions that differ from the reference in one detail, put into a world.
 
 A defect is called with the function that it replaces, followed by that function's arguments. So one
-defect serves the model, the prover and the faulty brokers of the conformance tests: each passes its
-own correct function.
+defect serves the model, the prover and the defective brokers of the conformance tests: each passes
+its own correct function.
 """
 
 import re
@@ -80,7 +80,7 @@ class Defect:
     """A seeded bug, with the scope that shows it and the invariant that catches it."""
 
     function: Function
-    """The faulty function. Its name is the defect's title, and its docstring the description."""
+    """The defective function. Its name is the defect's title, and its docstring describes it."""
     rule: str
     """The name of the function that the defect replaces, or several names separated by spaces."""
     scope: str

@@ -43,7 +43,7 @@ from malachi_model.checker.wording import counted
 FIRST = frozenset({"open", "create_topic"})
 """The calls that `conform smoke` makes to see whether an adapter speaks the protocol."""
 FEW = 6
-"""A faulty broker counts as caught quickly if its shrunk run has at most this many calls."""
+"""A defective broker counts as caught quickly if its shrunk run has at most this many calls."""
 
 
 @click.group(cls=Once)
@@ -130,10 +130,10 @@ def smoked(bench: Bench) -> Played:
 @click.option(
     "--wrong",
     is_flag=True,
-    help="List the faulty brokers: copies of the reference, each with one defect.",
+    help="List the defective brokers: copies of the reference, each with one defect.",
 )
 @click.option(
-    "--caught", is_flag=True, help="Test each faulty broker, and show which scenario catches it."
+    "--caught", is_flag=True, help="Test each defective broker, and show which scenario catches it."
 )
 @click.option(
     "--coverage",
@@ -167,7 +167,7 @@ def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
 
 
 def say_where_caught() -> int:
-    """Print the scenario that catches each faulty broker; return a failure code if none does."""
+    """Print the scenario that catches each defective broker; return a failure code if none does."""
     every = [(broker, where_caught(broker, shipped())) for broker in FAULTY_BROKERS]
     say(f"{'':<5} {'mistake':<34} level calls shrunk scenario")
     for broker, found in every:

@@ -27,9 +27,12 @@ NAMED = 20
 """The most scenarios that are listed for one cause."""
 RULES: Mapping[str, tuple[str, str]] = MappingProxyType(
     {
-        "fail/reply": ("A reply departs", "The broker answers a call as no clause allows."),
-        "fail/effect": ("An effect departs", "The broker asks for an effect that is not due."),
-        "fail/state": ("A state departs", "After a call the broker holds what no clause allows."),
+        "fail/reply": ("Mismatch in a reply", "The broker answers a call as no clause allows."),
+        "fail/effect": ("Mismatch in an effect", "The broker asks for an effect that is not due."),
+        "fail/state": (
+            "Mismatch in the state",
+            "After a call the broker holds what no clause allows.",
+        ),
         "fail/crash": ("A call crashes", "The broker raises where the reference answers."),
         "unsupported": ("Not tested", "The adapter lacks a call that the scenario makes."),
         "error/exit": ("The adapter ended", "The adapter ended while a scenario was played."),

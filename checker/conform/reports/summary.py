@@ -318,7 +318,7 @@ class Summary:
 
     @property
     def untested(self) -> tuple[Weighed, ...]:
-        """The results that are undetermined, because the adapter lacks what they need."""
+        """The results that are undecided, because the adapter lacks what they need."""
         return tuple(each for each in self.weighed if exit_of(each) is Exit.UNDETERMINED)
 
     @property
