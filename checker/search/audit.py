@@ -1,7 +1,7 @@
-"""Checks that a model keeps the contract that the search relies on.
+"""Checks that a model's functions are pure and use only the state that they declare.
 
 A search calls each rule and each invariant once for each combination of its declared inputs, and
-caches the result. The audit walks the first states of a model and repeats every call: with equal
+caches the result. The audit visits the first states of a model and repeats every call: with equal
 copies of the values, and later in another order. It also inspects what the functions can reach
 besides their arguments.
 """
@@ -55,20 +55,20 @@ class Complaints:
         self._found: dict[tuple[Kind, str], Complaint] = {}
 
     def add(self, kind: Kind, who: str, text: str) -> None:
-        """Record an error in the step or invariant `who`, unless it has one of this kind."""
+        """Record an error in the step or invariant `who`; a second one of this kind is ignored."""
         self._found.setdefault((kind, who), Complaint(kind, who, text))
 
     def all(self) -> tuple[Complaint, ...]:
-        """Return the complaints in the order in which they were found."""
+        """Return the errors in the order in which the audit found them."""
         return tuple(self._found.values())
 
 
 class UndeclaredReadError(Exception):
-    """A step invariant accessed a part that its step neither reads nor writes."""
+    """An invariant of a step accessed a state variable that the step neither reads nor writes."""
 
 
 class Declared(Mapping[str, Hashable]):
-    """The state parts that a step declares. Accessing any other raises UndeclaredReadError."""
+    """The state variables that a step declares. Accessing others raises UndeclaredReadError."""
 
     def __init__(self, parts: Parts) -> None:
         self._parts = dict(parts)
@@ -182,14 +182,17 @@ def _said(answer: Answer) -> str:
 
 
 class Holding(NamedTuple):
-    """A mutable object that a rule can reach."""
+    """A mutable object that a rule can access, and that could hold hidden state."""
 
     name: str
     value: object
 
 
 def holdings(rule: object) -> tuple[Holding, ...]:
-    """Return the mutable objects that a rule, or a function of its package, can reach."""
+    """Return the mutable objects that a rule can access, directly or through its helpers.
+
+    Only helper functions in the rule's own package are inspected.
+    """
     found: dict[int, Holding] = {}
     for each in _reachable_functions(rule):
         for name, value in _held(each):
@@ -199,7 +202,10 @@ def holdings(rule: object) -> tuple[Holding, ...]:
 
 
 def outside_writes(rule: object) -> tuple[str, ...]:
-    """Return the global and nonlocal names assigned by a rule or a function of its package."""
+    """Return the global and nonlocal variables that a rule, or one of its helpers, assigns.
+
+    Only helper functions in the rule's own package are inspected.
+    """
     names = [
         str(each.argval)
         for function in _reachable_functions(rule)
@@ -288,10 +294,10 @@ Numbers = tuple[int, ...]
 
 
 def audit(model: Model, *, max_states: int = MAX_STATES, seed: int = 0) -> tuple[Complaint, ...]:
-    """Check that a model's rules are pure and read and write only what they declare.
+    """Check that a model's rules are pure, and read and write only what they declare.
 
-    Returns the errors that show in the first `max_states` states, and raises none. The seed chooses
-    the order in which all calls are repeated.
+    Returns the errors found in the first `max_states` states, instead of raising them. The seed
+    chooses the order in which all calls are repeated.
     """
     complaints = Complaints()
     for who, text in faults_of(model):
@@ -348,7 +354,7 @@ def _judges(model: Model) -> Iterator[tuple[str, Callable[..., bool], Sequence[s
 
 
 class _Walk:
-    """The audit's traversal of a model's first states, with each part's values numbered."""
+    """Visits the first states of a model for the audit, and gives each value in them an id."""
 
     def __init__(self, model: Model, complaints: Complaints) -> None:
         self.questions = Questions(complaints)
@@ -429,7 +435,7 @@ class _Walk:
         )
 
     def _numbered(self, who: str, names: Sequence[str], values: State) -> Numbers | None:
-        """Intern the values of the named parts, and return their ids; None if one is unhashable."""
+        """Return the ids of the values of the named state variables; None if one is unhashable."""
         numbers = [
             self._number_told(who, name, value) for name, value in zip(names, values, strict=True)
         ]
@@ -444,7 +450,7 @@ class _Walk:
             return None
 
     def _number(self, who: str, part: str, value: Hashable) -> int | None:
-        """Intern a part's value, and return its id, or None if it is unhashable.
+        """Return the id of a state variable's value, or None if the value is unhashable.
 
         Records an error if the value is mutable, or equals an earlier value of another type.
         """

@@ -1,8 +1,9 @@
 """Breadth-first search in plain Python.
 
-`rows` holds the states in the order of discovery, and serves as the queue: each layer is a slice of
-it, whose successors form the next layer. A state is a row of small integers, one id for the value
-of each part. The outcomes of a step are cached by the values that it reads: see `tables`.
+A state is stored as a row: a tuple with one small integer (a value id) for each state variable.
+`rows` holds the states in the order of discovery, and serves as the queue. A layer is the slice of
+it with the states of one depth. The outcomes of a step are cached by the values that the step
+reads: see `tables`.
 """
 
 from array import array
@@ -40,14 +41,14 @@ class Search:
         """For each state, the index of the state from which it was first reached."""
         self.transitions = 0
         self.layers = [0]
-        """For each layer, the index of its first row."""
+        """For each depth, the index in `rows` of the first state at that depth."""
         self.breach: tuple[int, Breach] | None = None
         self.stopped_by: str | None = None
         self.successors = self.tables.successors()
         self._origins = [self.successors.nothing]
-        """For each state of the last layer: all steps' outcomes in its parent, and the step taken.
+        """For each of the deepest states: the outcomes in its parent, and the step from there.
 
-        Outcomes that this step cannot have changed are reused.
+        The search reuses the parent's outcomes of those steps whose inputs did not change.
         """
 
     def run(self, most: int | None = None) -> bool:
@@ -80,12 +81,12 @@ class Search:
         return True
 
     def is_broken(self) -> bool:
-        """Check the invariants on the last layer, and return whether any has failed."""
+        """Check the invariants on the deepest states, and return whether any has failed."""
         return self.judges.judge(self.rows, self.layers[-1]) or self.breach is not None
 
     @property
     def depth(self) -> int:
-        """The number of the last non-empty layer."""
+        """The greatest depth (number of steps from the initial state) that the search reached."""
         return len(self.layers) - 1 - (self.layers[-1] == len(self.rows))
 
     def _expand_layer(self, layer_end: int) -> bool:
@@ -172,7 +173,7 @@ class Search:
         return replace(report, is_reduced=self.is_reduced)
 
     def way_to(self, ordinal: int) -> list[Row]:
-        """Return the rows on the path by which a state was first reached from the initial one."""
+        """Return the states on the path by which the search first reached state `ordinal`."""
         return [self.rows[each] for each in self.ordinals_to(ordinal)]
 
     def ordinals_to(self, ordinal: int) -> list[int]:

@@ -1,7 +1,8 @@
 """The user's cache folder, which stores machine code, verdicts and proofs.
 
-A file of another user is read only if the user named the folder explicitly, because whoever writes
-the machine code can run programs as this user. If the folder is unusable, commands are only slower.
+Whoever can write the machine code can run programs as this user. So a file that belongs to another
+user is read only if the user named the folder explicitly. If the folder is unusable, commands still
+work, but more slowly.
 """
 
 import os
@@ -56,7 +57,7 @@ def is_own(found: os.stat_result) -> bool:
 def write_file(name: str, text: str) -> None:
     """Write a cache file atomically. Raises OSError if that fails.
 
-    Others may read the file as far as the user's umask allows.
+    The user's umask decides whether others may read the file.
     """
     from tempfile import mkstemp  # noqa: PLC0415 - slow to import, and most commands only read
 

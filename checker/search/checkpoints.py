@@ -1,10 +1,11 @@
 """Checkpoints, from which a long search resumes after it was stopped or killed.
 
-A checkpoint holds the packed rows, and the calls of rules in their original order. To resume, the
-calls are repeated, so that every id means the same value as before; their results are verified.
+A checkpoint holds the packed states (rows), and the calls of rules in their original order. To
+resume, the calls are repeated, so that every value gets the same id as before. Their results are
+verified.
 
-Rows and calls are appended to their files. A small state file says how much of them is valid. It is
-replaced atomically, so that the checkpoint is consistent at any moment.
+States and calls are appended to their files. A small metadata file says how much of each is valid.
+It is replaced atomically, so that the checkpoint is consistent at any moment.
 """
 
 import hashlib
@@ -26,7 +27,7 @@ from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import CheckpointError
 
 DEEPEST = 6
-"""The maximum depth to which the model's hash follows the values captured by functions."""
+"""When a model is hashed, values captured by closures are followed at most this deep."""
 Known = dict[tuple[int, int], tuple[str, object]]
 """A cache of hashes, keyed by an object's `id` and its nesting depth.
 
@@ -35,10 +36,10 @@ It also holds each object, so that the id is not reused.
 
 
 def rules_hash(model: Model) -> str:
-    """Return a hash of a model: its parts, steps, invariants and goals, and their code.
+    """Return a hash of a model's state variables, steps, invariants and goals, with their code.
 
-    Functions that a rule calls by a global name are not hashed. A change in them shows in the
-    results when the rule is run again.
+    Functions that a rule calls by a global name are not hashed. A change in them is detected later,
+    when the recorded rule calls are repeated and give other results.
     """
     hashed = partial(told_of, known={})
     told = [model.name, *(f"{name}={shown(value)}" for name, value in model.initial.items())]
@@ -111,7 +112,7 @@ class Place:
 
     layout: Layout
     bounds: tuple[tuple[int, ...], ...]
-    """For each layer, the index of its first state in each half of the visited set."""
+    """For each depth, the index of its first state in each half of the visited set."""
     firsts: tuple[int, ...]
     """For each half of the visited set, the index of the next state to expand."""
     ends: tuple[int, ...]
@@ -128,24 +129,27 @@ class State(Place):
 
     version: int
     rules: str
-    """A hash of the model."""
+    """A hash of the model, to detect that a checkpoint was written for other rules."""
     is_reduced: bool
     """Whether the search used symmetry reduction."""
     plain_states: int
     """The maximum number of states that were searched in plain Python before compiling."""
     generation: int
-    """A number in the names of the files of states; it rises when their bit layout changes."""
+    """A version number in the names of the files that hold the visited states.
+
+    It increases whenever the bit layout of the states changes.
+    """
     calls: int
     """The number of integers in the file of rule calls."""
     row_sums: tuple[int, ...]
     call_sum: int
-    """The checksum of the file of rule calls; `row_sums` has those of the row files."""
+    """The checksum of the file of rule calls. `row_sums` is the same for the files of states."""
 
 
 RowBytes = Callable[[int, int, int], memoryview]
-"""A function that returns stored states as bytes.
+"""A function that returns visited states as bytes.
 
-It takes the number of a partition of the visited set, a start index and an end index.
+It takes the number of one half of the visited set (0 or 1), a start index and an end index.
 """
 
 
@@ -201,7 +205,7 @@ class Keeper:
         self._state, self._last = state, time.monotonic()
 
     def _append_rows(self, generation: int, place: Place, rows: RowBytes) -> tuple[int, ...]:
-        """Append the new rows to the partitions' files, and return the files' checksums."""
+        """Append the newly visited states to their files, and return the files' checksums."""
         old, size, sums = self._state, place.layout.words * 8, []
         for partition, end in enumerate(place.counts):
             start = check = 0
@@ -216,7 +220,7 @@ class Keeper:
 
 
 def rows_file(folder: Path, generation: int, partition: int) -> Path:
-    """Return the path of the file that holds a partition's rows."""
+    """Return the path of the checkpoint file for one half of the visited set."""
     return folder / f"rows-{generation}-{partition}"
 
 
@@ -280,13 +284,13 @@ def read_state(folder: Path, model: Model, *, is_reduced: bool) -> State | None:
 
 
 def read_rows(folder: Path, state: State, partition: int) -> bytes:
-    """Read a partition's rows from a checkpoint."""
+    """Read the packed states of one half of the visited set from a checkpoint."""
     size = state.counts[partition] * state.layout.words * 8
     return _read(rows_file(folder, state.generation, partition), size, state.row_sums[partition])
 
 
 def read_calls(folder: Path, state: State) -> "array[int]":
-    """Read a checkpoint's rule calls: for each, the step's index and the ids that it read."""
+    """Read a checkpoint's rule calls: for each, the step's index and the value ids read."""
     calls = array("q")
     calls.frombytes(_read(folder / CALLS, state.calls * 8, state.call_sum))
     return calls

@@ -1,4 +1,4 @@
-"""The checks that every search makes of a model while it runs.
+"""The checks by which every search detects that a model is written incorrectly.
 
 Names must exist: an invariant attached to a misspelt rule would hold without checking anything.
 
@@ -35,7 +35,10 @@ class Fault(NamedTuple):
 
 
 def check_contract(model: Model) -> None:
-    """Raise ModelError for a model's first declaration error, running no rule or invariant."""
+    """Raise ModelError if a model's declarations have an error, such as an unknown name.
+
+    No rule or invariant is run.
+    """
     fault = next(faults_of(model), None)
     if fault is not None:
         raise ModelError(fault.text)
@@ -192,7 +195,7 @@ def _why_kind_is_mutable(kind: type) -> str | None:
 
 
 def kinds(value: object) -> object:
-    """Return the types of a value and of its nested members, to tell True and 1 apart."""
+    """Return the types of a value and of its nested members, to distinguish True from 1."""
     name = "frozenset" if isinstance(value, frozenset) else type(value).__qualname__
     inside = [kinds(each) for each in _inside(value)]
     if isinstance(value, frozenset | Mapping):
@@ -275,7 +278,7 @@ def _inside(value: object) -> Iterable[object]:
 
 
 FIRST_VALUES = 16
-"""How many of each part's first values are checked for immutability; later ones are sampled."""
+"""This many values of each state variable are checked for immutability; then only a sample."""
 
 
 class Asked(NamedTuple):
@@ -312,9 +315,9 @@ class Rechecks:
         return is_power_of_two(count)
 
     def interned(self, part: str, value: Hashable, count: int, origin: str) -> None:
-        """Raise ModelError if a part's new value is mutable.
+        """Raise ModelError if a new value of a state variable is mutable.
 
-        `count` says how many values the part has had. After the first few, only a sample is
+        `count` says how many values the variable has had. After the first few, only a sample is
         checked.
         """
         if count > FIRST_VALUES and not is_power_of_two(count):
@@ -339,7 +342,7 @@ class Rechecks:
 def _again(
     step: Step, arguments: tuple[Hashable, ...], copies: dict[tuple[str, int], object]
 ) -> tuple[Outcome, ...]:
-    """Run a rule on copies of its values; each value of a part is copied once for all steps."""
+    """Run a step's rule again, on copies of its arguments. All steps share the copies."""
 
     def copy_of(part: str, value: object) -> object:
         if (part, id(value)) not in copies:

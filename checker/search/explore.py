@@ -52,13 +52,13 @@ class Options:
     engine: Engine = "auto"
     workers: int = 2
     expected_states: int | None = None
-    """How many states the model is thought to have."""
+    """An estimate of the model's number of states, used only to make the search faster."""
     plain_states: int | None = None
     """How many states are searched in plain Python before machine code takes over."""
     memory: int | None = None
-    """The memory limit in bytes. Rows that do not fit go to the disk."""
+    """The memory limit in bytes. Visited states that do not fit go to the disk."""
     spill: Path | None = None
-    """The folder for rows that do not fit into memory.
+    """The folder for visited states that do not fit into memory.
 
     The default is the system's temporary folder, or /var/tmp if that folder is in memory.
     """
@@ -85,12 +85,13 @@ def search(
 ) -> Report:
     """Search every reachable state of a model, breadth first.
 
-    The verdict is `holds`; or `broken`, with a shortest trace, at the first layer where an
-    invariant fails; or `unfinished` if a limit is exceeded or memory runs out. States are counted
-    between rounds, so a search ends with somewhat more than `max_states`.
+    The verdict is `holds`, `broken` or `unfinished`. If an invariant fails, the search stops at
+    that depth, and reports `broken` with a shortest trace. `unfinished` means that a limit was
+    exceeded or memory ran out. States are counted between batches, so a search may visit somewhat
+    more than `max_states`.
 
-    Raises ModelError if the model breaks its contract, and InternalError if replaying a trace does
-    not confirm it.
+    Raises ModelError if the model is written incorrectly, and InternalError if replaying a trace
+    does not confirm it.
     """
     limits = Limits(max_states, max_seconds, progress)
     if options.symmetry and options.reduction:
@@ -199,7 +200,10 @@ def _in_machine_code(
 
 
 def _taking_over(begun: Search, options: Options, state: State | None) -> "Compiled | None":
-    """Return a compiled search that continues `begun`, or None if plain Python must continue."""
+    """Return a compiled search that continues the Python search `begun`.
+
+    Returns None if the search must stay in plain Python.
+    """
     try:
         return _compiled(begun, options)
     except NoMachineCodeError as error:

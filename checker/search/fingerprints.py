@@ -60,7 +60,10 @@ PURE = frozenset(
         *("typing", "unicodedata", "zlib"),
     }
 )
-"""Libraries whose results depend on their arguments alone. The caller covers their versions."""
+"""The libraries whose results depend only on their arguments, so hashed code may use them.
+
+Their versions are not hashed here; the caller must include them in its cache key.
+"""
 IMPURE_BUILTINS = frozenset(
     {"__import__", "breakpoint", "eval", "exec", "globals", "hash", "id", "input", "open"}
 )
@@ -81,20 +84,20 @@ SUSPENDS = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERA
 IMPORT_NAME, LOAD_GLOBAL = dis.opmap["IMPORT_NAME"], dis.opmap["LOAD_GLOBAL"]
 GENERATED = ("__init__", "__repr__", "__eq__", "__hash__", "__setattr__", "__delattr__")
 GENERATORS = ("__create_fn__.", "_recursive_repr.")
-"""How the qualified name of a method's code begins if `dataclass` generated the method."""
+"""Prefixes of a code object's qualified name that show that `dataclass` generated it."""
 OF_FIELD = attrgetter(
     "name", "default", "default_factory", "init", "repr", "hash", "compare", "kw_only"
 )
 SHORT = 200
-"""A value's description is hashed only from this length on, since hashing takes time."""
+"""A value's description that is shorter than this is used unhashed, to save time."""
 FEW_NAMES = 128
-"""With more names than this, the argument of `LOAD_GLOBAL` takes more than a byte."""
+"""The most names that code can have while the argument of `LOAD_GLOBAL` fits into one byte."""
 
 Namespace = dict[str, Any]
 
 
 class UnknownValueError(Exception):
-    """A value has no fingerprint, so that nothing that depends on it may be cached."""
+    """A value cannot be hashed reliably, so no result that depends on it may be cached."""
 
 
 def digest(text: str) -> str:
@@ -105,21 +108,22 @@ def digest(text: str) -> str:
 class Fingerprints:
     """Computes fingerprints: hashes of a value and of all code and data that it can reach.
 
-    It covers a root value, and further values combined with the root. Each function in the
-    `watched` packages gets its own fingerprint in `bodies`, and all else goes into `rest`. A cached
-    result thus depends only on `rest` and on the functions that ran. Raises UnknownValueError.
+    The constructor hashes one root value; `of` hashes further values together with it. Each
+    function of the `watched` packages gets its own hash in `bodies`, and everything else goes into
+    the hash `rest`. So a cached result depends only on `rest` and on the functions that ran. Raises
+    UnknownValueError for a value that cannot be hashed.
     """
 
     def __init__(self, root: object, watched: tuple[str, ...] = ()) -> None:
         self.bodies: dict[FunctionType, str] = {}
         self.memos: list[Any] = []
-        """The memoised functions that were found."""
+        """The memoised functions that were found while hashing."""
         self._watched = watched
         self._known: dict[int, tuple[str, object]] = {}
         """Fingerprints by object id. Each value is kept, so that its id is not reused."""
         self._globals: dict[tuple[int, str], None] = {}
         self._beside: dict[tuple[int, str], str] = {}
-        """The fingerprints of globals that later values reach, but the root value does not."""
+        """The hashes of globals that values passed to `of` reach, but the root value does not."""
         self._waiting: list[tuple[Namespace, str]] = []
         self._held: dict[int, tuple[str, Any, Any]] = {}
         """A snapshot of each mutable object found, to detect changes.
@@ -149,9 +153,9 @@ class Fingerprints:
 
     @contextmanager
     def _aside(self) -> Iterator[None]:
-        """Undo, at the end of the block, the marking of objects as visited.
+        """At the end of the `with` block, forget which objects were visited inside it.
 
-        The fingerprint of the next value then covers them again.
+        The hash of the next value then includes these objects again.
         """
         known, followed, self._place = len(self._known), len(self._globals), "the model"
         try:
@@ -412,7 +416,7 @@ def _written(namespace: Mapping[str, object]) -> Mapping[str, object]:
 
 
 def _is_record(kind: type) -> bool:
-    """Return whether a class is a dataclass of the project that has all its values in slots."""
+    """Return whether a class is a dataclass of this project that uses only `__slots__`."""
     held = kind.__dict__
     is_plain = "__dataclass_params__" in held and "__slots__" in held and not kind.__dictoffset__
     return is_plain and kind.__bases__ == (object,) and kind.__module__.startswith(PROJECT)

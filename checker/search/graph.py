@@ -1,4 +1,4 @@
-"""Exports a model's state graph: slices, projections, and the DOT, GraphML and JSON formats."""
+"""Exports a model's state graph, or a part of it, in the DOT, GraphML and JSON formats."""
 
 from array import array
 from collections import deque
@@ -22,13 +22,13 @@ class Arrow(NamedTuple):
 
 
 def classes(seen: Sequence[Hashable], arrows: Sequence[Arrow]) -> list[int]:
-    """Return each node's branching bisimilarity class, numbered in the order of the nodes.
+    """Group the nodes that an observer cannot distinguish, and return each node's class.
 
-    `seen` is what an observer sees of each node, and an arrow that does not change it is silent.
-    Two nodes are in one class if they look the same and each can match the other for ever: an arrow
-    that is not silent must be matched by an arrow with the same label into the same class, after
-    any number of silent arrows that stay in the class. Infinite silent runs are not distinguished.
-    The partition is refined until no class splits.
+    This is branching bisimilarity. `seen` is what the observer sees of each node, and an edge that
+    does not change it is silent. Two nodes are in one class if they look the same and each can
+    imitate the other for ever. To imitate a visible edge, a node may take silent edges within its
+    class, and must then take an edge with the same label into the same class. Infinite silent runs
+    are ignored. Classes are numbered in the order of the nodes.
     """
     silent = [arrow for arrow in arrows if seen[arrow.source] == seen[arrow.target]]
     loud = [arrow for arrow in arrows if seen[arrow.source] != seen[arrow.target]]
@@ -60,10 +60,11 @@ def _groups(nodes: int, silent: Sequence[Arrow]) -> Sequence[int]:
 
 
 class _Refiner:
-    """Refines a partition of a graph's nodes until it is a branching bisimulation.
+    """Splits a graph's nodes into classes that an observer cannot distinguish.
 
-    It works on groups: nodes that reach each other by silent edges, which change nothing visible. A
-    silent edge between groups leads to the group with the lower number.
+    The result is a branching bisimulation. It works on groups: nodes that reach each other by
+    silent edges, which change nothing visible. A silent edge between groups leads to the group with
+    the lower number.
     """
 
     def __init__(
@@ -84,7 +85,7 @@ class _Refiner:
         looks: dict[int, Hashable] = dict(zip(group, seen, strict=True))
         numbers: dict[Hashable, int] = {}
         self.blocks = [numbers.setdefault(looks[each], len(numbers)) for each in range(count)]
-        """The equivalence class of each group of nodes; at first, by their visible values alone."""
+        """The class of each group of nodes. At first, groups that look the same share a class."""
 
     def refine(self, blocks: Sequence[int]) -> list[int]:
         """Split each class whose members can take different transitions; return the new classes."""
@@ -106,15 +107,15 @@ class _Refiner:
 
 
 UNSEEN = "(unseen)"
-"""The label of an edge that changes no shown part, but changes what can happen next."""
+"""The label of an edge that changes no visible variable, but changes what can happen next."""
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A node of a drawn graph: one state, or several whose visible parts are equal."""
+    """A node of a drawn graph: one state, or several that agree on the visible variables."""
 
     parts: Parts
-    """The visible parts of the node's state."""
+    """The values of the state variables that the node shows."""
     depth: int
     """The length of a shortest path from the initial state to the node."""
     states: int = 1
@@ -132,7 +133,7 @@ class Edge:
 
 @dataclass(frozen=True, slots=True)
 class Graph:
-    """A state graph with numbered nodes. The initial node is first, unless a slice omits it."""
+    """A state graph with numbered nodes. The initial state, if it is included, comes first."""
 
     name: str
     nodes: tuple[Node, ...]
@@ -165,7 +166,7 @@ def reachable(
 
 
 class _Labels:
-    """The labels of recorded edges; a rule is run once for each combination of values."""
+    """Computes the labels of a graph's edges, running a rule only once for the same inputs."""
 
     def __init__(self, recorded: Recorded) -> None:
         self._recorded = recorded
@@ -211,12 +212,12 @@ def around(graph: Graph, trace: Trace, radius: int) -> Graph:
 
 
 def projected(graph: Graph, parts: Sequence[str], *, is_minimised: bool = False) -> Graph:
-    """Return the projection of a graph onto the given parts.
+    """Return the projection of a graph onto the state variables `parts`.
 
-    States that agree on these parts become one node, and edges that do not change them are dropped.
-    The result may have paths that no run takes. With `is_minimised`, states are merged only if
-    their futures cannot be told apart either, and a run can take every path. Raises ModelError if
-    the model has no such part.
+    States that agree on these variables become one node, and edges that do not change them are
+    dropped. The result may have paths that no run takes. With `is_minimised`, states are merged
+    only if their futures look the same too, so a run can take every path. Raises ModelError if the
+    model has no such variable.
     """
     for name in parts:
         if any(name not in node.parts for node in graph.nodes):
@@ -264,11 +265,14 @@ if TYPE_CHECKING:
     import networkx as nx
 
 MOST_PARTS_SHOWN = 6
-"""The most parts that a drawn node shows. If there are more, a tooltip shows them."""
+"""The most state variables that a drawn node shows. With more, a tooltip shows them."""
 
 
 def as_networkx(graph: Graph) -> "nx.MultiDiGraph[int]":
-    """Convert a graph to NetworkX, with `depth` and the parts (as strings) as node attributes."""
+    """Convert a graph to NetworkX. A node's attributes are `depth` and its state variables.
+
+    The values of the variables are converted to strings.
+    """
     import networkx as nx  # noqa: PLC0415 - slow to import, and only this needs it
 
     made: nx.MultiDiGraph[int] = nx.MultiDiGraph(name=graph.name)

@@ -40,7 +40,7 @@ class Question:
     """An invariant, goal or limit as a predicate, with the values on which it was evaluated."""
 
     parts: tuple[int, ...]
-    """The positions, in a row, of the parts that the predicate reads."""
+    """The indices of the state variables that the predicate reads."""
     ask: Callable[[Row], bool]
     asked: set[Key] = field(default_factory=set)
     met: set[Key] = field(default_factory=set)
@@ -53,7 +53,7 @@ class Question:
         self.getter = key_getter(self.parts)
 
     def answer(self, layer: Sequence[Row]) -> list[tuple[Row, bool]]:
-        """Evaluate the predicate on each combination of values in a layer that it has not seen.
+        """Evaluate the predicate on the states in `layer`, skipping inputs that it already saw.
 
         Returns pairs of the value ids and the result.
         """
@@ -65,19 +65,20 @@ class Question:
         ]
 
     def count(self, layer: Sequence[Row]) -> int:
-        """Return the number of rows in a layer for which the predicate is true."""
+        """Return for how many of the states in `layer` the predicate is true."""
         self.met |= {key_of(ids) for ids, said in self.answer(layer) if said}
         return sum(map(self.met.__contains__, map(self.getter, layer))) if self.met else 0
 
     def read(self, row: Row) -> Row:
-        """Return the ids of the parts of a row that the predicate reads."""
+        """Return the predicate's inputs in a state: the value ids of the variables it reads."""
         return ids_of(self.getter(row), len(self.parts))
 
 
 def _asked_as(law: Law) -> list[Law]:
-    """Split an invariant that applies to each part separately into one invariant per part.
+    """Split an invariant about each of several variables into one invariant per variable.
 
-    Any other invariant is returned as a list of one.
+    For example, an invariant about each frontend becomes one for every frontend. Any other
+    invariant is returned as a list of one.
     """
     return [replace(law, reads=(part,)) for part in law.reads] if law.is_of_each else [law]
 
@@ -94,7 +95,10 @@ class Judges:
         self.violations: dict[int, int] = {}
         """For each broken invariant's index, the first discovered state that breaks it."""
         self.reached: set[int] = set()
-        """The indices of the goals reached and the limits hit. Limits are numbered after goals."""
+        """The indices of the goals that some state reached, and of the size limits that it hit.
+
+        The limits are numbered after the goals.
+        """
         asked = [(place, each) for place, law in enumerate(model.laws) for each in _asked_as(law)]
         self.laws = [
             Question(tables.positions_of(law.reads), partial(tables.holds, law)) for _, law in asked
@@ -108,7 +112,7 @@ class Judges:
             for limit in model.limits
         ]
         self.law_places = [place for place, _ in asked]
-        """For each invariant predicate, the index of its invariant in the model."""
+        """For each predicate in `laws`, the index of the model's invariant that it checks."""
         self.goal_places = list(range(len(self.goals)))
         """For each predicate in `goals`, which of the model's goals or limits it evaluates.
 
@@ -128,10 +132,10 @@ class Judges:
         ]
 
     def reach(self, question: int) -> None:
-        """Record that a state satisfies the goal or limit predicate with this index.
+        """Record that some state satisfies the goal or limit predicate with this index.
 
-        A limit detects that a bound of the model was hit, so all other limits of that bound are
-        marked too.
+        A limit is a predicate that detects that a bound of the model was hit. A bound may have
+        several limits; all of them are then marked.
         """
         place = self.goal_places[question]
         number = place - self._first_limit
@@ -180,7 +184,7 @@ class Judges:
         )
 
     def judge(self, rows: Sequence[Row], start: int) -> bool:
-        """Check the rows from index `start` on, and return whether any breaks an invariant."""
+        """Check the states from index `start` on, and return whether any breaks an invariant."""
         layer = rows[start:]
         for place, law in zip(self.law_places, self.laws, strict=True):
             bad = {ids for ids, holds in law.answer(layer) if not holds}
@@ -211,11 +215,11 @@ class Tally:
     transitions: int
     depth: int
     starts: Sequence[int] = ()
-    """How many states there are before each layer."""
+    """For each depth, the number of states at smaller depths."""
 
     @property
     def layers(self) -> tuple[int, ...]:
-        """How many states each layer has."""
+        """The number of states at each depth."""
         spans = pairwise([*self.starts, self.states])
         return tuple(end - start for start, end in spans if end > start)
 
@@ -272,7 +276,10 @@ def _unjudged(model: Model) -> tuple[LawReport, ...]:
 
 
 def _findings(tables: Tables, *, whole: bool) -> tuple[Finding, ...] | None:
-    """Run the final checks (repeated rule calls, progress goals); None if memory runs out."""
+    """Run the checks that follow a search, and return their results; None if memory runs out.
+
+    They repeat a sample of the rule calls, and check the progress goals.
+    """
     try:
         tables.watch.ask_again()
         if not whole or not progress_goals(tables.model):

@@ -1,8 +1,9 @@
-"""The types that describe a model to the search: parts, steps, invariants and goals.
+"""The types that describe a model to the search: state, steps, invariants and goals.
 
-A state is a vector of *parts*; a *step* is a rule for concrete participants. A step declares the
-parts that it reads and writes, is called with the values it reads, and returns all outcomes. Part
-values are immutable and hash by content; rules and invariants are pure functions.
+A state consists of named variables, which the code calls *parts*. A *step* is a rule applied to
+concrete participants. It declares the parts that it reads and writes, is called with the values
+that it reads, and returns all possible outcomes. Values are immutable and hash by content; rules
+and invariants are pure functions.
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
@@ -10,23 +11,23 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
 Parts = Mapping[str, Hashable]
-"""The values of some or all parts of a state, by name."""
+"""The values of some or all state variables (parts), by name."""
 
 
 class Outcome(NamedTuple):
-    """One way in which a step can end."""
+    """One possible result of a step: a description, and the values that the step writes."""
 
     label: str
     """A description of the outcome: `f1's batch reaches s0 and takes offset 0`."""
     values: tuple[Hashable, ...]
-    """The new values of the parts that the step writes, in the order it declares them."""
+    """The new values of the state variables that the step writes, in the declared order."""
 
 
 class After(dict[str, Hashable]):
-    """The parts after a step, with the outcome that wrote them.
+    """The state variables after a step, together with the outcome that produced them.
 
-    The search gives this to invariants of steps, so that they need not run the rule again to learn
-    what happened. They must accept any other `Parts` too.
+    The search passes this to invariants of steps, so that they need not run the rule again to learn
+    what happened. These invariants must also accept a plain `Parts` mapping.
     """
 
     __slots__ = ("outcome",)
@@ -34,22 +35,25 @@ class After(dict[str, Hashable]):
 
 
 Rule = Callable[..., Sequence[Outcome]]
-"""Takes the values of the parts read, in order; returns the outcomes, or none if disabled."""
+"""A function that takes the values that a step reads, and returns the step's outcomes.
+
+It returns no outcomes if the step is disabled.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Guard:
-    """A cheap test that can rule a step out without running its rule.
+    """A cheap test that can show that a step is disabled, without running its rule.
 
-    It reads only a few small parts of the state.
+    It reads only a few small state variables.
     """
 
     reads: tuple[str, ...]
-    """Some of the parts that the step reads."""
+    """The state variables that the guard reads: a subset of those that its step reads."""
     holds: Callable[..., bool]
-    """Takes the values of `reads`, in order; returns False only if the rule has no outcome.
+    """The test: a function of the values of `reads` that returns whether to run the rule.
 
-    The rule is then not run, which saves time and changes no result.
+    It may return False only if the rule has no outcome, so it saves time and changes no result.
     """
 
 
@@ -85,19 +89,20 @@ class Law:
     sentence: str
     reads: tuple[str, ...]
     holds: Callable[..., bool]
-    """Takes the values of the parts read, in order; returns whether the invariant holds."""
+    """A function that takes the values of `reads`, and returns whether the invariant holds."""
     speaks: Callable[..., bool] | None = None
     """The invariant's precondition, on the same values as `holds`; None if none is declared.
 
     Where the precondition is false, the invariant holds trivially.
     """
     but_for: tuple[tuple[str, Callable[..., bool]], ...] = ()
-    """Known violations that `holds` tolerates: each a name, and a predicate that detects it.
+    """The known violations that `holds` tolerates, as pairs of a name and a predicate.
 
-    The predicate takes the same values as `holds`. The report names the violations that occur.
+    The predicate detects the violation, and takes the same values as `holds`. The report names the
+    violations that occur.
     """
     is_of_each: bool = False
-    """Whether the invariant is about each of its parts separately, such as each frontend.
+    """Whether the invariant is about each variable in `reads` separately, such as each frontend.
 
     Its functions then take any number of values, and the search evaluates single values, not
     combinations.
@@ -127,15 +132,15 @@ class StepLaw:
     rule_names: frozenset[str]
     """The rules whose steps the invariant checks; empty means all rules."""
     holds: Callable[[Step, Parts, Parts], bool]
-    """Returns whether the invariant holds for one outcome of a step.
+    """A function that returns whether the invariant holds for one outcome of a step.
 
-    Takes the step, the parts that it read, and the parts that it read or wrote as they are
-    afterwards.
+    It takes the step, the variables that the step read, and the values after the step of all
+    variables that it read or wrote.
     """
     speaks: Callable[[Step, Parts, Parts], bool] | None = None
     """The invariant's precondition, on the same arguments as `holds`; None if none is declared."""
     but_for: tuple[tuple[str, Callable[[Step, Parts, Parts], bool]], ...] = ()
-    """Known violations that `holds` tolerates: each a name, and a predicate that detects it."""
+    """The known violations that `holds` tolerates, each as a name and a predicate to detect it."""
     together: Callable[[Step, Sequence[Hashable]], Sequence[Verdicts]] | None = None
     """An optional function that evaluates several invariants at once, for speed.
 
@@ -147,7 +152,10 @@ class StepLaw:
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """A condition that some reachable state must satisfy, so that no invariant holds vacuously."""
+    """A condition that some reachable state must satisfy.
+
+    Goals show that the search reaches the situations that the invariants are about.
+    """
 
     name: str
     reads: tuple[str, ...]
@@ -164,12 +172,12 @@ class Limit:
     bound: str
     """The name, in `Model.bounds`, of the size bound that this limit detects.
 
-    A bound may have several limits, and is hit if any of them is. A bound with no limit is built
-    into the model, such as the number of participants or the absence of restarts.
+    A bound may have several limits, and is hit if any of them is. A bound without a limit is built
+    into the model; examples are the number of participants and the absence of restarts.
     """
     reads: tuple[str, ...]
     is_hit: Callable[..., bool]
-    """Takes the values of the parts read, in order; returns whether the bound blocks a step.
+    """A function that takes the values of `reads`, and returns whether the bound blocks a step.
 
     It is no longer evaluated once some state has hit the bound.
     """
@@ -190,14 +198,14 @@ class ProgressGoal:
     """
     reads: tuple[str, ...]
     reached: Callable[..., bool]
-    """Takes the values of the parts read, in order; returns whether the goal is reached."""
+    """A function that takes the values of `reads`, and returns whether the goal is reached."""
     owed: Callable[..., bool] | None = None
     """Selects the states from which the goal must be reached; None means all states.
 
     Takes the same values as `reached`.
     """
     but_for: tuple[tuple[str, Callable[..., bool]], ...] = ()
-    """Known kinds of states from which the goal is missed, each as a name and a predicate.
+    """The kinds of states that are known to miss the goal, each as a name and a predicate.
 
     The predicate takes the same values as `reached`. If the goal fails, it is checked again with
     these states counted as reaching it, and the report names the kinds that occurred.
@@ -212,7 +220,7 @@ class Accepting:
     sentence: str
     reads: tuple[str, ...]
     accepts: Callable[..., bool]
-    """Takes the values of the parts read, in order; returns whether a run may end there."""
+    """A function that takes the values of `reads`, and returns whether a run may end there."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,20 +230,24 @@ class Symmetry:
     name: str
     """A description of the permutation: `f0 and f1 change places`."""
     parts: Mapping[str, str]
-    """Maps each part to the part that receives its value. Unlisted parts map to themselves."""
+    """Maps each state variable to the variable that receives its value.
+
+    Variables that are not listed map to themselves.
+    """
     steps: Mapping[str, str]
     """Maps each step to its counterpart under the permutation. Unlisted steps map to themselves."""
     renamed: Callable[[str, Hashable], Hashable]
-    """Takes a part's name and value, and returns the value with the participants renamed.
+    """A function that renames the participants in the value of a state variable.
 
-    Two sequences of symmetries that permute parts, steps and names in the same way must also give
-    the same values.
+    It takes the variable's name and value, and returns the new value. If two sequences of
+    symmetries permute variables, steps and names in the same way, they must also give the same
+    values.
     """
     names: Mapping[str, str] = field(default_factory=dict)
-    """The renaming of things that are no part or step, such as batches or colours.
+    """Maps old to new names for things that occur only inside values, such as batches.
 
-    Such names occur only inside values, and unlisted ones stay. This distinguishes permutations
-    that move the same parts and steps.
+    Names that are not listed stay the same. This map distinguishes permutations that move the same
+    variables and steps.
     """
 
 
@@ -245,7 +257,7 @@ class Model:
 
     name: str
     initial: Parts
-    """The initial value of every part, by name. Their order is the order of a state's parts."""
+    """The initial value of every state variable, by name. This also fixes their order."""
     steps: tuple[Step, ...]
     laws: tuple[Law, ...] = ()
     step_laws: tuple[StepLaw, ...] = ()
@@ -260,7 +272,7 @@ class Model:
     fair: frozenset[str] = frozenset()
     """The weakly fair steps, by step name or rule name.
 
-    Such a step is taken eventually if it stays able to change the state.
+    If such a step remains able to change the state, it is taken eventually.
     """
     accepting: Accepting | None = None
     """The states in which a run may end; None turns off the check for dead ends."""

@@ -37,7 +37,10 @@ if TYPE_CHECKING:
 Numbers = npt.NDArray[np.int64]
 Marks = npt.NDArray[np.bool_]
 MOST_ROUNDS = 200
-"""The most passes that remove states on no cycle, before Tarjan's algorithm does the rest."""
+"""The maximum number of quick passes that discard states which lie on no cycle.
+
+Tarjan's algorithm then finds the components among the remaining states.
+"""
 BEGINS, NEVER = -1, -2
 """Markers used in place of an edge number: the start of a path, and an unreached state."""
 
@@ -53,7 +56,7 @@ class Ways(NamedTuple):
     """
 
     def region(self) -> bytearray:
-        """Return a flag (0 or 1) for each state: whether any of the paths reaches it."""
+        """Return a flag (0 or 1) for each state: whether a path from a start state reaches it."""
         return bytearray((self.edge != NEVER).tobytes())
 
 
@@ -81,7 +84,7 @@ class Arrays:
         return bytearray(reach.tobytes())
 
     def ways(self, avoiding: bytearray, owed: bytearray, layers: Sequence[int]) -> Ways:
-        """Return the shortest paths that begin where a goal is required and never reach it.
+        """Return the shortest paths that avoid a goal, from states that are required to reach it.
 
         `avoiding` flags the states that do not satisfy the goal, and `owed` those from which it
         must be reached. A path's distance starts at the depth of its first state, plus one.
@@ -107,7 +110,7 @@ class Arrays:
         return ways
 
     def components(self, region: bytearray) -> Numbers:
-        """Return each state's strongly connected component, or -1 outside the region.
+        """Return each state's strongly connected component; -1 for states not in `region`.
 
         States on no cycle are found first, by repeatedly removing states without predecessors or
         successors. Only the rest is traversed.
@@ -185,7 +188,7 @@ def _numbers(given: "array[int]") -> Numbers:
 
 
 class Lasso(NamedTuple):
-    """An infinite run as edge numbers: a stem, then a cycle that repeats for ever."""
+    """An infinite run, as edge numbers: an initial path, then a cycle that repeats for ever."""
 
     stem: list[int]
     cycle: list[int]
@@ -193,7 +196,7 @@ class Lasso(NamedTuple):
 
 
 class FairRuns:
-    """Looks for fair runs in the graph of a model."""
+    """Looks for infinite runs that are fair: they do not ignore a fair step that stays enabled."""
 
     def __init__(self, graph: Recorded) -> None:
         self._graph = graph
@@ -260,7 +263,11 @@ class FairRuns:
     def _way(
         self, start: int, inside: set[int], *, step: int | None = None, goal: int | None = None
     ) -> list[int]:
-        """Return a shortest path to the state `goal`, or to where `step` is taken or disabled."""
+        """Return a shortest path to the state `goal`, or one that is fair to `step`.
+
+        A path is fair to the step if it takes the step, or ends in a state where the step is
+        disabled.
+        """
         came: dict[int, int] = {start: -1}
         queue = deque([start])
         while goal != start and queue:

@@ -23,9 +23,10 @@ class LawReport:
     verdict: Verdict
     """The verdict; `unfinished` if the search ended before every state was checked."""
     cases: int | None = None
-    """The number of distinct cases on which the invariant was evaluated; None if not counted.
+    """The number of distinct inputs on which the invariant was evaluated; None if not counted.
 
-    A case is the values of the parts that it reads, or a step with the values that the step reads.
+    An input is the values of the state variables that the invariant reads, or a step with the
+    values that the step reads.
     """
     met: int | None = None
     """On how many distinct inputs the invariant's precondition was met.
@@ -34,7 +35,7 @@ class LawReport:
     counted, or if an invariant is broken.
     """
     is_all: bool = True
-    """Whether `met` is exact. Otherwise it is a lower bound."""
+    """Whether the count `met` (inputs that met the precondition) is exact, not a lower bound."""
     but_for: tuple[str, ...] = ()
     """The names of the known violations of this invariant that occurred."""
 
@@ -75,7 +76,7 @@ class Move:
     step: str
     label: str
     parts: Parts
-    """Every part after the step."""
+    """The values of all state variables after the step."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +92,7 @@ class Trace:
     loop: int | None = None
     """The number of moves before the cycle; the remaining moves repeat for ever."""
     remark: str = ""
-    """A note on how the run continues after the last move, if the invariant does not show it."""
+    """A note for the reader on what happens after the trace's last step, or empty."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,21 +102,24 @@ class Report:
     model: str
     verdict: Verdict
     states: int
-    """Distinct states, the initial one included."""
+    """The number of distinct states, including the initial one."""
     transitions: int
-    """Enabled outcomes summed over the distinct states, self-loops and duplicates included."""
+    """The number of transitions: all outcomes of all steps, summed over the distinct states.
+
+    Outcomes that change nothing, or that lead to the same state, are counted too.
+    """
     depth: int
     """The largest distance of any state from the initial state, in steps."""
     seconds: float
     laws: tuple[LawReport, ...]
     goals: tuple[GoalReport, ...]
     dead_rules: tuple[str, ...]
-    """Rules that never fired though the model expects them to."""
+    """The rules that never fired, although the model expects them to fire."""
     woken_rules: tuple[str, ...]
-    """Rules that fired though the model expects them not to."""
+    """The rules that fired, although the model declares that they never do."""
     bounds: tuple[BoundReport, ...]
     rule_calls: int
-    """How often a Python rule ran."""
+    """How many times the search called a rule in Python, instead of using a cached result."""
     engine: str
     stopped_by: str | None = None
     """What ended an unfinished search: `max_states`, `max_seconds`, `memory`, `disk` or
@@ -177,7 +181,7 @@ ProgressFun = Callable[[Progress], None]
 
 
 class ModelError(Exception):
-    """The model breaks the contract of `checker.search.model`.
+    """The model is written incorrectly: it breaks a requirement of `checker.search.model`.
 
     The message names the step or invariant.
     """
@@ -203,7 +207,10 @@ class TooLittleToCompileError(NoMachineCodeError, MemoryError):
 
 
 def unloadable(error: Exception) -> NoMachineCodeError:
-    """Return a one-line error that llvmlite cannot be loaded; its own message can be long."""
+    """Return a one-line error saying that llvmlite cannot be loaded.
+
+    The message of llvmlite itself can be many lines long.
+    """
     said = next((line.strip() for line in str(error).splitlines() if line.strip()), "")
     return NoMachineCodeError(f"llvmlite cannot be loaded ({type(error).__name__}: {said[:120]})")
 
@@ -215,7 +222,7 @@ SECONDS_BETWEEN_REPORTS = 0.2
 
 @dataclass(slots=True)
 class Request:
-    """A request to stop searching: whether it was made, and how many searches watch for it."""
+    """A flag that asks running searches to stop, with a count of the searches that poll it."""
 
     is_made: bool = False
     listeners: int = 0
@@ -236,7 +243,10 @@ REQUEST = Request()
 
 @contextmanager
 def collector_paused() -> Iterator[None]:
-    """Pause the garbage collector in a block: a search makes millions of tuples and no cycle."""
+    """Pause Python's garbage collector in a `with` block, to make a search faster.
+
+    A search creates millions of tuples, but no reference cycles.
+    """
     was_on = gc.isenabled()
     gc.disable()
     try:
@@ -291,7 +301,7 @@ class Finding:
 
 
 NO_DEAD_END = "no_dead_end"
-"""The name in reports of the invariant that a run can end only in an accepting state."""
+"""The name that reports use for the check that a run ends only in an accepting state."""
 STUCK = "From here no step leads on."
 
 

@@ -26,7 +26,7 @@ from malachi_model.checker.search.traces import confirm_dead_end, replay, trace_
 
 Broken = Law | StepLaw | Accepting
 NOT_MOVED = -1
-"""The placeholder for the previous step in the initial state, which has none."""
+"""The value used for "the previous step" in the initial state, which has no previous step."""
 
 
 def report_on(broken: Broken) -> LawReport:
@@ -113,14 +113,17 @@ class Monitor:
 
 
 MOST_MOVES = 1_000_000
-"""The most moves replayed to shorten a counterexample; then the shortest so far is used."""
+"""The maximum number of transitions that are replayed to shorten a counterexample.
+
+After that, the shortest counterexample found so far is used.
+"""
 
 
 class Shrinker:
     """Shortens a counterexample by removing moves while the rest still breaks the invariant.
 
     Moves that become impossible are removed too, and so are cycles. In the end no single move can
-    be removed, if the budget lasts.
+    be removed, unless the limit MOST_MOVES was reached first.
     """
 
     def __init__(self, monitor: Monitor, broken: Broken) -> None:
@@ -155,7 +158,7 @@ class Shrinker:
         return None
 
     def _attempt(self, run: Sequence[Choice]) -> list[Choice] | None:
-        """Replay a run's possible moves, without cycles, until the invariant fails.
+        """Replay a run until the invariant fails, skipping impossible moves and cycles.
 
         Return the moves taken, or None if the invariant never fails.
         """
@@ -221,7 +224,7 @@ class WalkReport:
     verdict: Literal["broken", "unbroken"]
     seed: int
     walks: int
-    """How many walks were begun."""
+    """How many random walks were started."""
     steps: int
     """The total number of steps in all walks."""
     rests: int
@@ -238,11 +241,11 @@ class WalkReport:
     walked: int | None = None
     """The length of the walk that broke the invariant, before it was shrunk."""
     longest: tuple[Choice, ...] = ()
-    """The first of the longest walks, as pairs of a step and the number of its outcome."""
+    """The longest random walk (the first, on a tie), as pairs of step and outcome number."""
 
 
 WalkFun = Callable[[int, int], None]
-"""Takes the number of walks begun and of steps taken so far."""
+"""A progress callback. It receives the numbers of random walks and of steps so far."""
 
 
 class Found(NamedTuple):
@@ -285,7 +288,10 @@ def _draws(seed: int, number: int) -> random.Random:
 
 
 def _drawn(draws: random.Random, count: int) -> int:
-    """Draw an integer below `count` with `random()`, the only method stable across Pythons."""
+    """Return a random integer below `count`.
+
+    It uses only `random()`, the one method whose results are the same in all Python versions.
+    """
     return int(draws.random() * count)
 
 

@@ -19,7 +19,7 @@ from malachi_model.checker.search.tables import (
 
 
 class Edge(NamedTuple):
-    """One outcome of one step, out of one state."""
+    """An edge of the state graph: one outcome of one step, taken from one state."""
 
     source: int
     step: int
@@ -36,11 +36,12 @@ class Recorded:
         self.parents = array("q", [-1])
         """For each state, the edge that first led to it; -1 for the initial state."""
         self.layers = [0]
-        """For each depth, the number of the first state in that layer."""
+        """For each depth, the number of the first state at that depth."""
         self.starts = array("q", [0])
-        """For each state, the number of its first outgoing edge; last, the total number of edges.
+        """For each state, the number of its first outgoing edge.
 
-        A state that was not expanded has no edges.
+        One more entry at the end holds the total number of edges. A state that was not expanded has
+        no edges.
         """
         self.steps = array("l")
         self.outcomes = array("l")
@@ -58,7 +59,7 @@ class Recorded:
         return range(self.starts[state], self.starts[state + 1])
 
     def parts(self, state: int) -> Parts:
-        """Return the values of a state."""
+        """Return the values of all variables of a state, by name."""
         return self.tables.parts_of(self.rows[state])
 
     def way_to(self, state: int) -> list[int]:
@@ -70,7 +71,10 @@ class Recorded:
         return way[::-1]
 
     def where(self, who: str, question: Callable[..., bool], reads: Sequence[str]) -> bytearray:
-        """Evaluate a predicate over the parts `reads` on every state; return 0 or 1 for each."""
+        """Evaluate a predicate on every state, and return 0 or 1 for each.
+
+        `reads` names the state variables that the predicate takes.
+        """
         return bytearray(map(Question(self.tables, who, question, reads).answer, self.rows))
 
 
@@ -87,7 +91,10 @@ def record(
 
 
 def record_searched(tables: Tables) -> Recorded:
-    """Build a model's state graph from the tables of a complete search, running no rule."""
+    """Build a model's state graph from the cached results of a complete search.
+
+    No rule is run again.
+    """
     return _recorded(_Recorder(tables, tables.known_successors()), None, None)
 
 
@@ -112,9 +119,9 @@ class _Recorder:
         self.graph = Recorded(tables)
         self._successors = successors
         self.frontier: list[tuple[Entries, int]] = [self._successors.nothing]
-        """For each state of the last layer: all steps' outcomes in its parent, and the step taken.
+        """For each of the deepest states: the outcomes in its parent, and the step from there.
 
-        Outcomes that this step cannot have changed are reused.
+        The parent's outcomes are reused for those steps whose inputs did not change.
         """
         self._index = {tables.initial: 0}
 
@@ -160,7 +167,7 @@ class _Tarjan:
         self._starts, self._targets, self._region = starts, targets, region
         self._component = array("q", [-1]) * len(region)
         self._low = array("q", [0]) * len(region)
-        """Each node's low-link: 0 while unvisited, then its visit number or a lower one."""
+        """Each node's low-link value in Tarjan's algorithm, or 0 if the node is not visited yet."""
         self._open: list[int] = []
         self._sight = 0
         self._closed = 0

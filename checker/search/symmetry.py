@@ -20,12 +20,15 @@ from malachi_model.checker.search.tables import Change, Entries, Row, Tables, ch
 from malachi_model.checker.search.traces import Marks, first_trace
 
 MOST_EXCHANGES = 5040
-"""The maximum size of a symmetry group: 7!, for seven participants. More would not be faster."""
+"""The maximum number of permutations in a symmetry group: 7!, for seven participants.
+
+A larger group would not make the search faster.
+"""
 
 Ids = tuple[int, ...]
-"""The ids of some parts, or of all of them."""
+"""The value ids of some or all variables of a state."""
 Places = tuple[int, ...]
-"""A permutation: for each part, step or name, the index that it is mapped to."""
+"""A permutation of state variables, steps or names: for each index, its new index."""
 Carrying = tuple[tuple[int, list[int]], ...]
 """Instructions for renaming a tuple of value ids by a symmetry.
 
@@ -35,15 +38,15 @@ For each id of the result they give its position in the input, and a table from 
 
 @dataclass(slots=True)
 class Exchange:
-    """One permutation of the model's symmetry group, acting on parts, steps and value ids."""
+    """One permutation of the model's symmetry group. It renames variables, steps and values."""
 
     parts: Places
-    """For each part, the part that its value moves to."""
+    """For each state variable, the variable that its value moves to."""
     steps: Places
     known: list[list[int]] = field(init=False)
-    """For each part and value id, the id of the renamed value in the target part."""
+    """For each state variable and value id, the id of the renamed value in the target variable."""
     sources: Places = field(init=False)
-    """For each part, the part that its value comes from: the inverse of `parts`."""
+    """For each state variable, the variable that its value comes from: the inverse of `parts`."""
     _whole: Carrying = field(init=False)
 
     def __post_init__(self) -> None:
@@ -53,16 +56,16 @@ class Exchange:
         self._whole = self.carrying(everything, everything)
 
     def carrying(self, parts: Sequence[int], to: Sequence[int]) -> Carrying:
-        """Return instructions for applying this permutation to the value ids of some parts.
+        """Return instructions for applying this permutation to some of the state variables.
 
-        The input has the ids of `parts`, and the result those of the parts `to`.
+        The input has the value ids of the variables `parts`, and the result those of `to`.
         """
         places = {part: place for place, part in enumerate(parts)}
         sources = (self.sources[part] for part in to)
         return tuple((places[source], self.known[source]) for source in sources)
 
     def row(self, row: Ids) -> Ids:
-        """Return the row that results from applying this permutation to a row."""
+        """Apply this permutation to a state, which is given as a tuple of value ids."""
         return carried(self._whole, row)
 
 
@@ -78,10 +81,13 @@ class Declared:
     symmetry: Symmetry
     exchange: Exchange
     reads: tuple[Carrying, ...]
-    """For each step, how to rename the value ids it reads to those of its symmetric step."""
+    """For each step, how to translate its inputs into the inputs of its symmetric step."""
     writes: tuple[Carrying, ...]
     names: Places
-    """The permutation of names that occur only inside values, such as batches, as indices."""
+    """How this symmetry permutes the names inside values, such as those of batches.
+
+    For each name's index, it has the index of the new name.
+    """
 
 
 class Group(NamedTuple):
@@ -127,11 +133,14 @@ def group_of(model: Model, declared: Sequence[Declared]) -> Group:
 
 
 Reading = tuple[int, Row]
-"""A step, and the ids that it reads."""
+"""A step's index, and the ids of the values that the step reads."""
 
 
 class ClosedTables(Tables):
-    """`Tables` for a model with symmetries: every value is interned with all its renamings."""
+    """The value and result caches (`Tables`) for a model with symmetries.
+
+    Whenever a value gets an id, all its renamed copies get ids too.
+    """
 
     def __init__(self, model: Model) -> None:
         super().__init__(model)
@@ -158,11 +167,11 @@ class ClosedTables(Tables):
         return self.group.exchanges[1:]
 
     def images(self, row: Row) -> list[Row]:
-        """Return a row and its image under each permutation; some of them may be equal."""
+        """Return a state and its renamed copy under each permutation; some may be equal."""
         return [row, *(each.row(row) for each in self.exchanges)]
 
     def standing_for(self, row: Row) -> Row:
-        """Return the canonical row of a row's symmetry class: the smallest one."""
+        """Return the smallest of all states that are symmetric to `row`; it represents them."""
         return min(self.images(row))
 
     def readings(self, step: int, read_ids: Row) -> Iterator[Reading]:
@@ -173,7 +182,10 @@ class ClosedTables(Tables):
             yield other, carried(each.carrying(reads, self.step_reads[other]), read_ids)
 
     def _close(self, fresh: list[tuple[int, int]]) -> None:
-        """Intern all renamings of the new values, which are given as (part, id) pairs."""
+        """Give ids to all renamed copies of the new values.
+
+        `fresh` lists the new values, as pairs of a state variable and a value id.
+        """
         most = len(fresh) * len(self.group.exchanges)
         for part, own in fresh:
             for each, _ in self._declared:
@@ -215,7 +227,10 @@ class ClosedTables(Tables):
                     raise _unruly(self._declared[then][0].symmetry, self.names[part])
 
     def is_shut(self, index: int, read_ids: Row) -> bool:
-        """Return whether a step's guard disables it; raise if a symmetric step's guard does not."""
+        """Return whether a step's guard disables the step for these inputs.
+
+        Raises ModelError if it does, but the guard of a symmetric step does not.
+        """
         is_shut = super().is_shut(index, read_ids)
         if is_shut:
             for each, _ in self._declared:
@@ -344,7 +359,7 @@ class JudgesOfImages(Judges):
         self.goals, self.goal_places = _of_images(tables, self.goals, any)
 
     def breaks(self, row: Row) -> bool:
-        """Return whether a row, or any renamed one, breaks an invariant."""
+        """Return whether a state, or any state symmetric to it, breaks an invariant."""
         return not all(law.ask(law.read(row)) for law in self.laws)
 
 
@@ -364,10 +379,10 @@ def _of_images(
 
 
 def _images_of(tables: ClosedTables, question: Question, combined: Combined) -> Iterator[Question]:
-    """Yield predicates that together evaluate `question` on every renaming of a state.
+    """Yield predicates that together evaluate `question` on all states symmetric to a state.
 
-    Renamings that depend on the same parts of the state share one predicate, whose result is
-    `combined` (all or any) over them.
+    Permutations that read the same state variables share one predicate. Its result is `combined`
+    (`all` or `any`) over these permutations.
     """
     ways: dict[Row, list[Carrying]] = {}
     for exchange in tables.group.exchanges:
@@ -405,7 +420,7 @@ class Symmetric(Search):
         self._images = JudgesOfImages(self.closed)
         super().__init__(model, limits, self._images)
         self._standing: dict[Row, Row] = {}
-        """Maps each non-canonical row to the canonical row of its symmetry class."""
+        """Maps a state to the symmetric state that the search stores in its place."""
 
     def _expand(self, ordinal: int, inherited: Entries, origin: int) -> None:
         row, seen, standing = self.rows[ordinal], self.seen, self._standing
@@ -457,7 +472,7 @@ class Symmetric(Search):
         return first_trace(self.tables, Marks(layers, self.tables.breaches))
 
     def _starts(self) -> Iterator[int]:
-        """Yield the index at which each layer starts, including an incomplete last layer."""
+        """Yield the index of the first state at each depth, even if the last is incomplete."""
         start = -1
         for ordinal, parent in enumerate(self.parents):
             if parent >= start:

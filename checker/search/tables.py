@@ -1,8 +1,8 @@
 """Memoisation tables, so that no rule, invariant or goal runs twice on the same values.
 
-Every distinct value of a part is interned to a small integer (its id), and a state is a row of ids.
-A step's table maps the ids that it reads to its outcomes. Both engines fill their tables through
-this module.
+Every distinct value of a state variable (a part) gets a small integer, its id. A state is stored as
+a tuple of such ids (a row). Each step has a table that maps the ids that it reads to its outcomes.
+The plain and the compiled search both fill their tables through this module.
 """
 
 from collections import Counter
@@ -29,7 +29,7 @@ from malachi_model.checker.search.report import ModelError, progress_goals
 Answer = TypeVar("Answer")
 UNKNOWN: Any = object()
 Row = tuple[int, ...]
-"""A state, as the value ids of all parts in the order of the model."""
+"""A state, as a tuple with the id of each state variable's value, in the model's order."""
 MOST_MET = 1 << 9
 """An invariant's precondition is no longer evaluated once it has been met this many times."""
 Key = Hashable
@@ -52,7 +52,7 @@ Choice = tuple[int, int]
 
 
 def changed(row: Row, change: Change) -> Row:
-    """Return the row that results from applying an outcome to a row."""
+    """Return the state that results from applying a step's outcome to the state `row`."""
     after = list(row)
     for position, value in zip(change.positions, change.ids, strict=True):
         after[position] = value
@@ -63,7 +63,7 @@ class Known(NamedTuple):
     """The cached results of one step's guard."""
 
     getter: Callable[[Row], Key]
-    """Extracts the guard's key from the ids that the step reads."""
+    """Extracts the guard's cache key from the value ids that its step reads."""
     known: dict[Key, bool]
 
 
@@ -95,7 +95,7 @@ def key_of(ids: Row) -> Key:
 
 
 class Look(NamedTuple, Generic[Answer]):
-    """The cache table of one step, with the function that extracts its key from a row."""
+    """The cache of one step's outcomes, with the function that extracts its key from a state."""
 
     step: int
     reads: int
@@ -106,8 +106,8 @@ class Look(NamedTuple, Generic[Answer]):
 class Successors(Generic[Answer]):
     """Computes the outcomes of all steps in a state, cached by the values that each step reads.
 
-    A state reuses its parent's outcomes, except for the steps that read a part which was written on
-    the way from the parent.
+    A state reuses its parent's outcomes for each step whose inputs were not written on the way from
+    the parent.
     """
 
     def __init__(
@@ -174,7 +174,7 @@ class Together:
 
 
 class Tables:
-    """Interns a model's values, and runs its rules, invariants and goals on value ids."""
+    """Gives each value of a model an integer id, and runs the model's functions on such ids."""
 
     def __init__(self, model: Model) -> None:
         check_contract(model)
@@ -192,12 +192,15 @@ class Tables:
             **{law.name: 0 for law in model.laws if law.speaks is not None},
             **{law.name: 0 for law in model.step_laws if law.speaks is not None},
         }
-        """For each invariant with a precondition, how many cases met it, up to `MOST_MET`."""
+        """For each invariant, how many inputs met its precondition, counted up to `MOST_MET`."""
         self.occurred: set[tuple[str, str]] = set()
         """The known violations that occurred, as pairs of invariant name and violation name."""
         self._ids: list[dict[Hashable, int]] = [{} for _ in self.names]
         self._same: list[dict[int, int]] = [{} for _ in self.names]
-        """For each part, the value ids by object identity. The tables keep the values alive."""
+        """For each state variable, a map from a value's Python `id()` to its value id.
+
+        The tables keep the values alive, so no `id()` is reused.
+        """
         judging = [_laws_of(step, model.step_laws) for step in model.steps]
         self._step_laws = [[pair for pair in each if not pair[1].together] for each in judging]
         self._together = [Together.of(each) for each in judging]
@@ -212,7 +215,7 @@ class Tables:
         self.step_writes = [self.positions_of(step.writes) for step in model.steps]
         self._of_reads = [[self.values[part] for part in parts] for parts in self.step_reads]
         self._of_writes = [[self.values[part] for part in parts] for parts in self.step_writes]
-        """For each step, the interned values of each part that it writes."""
+        """For each step, the list of known values of each state variable that the step writes."""
         self._columns: dict[Sequence[str], list[list[Hashable]]] = {}
         self.learned: dict[tuple[int, Row], tuple[Change, ...]] | None = (
             {} if progress_goals(model) else None
@@ -224,17 +227,18 @@ class Tables:
         )
 
     def positions_of(self, names: Sequence[str]) -> tuple[int, ...]:
-        """Return the positions of the named parts in a row."""
+        """Return the indices of the named state variables in a state's tuple of value ids."""
         return tuple(self.position[name] for name in names)
 
     def values_of(self, parts: Sequence[int], ids: Sequence[int]) -> list[Hashable]:
-        """Return the values that have the given ids in the given parts."""
+        """Translate value ids back to values. `parts` has the state variable of each id."""
         return list(map(getitem, map(self.values.__getitem__, parts), ids))
 
     def intern(self, part: int, value: Hashable, origin: str) -> int:
-        """Return the id of a part's value, assigning a new id if the value is new.
+        """Return the id of a state variable's value, assigning a new id if the value is new.
 
-        A rule often returns the very object that it was given, which then need not be hashed.
+        A rule often returns the same object that it was given; such an object is found without
+        hashing.
         """
         same = self._same[part].get(id(value))
         if same is not None:
@@ -257,18 +261,18 @@ class Tables:
         return known
 
     def parts_of(self, row: Row) -> Parts:
-        """Decode a row of ids into the values of the parts, by name."""
+        """Decode a state from a tuple of value ids to the variables' values, by name."""
         return {
             name: values[known]
             for name, values, known in zip(self.names, self.values, row, strict=True)
         }
 
     def images(self, row: Row) -> list[Row]:
-        """Return the rows in a row's symmetry class: without symmetry, only the row itself."""
+        """Return the states symmetric to `row`. Without symmetry, that is only `row` itself."""
         return [row]
 
     def standing_for(self, row: Row) -> Row:
-        """Return the canonical row of a row's symmetry class: without symmetry, the row itself."""
+        """Return the state that the search stores for `row`. Without symmetry, that is `row`."""
         return row
 
     def readings(self, step: int, read_ids: Row) -> Iterable[tuple[int, Row]]:
@@ -279,7 +283,7 @@ class Tables:
         return ((step, read_ids),)
 
     def is_shut(self, index: int, read_ids: Row) -> bool:
-        """Return whether a step's guard disables it for the given ids."""
+        """Return whether a step's guard (a cheap pre-test) disables it for these value ids."""
         guard = self._guards[index]
         if guard is None:
             return False
@@ -315,7 +319,7 @@ class Tables:
         return changes
 
     def entry(self, index: int, read_ids: Row) -> Entry | None:
-        """Return a step's index with its outcomes for the given ids, or None if it has none."""
+        """Return a step's index and its outcomes for these value ids; None if it is disabled."""
         changes = self.learn(index, read_ids)
         return (index, changes) if changes else None
 
@@ -324,7 +328,10 @@ class Tables:
         return Successors(self.step_reads, self.step_writes, self.entry)
 
     def known_successors(self) -> Successors[Any]:
-        """Return a cache of the steps' outcomes that runs no rule; the search must be complete."""
+        """Return a cache of the steps' outcomes that uses only the results of this search.
+
+        It runs no rule, so the search must be complete.
+        """
         assert self.learned is not None, "the model has progress goals"
         entries = {asked: (asked[0], changes) for asked, changes in self.learned.items()}
         return Successors(self.step_reads, self.step_writes, lambda *asked: entries.get(asked))
@@ -506,7 +513,7 @@ class Tables:
 
 
 class Question:
-    """A predicate on states, cached for each combination of the ids that it reads."""
+    """A predicate on states that caches its result for each combination of values read."""
 
     def __init__(
         self, tables: Tables, who: str, question: Callable[..., bool], reads: Sequence[str]

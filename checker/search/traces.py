@@ -1,4 +1,4 @@
-"""Rebuilds counterexamples from the rows of a search, and confirms them by replaying rules."""
+"""Rebuilds counterexamples from a search's states, and confirms them by replaying the rules."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -29,7 +29,7 @@ from malachi_model.checker.search.tables import (
 def trace_along(
     tables: Tables, rows: Sequence[Row], broken: Law | StepLaw, last: tuple[int, int] | None
 ) -> Trace:
-    """Build the trace along a sequence of rows, and confirm it by replay without the caches.
+    """Build the trace through the states `rows`, and confirm it by replay without the caches.
 
     If a step invariant failed, `last` names the step and outcome of one further move.
     """
@@ -108,7 +108,7 @@ def _holds_at_the_end(law: Law | StepLaw, trace: Trace, step: Step | None, befor
 
 
 def first_move(tables: Tables, before: Row, after: Row) -> tuple[int, int]:
-    """Return the first step and outcome that lead from one row to the next."""
+    """Return the first step and outcome that lead from the state `before` to `after`."""
     for move, row in moves_from(tables, before):
         if row == after:
             return move
@@ -116,7 +116,7 @@ def first_move(tables: Tables, before: Row, after: Row) -> tuple[int, int]:
 
 
 def moves_from(tables: Tables, before: Row) -> Iterator[tuple[tuple[int, int], Row]]:
-    """Yield every step and outcome out of a row, in order, with the row it leads to."""
+    """Yield every step and outcome that is possible in a state, with the state it leads to."""
     for step, reads in enumerate(tables.step_reads):
         for number, change in enumerate(tables.again(step, tuple(before[part] for part in reads))):
             row = list(before)
@@ -140,31 +140,31 @@ def _apply(tables: Tables, row: Row, move: tuple[int, int]) -> Parts:
 
 @dataclass(frozen=True, slots=True)
 class Marks:
-    """The rows of each layer that lie on a shortest path to a broken invariant."""
+    """The states at each depth that lie on a shortest path to a broken invariant."""
 
     layers: Sequence[Callable[[], frozenset[Row]]]
-    """For each layer, a function that returns its rows on a path to the violation.
+    """For each depth, a function that returns the states there that lead to the violation.
 
-    The rows of the last layer break an invariant. Under symmetry reduction, this may be true only
-    of a renaming of a row.
+    The states at the last depth break an invariant. Under symmetry reduction, this may be true only
+    of a symmetric copy of the state.
     """
     breaches: Sequence[Breach]
-    """The outcomes from the second-to-last layer that break a step invariant."""
+    """The step outcomes that break a step invariant in the last transition of the path."""
     blind: set[tuple[int, Row]] = field(default_factory=set)
-    """The (layer, state) pairs found to be dead ends while the trace is rebuilt.
+    """The (depth, state) pairs from which rebuilding the trace found no path to the violation.
 
-    Under symmetry reduction, only a renaming of such a state leads to the violation.
+    This happens under symmetry reduction, when only a symmetric copy of the state leads there.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """A path of rows from the initial state, and the invariant that fails at its end."""
+    """A path of states from the initial state, and the invariant that fails at its end."""
 
     rows: tuple[Row, ...]
     law: Law | StepLaw
     last: Choice | None
-    """The move after the last row, if that move breaks a step invariant."""
+    """The step and outcome after the path's last state, if they break a step invariant."""
 
 
 def first_trace(tables: Tables, marks: Marks) -> Trace:
@@ -175,7 +175,7 @@ def first_trace(tables: Tables, marks: Marks) -> Trace:
 
 
 def _ways(tables: Tables, marks: Marks, rows: tuple[Row, ...]) -> Iterator[Way]:
-    """Yield each shortest path to the violation that begins with the given rows."""
+    """Yield each shortest path to the violation that begins with the states `rows`."""
     if len(rows) == len(marks.layers):
         law = _broken_law(tables, rows[-1])
         if law is not None:

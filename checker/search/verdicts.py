@@ -75,8 +75,8 @@ class Verdicts:
     def doubt(self) -> str | None:
         """Return why results must not be cached, or None if they may be.
 
-        The reason is a global that has changed since it was hashed, so that results may depend on
-        earlier work in this process.
+        The only reason is that a global variable has changed since it was hashed. Results may then
+        depend on earlier work in this process.
         """
         if self._doubt is None and (place := self._found.changed()) is not None:
             self._doubt = f"{place} changes while rules run (use functools.cache for a memo)"
@@ -99,9 +99,10 @@ class Verdicts:
                 restore()
 
     def forget(self) -> None:
-        """Empty the memos of the rules, so that a computation does not depend on the last one.
+        """Clear the rules' memoised results, so that a computation does not depend on the last.
 
-        The checker's own memos stay: they describe invariants and worlds, and are slow to fill.
+        The checker's own memoised results stay: they describe invariants and scopes, and are slow
+        to compute.
         """
         for memo in self._found.memos:
             if not memo.__wrapped__.__module__.startswith(f"{PROJECT}checker."):
@@ -130,7 +131,7 @@ def _stand_in(*values: object, **named: object) -> object:
 
 
 def watch(function: FunctionType, body: str, ran: set[str]) -> Callable[[], None]:
-    """Patch a function to add `body`, its hash, to `ran` when it is first called.
+    """Patch a function so that its first call adds its hash, `body`, to the set `ran`.
 
     That call also restores the original code. Returns a function that undoes the patch. The
     function stays the same object, so every reference to it sees the patch. The only other way in

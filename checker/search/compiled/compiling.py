@@ -1,4 +1,4 @@
-"""Compiles the search kernels from a subset of Python to machine code, using LLVM.
+"""Compiles the search's inner loops (kernels) from Python to machine code, using LLVM.
 
 Every value of a kernel is a signed 64-bit word, so there are no types to infer, and each Python
 construct becomes a few lines of LLVM IR. A kernel may use assignments, `if`, `while`, `for` over
@@ -58,11 +58,11 @@ INSTRUCTIONS: Mapping[str, tuple[str, str]] = {
         ),
     ),
 }
-"""The parameters and LLVM IR body of each primitive that kernels call, such as `load`."""
+"""The parameters and LLVM IR body of each primitive of compiled code, such as `load`."""
 
 
 def processor() -> tuple[str, str]:
-    """Return the name and the features of this processor; generic ones where LLVM cannot tell."""
+    """Return the name and features of this processor; empty strings if LLVM does not know them."""
     try:
         return llvm.get_host_cpu_name(), llvm.get_host_cpu_features().flatten()
     except RuntimeError:
@@ -70,9 +70,10 @@ def processor() -> tuple[str, str]:
 
 
 def machine_code(source: str, constants: Mapping[str, object], called: Iterable[str]) -> bytes:
-    """Compile kernel source to an object file that exports each of `called` as `kernel.NAME`.
+    """Compile Python source to an object file that exports the functions named in `called`.
 
-    The code is for this processor. Raises SyntaxError for a construct that kernels may not use.
+    Each is exported as `kernel.NAME`. The code is for this processor. Raises SyntaxError for a
+    construct that this compiler does not support.
     """
     target = llvm.Target.from_default_triple().create_target_machine(*processor(), opt=2, jit=True)
     module = llvm.parse_assembly(translated(source, constants, set(called)))
@@ -259,7 +260,7 @@ class Function:
         return cell
 
     def _when(self, condition: str) -> str:
-        """Emit a branch on a condition, start its true block, and return the false label."""
+        """Emit a conditional branch and start its `then` block; return the label for `else`."""
         yes, no = self._name(), self._name()
         self.lines += [f"br i1 {condition}, label %{yes}, label %{no}", f"{yes}:"]
         return no

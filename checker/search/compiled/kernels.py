@@ -1,22 +1,23 @@
 """The inner loops (kernels) of the compiled search.
 
-A kernel works on rows: states packed into WORDS 64-bit words. Its one argument is the address of a
-context: an array of words that holds addresses and counts at the indices named below. Kernels
-allocate nothing and raise nothing; a kernel that runs out of room stops and records how far it
-came.
+A kernel works on rows. A row is a state packed into WORDS 64-bit words. A kernel's only argument is
+the address of its argument array (`context`), which holds addresses and counts at the indices named
+below. Kernels allocate nothing and raise nothing. A kernel that runs out of room stops, and records
+how far it came.
 
-A hash table caches the results of the model's Python functions. Its key is an asker (the number of
-a step, guard, invariant or goal) and the bits of a row that the asker reads. A slot holds these
-bits, then an information word. That word holds the asker, counted from 1, in its upper 16 bits,
-then the number of outcomes in 16 bits, then the index of the first outcome in 32. An empty slot is
-0.
+A hash table caches the results of the model's Python functions. A key has two components: the
+number of a step, guard, invariant or goal (`who`), and the bits of the state that this function
+reads. A slot holds these bits, followed by one more word (`information`). That word holds `who` + 1
+in its upper 16 bits, then the number of outcomes in 16 bits, then the index of the first outcome in
+32 bits. In an empty slot it is 0.
 
-Each visited row is stored once, in an array called the log. The log's hash index has entries of 32
-bits: the position of a row in the log, counted from 1, and above it some bits of the row's hash,
-which save most comparisons. A row counts as visited only when all its words were compared.
+Each visited state is stored once, in an array called the log. The log has a hash index with entries
+of 32 bits. The low bits of an entry are a state's position in the log, counted from 1. The high
+bits come from the state's hash, and make most comparisons unnecessary. A state counts as visited
+only after all its words were compared.
 
-Besides its state, a row records the step that first reached it: its arrival. The arrival is neither
-hashed nor compared; the module `arrivals` explains its use.
+A row also records the step that first reached its state (ARRIVAL). That field is neither hashed nor
+compared; the module `arrivals` explains its use.
 """
 
 from malachi_model.checker.search.compiled.memory import (
@@ -31,21 +32,25 @@ from malachi_model.checker.search.compiled.memory import (
 )
 
 WORDS = 2
-"""The number of words in a row. Separate machine code is compiled for each width."""
+"""The number of 64-bit words in a packed state. Each size gets its own machine code."""
 SLOT = 4
-"""The words in a slot of the result cache: WORDS + 1, rounded up to a power of two."""
+"""The size of a slot of the result cache, in 64-bit words.
+
+It is WORDS + 1, rounded up to a power of two.
+"""
 
 # Places in a context.
 ROWS, FIRST, LAST, NEXT = 0, 1, 2, 3
-"""Indices in a kernel's argument array, for the states to process.
+"""Indices in the argument array of a compiled loop, for the states to process.
 
-They hold the states' address, the range of indices to process, and where the kernel stopped.
+These cells hold the address of the states, the range of indices to process, and the index at which
+the loop stopped.
 """
 ASKERS, MASKS = 4, 5
-"""Indices in a kernel's argument array, for the steps or predicates to look up.
+"""Indices in the argument array of a compiled loop, for the steps or predicates to look up.
 
-They hold how many there are, and the address of masks that select the bits of a state which each
-one reads.
+ASKERS holds their number. MASKS points to one bit mask for each, which selects the bits of a state
+that it reads.
 """
 TABLE, TABLE_SHIFT, TABLE_LAST = 6, 7, 8
 """Indices in a kernel's argument array, for the hash table of cached results.
@@ -53,16 +58,17 @@ TABLE, TABLE_SHIFT, TABLE_LAST = 6, 7, 8
 They hold its address, the shift that turns a hash into a slot index, and the last slot index.
 """
 OUTCOMES, KEEPS = 9, 10
-"""Indices in a kernel's argument array, for applying the outcomes of steps.
+"""Indices in the argument array of a compiled loop, for applying the outcomes of steps.
 
-OUTCOMES points to the outcomes, each WORDS words to set and then its step. KEEPS points to a mask
-for each step, of the bits of a state that the step leaves unchanged.
+OUTCOMES points to the outcomes. Each is the bits to set in a state (WORDS 64-bit words), followed
+by the number of its step. KEEPS points to one mask for each step: the bits of a state that the step
+leaves unchanged.
 """
 OUT, OUT_COUNT, OUT_ROOM, OUT_MARGIN = 11, 13, 15, 16
-"""Indices in a kernel's argument array, for the buffers of successor states.
+"""Indices in the argument array of a compiled loop, for the buffers of successor states.
 
-They hold the addresses and counts of two buffers, one for each partition of the visited set, and
-their capacity. OUT_MARGIN is the maximum number of successors of one state.
+There are two buffers, one for each half of the visited set. These cells hold their addresses, their
+counts and their capacity. OUT_MARGIN holds the maximum number of successors of one state.
 """
 MISSES, MISS_COUNT, MISS_ROOM = 17, 18, 19
 """Indices in a kernel's argument array: address, length and capacity of the cache misses.
@@ -80,15 +86,15 @@ number of states at which it must grow.
 IN, IN_COUNT = 25, 26
 """Indices in a kernel's argument array: address and count of states to add as visited."""
 LOG, LOG_COUNT = 27, 28
-"""Indices in a kernel's argument array: address and count of the visited states.
+"""Indices in the argument array of a compiled loop: address and count of the visited states.
 
-These are the states of one partition of the visited set, in order of discovery.
+These are the states of one half of the visited set, in order of discovery.
 """
 KEYS, KEY_COUNT, KEY_ROOM = 30, 31, 32
-"""Indices in a kernel's argument array: address, length and capacity of the new cache keys.
+"""Indices in the argument array of a compiled loop, for the list of new cache keys.
 
-Each item has the number of a step or predicate, its slot in the cache, and a state that has the
-key. Python then computes the results.
+These cells hold the list's address, length and capacity. An item has the number of a step or
+predicate, its slot in the cache, and a state with that key. Python then computes the results.
 """
 TABLE_COUNT, TABLE_LIMIT = 33, 34
 HITS, HIT_COUNT = 35, 36
@@ -97,15 +103,16 @@ HITS, HIT_COUNT = 35, 36
 A kernel lists here each state that it looks for, such as one that breaks an invariant.
 """
 FIELDS, FIELD_COUNT = 37, 38
-"""Indices in a kernel's argument array: address and count of the bit fields to copy.
+"""Indices in the argument array of a compiled loop: address and count of bit fields to copy.
 
-They are used to repack states in a new bit layout. Each field has its word, shift, width as a mask,
-new word and new shift.
+The fields are used to repack states in a new bit layout. Five integers describe a field: old word
+index, old shift, mask, new word index and new shift.
 """
 STRIDE, TO, TO_STRIDE = 39, 40, 41
-"""Indices in a kernel's argument array, for repacking states in a new bit layout.
+"""Indices in the argument array of a compiled loop, for repacking states in a new bit layout.
 
-They hold the source's stride, the target's address and the target's stride.
+These cells hold the size of a source record, the address of the target array, and the size of a
+target record. Sizes are in 64-bit words.
 """
 ACTIVE = 42
 """Index in a kernel's argument array: the list of steps or predicates to look up.
@@ -113,13 +120,16 @@ ACTIVE = 42
 ASKERS holds its length.
 """
 GUARDS, MOVED = 43, 44
-"""Indices in a kernel's argument array, for finding a step's guard in the result cache.
+"""Indices in the argument array of a compiled loop, for finding guards in the result cache.
 
-GUARDS holds what is added to a step's number to get its guard's. MOVED holds the same while guards
-are looked up, and 0 otherwise.
+A guard is a cheap test that can rule a step out. Its number is its step's number plus the offset at
+GUARDS. MOVED holds this offset while guards are looked up, and 0 while steps are.
 """
 HASHES = 45
-"""Index in a kernel's argument array: scratch space for states' hashes and index positions."""
+"""Index in the argument array of a compiled loop: the address of scratch space.
+
+It holds the hashes of states, and their positions in the hash index.
+"""
 KEY = 46
 """Index in a kernel's argument array: the bit pattern that `match` looks for in each state."""
 SUCCESSORS = 47
@@ -127,9 +137,10 @@ SUCCESSORS = 47
 ENTRIES = 48
 """Index in a kernel's argument array: scratch space for cache look-ups of a block of states."""
 MEMBERS = 29
-"""Index in a kernel's argument array: the groups of steps that share one cache look-up.
+"""Index in the argument array of a compiled loop: the address of a table of step groups.
 
-It points to each group's offset and size, followed by the steps of all groups.
+The steps of a group share one cache look-up. The table has each group's offset and size, followed
+by the steps of all groups.
 """
 MADE, MADE_COUNT, MADE_ROOM, MOST = 49, 50, 51, 52
 """Indices in a kernel's argument array, for groups of steps that share one cache look-up.
@@ -138,10 +149,10 @@ They hold the address, count and capacity of the groups' combined outcomes. MOST
 largest number of outcomes that each group has had in one state.
 """
 PORTION, PORTION_SHIFT = 53, 54
-"""Indices in a kernel's argument array that restrict insertion into the visited set.
+"""Indices in the argument array of a compiled loop that select which states to insert.
 
-Only states whose top hash bits equal PORTION are inserted, so that one pass touches only a slice of
-the index.
+A state is added to the visited set only if the top bits of its hash equal the value at PORTION. So
+one pass touches only a slice of the hash index, which needs less memory.
 """
 CANONICAL, CANONICAL_COUNT = 56, 58
 """Indices in a kernel's argument array: addresses and counts of two more successor buffers.
@@ -149,12 +160,14 @@ CANONICAL, CANONICAL_COUNT = 56, 58
 Under symmetry reduction they receive the canonical form of each successor.
 """
 EXCHANGES, EXCHANGE_COUNT, EXCHANGE_WORDS = 60, 61, 62
-"""Indices in a kernel's argument array: address, count and size of the symmetry permutations.
+"""Indices in the argument array of a compiled loop, for the permutations of a symmetry.
 
-A permutation begins with the number of bit fields that it renames, and a mask (WORDS words) of the
-bits that it keeps. For each field follow its place in the source state (word, shift, width as a
-mask), the address of a table from old ids to shifted new ids, and its place in the result (word,
-mask, shift). Fields are in the order in which renamed states are compared.
+These cells hold the address of the permutations, their number, and the size of one.
+
+A permutation begins with the number of bit fields that it renames, and a mask of the bits that it
+keeps. Then each field has three things: its position in the source state (word, shift, mask), the
+address of a table from old ids to shifted new ids, and its position in the result (word, mask,
+shift). The fields are in the order in which renamed states are compared.
 """
 IMAGE = 63
 """Index in a kernel's argument array: scratch space for a state renamed by a symmetry."""
@@ -164,63 +177,70 @@ TALLIES = 55
 It counts the states that break the invariant or reach the goal.
 """
 SKIPPED = 64
-"""Index in a kernel's argument array: the masks that say when a step can be skipped.
+"""Index in the argument array of a compiled loop: the masks that say when to skip a step.
 
-Each step has two words, with a bit for each step that may have led to the state: see `arrivals`.
+Each step has a 128-bit mask, with one bit for each step that may have led to the state. The module
+`arrivals` explains why skipping is safe.
 """
 PLACES = 65
-"""The length, in words, of a kernel's argument array (its context)."""
+"""The number of 64-bit cells in the array that holds the arguments of a compiled loop."""
 
 BLOCK = 64
-"""The number of states for which one step or predicate is looked up at a time.
+"""The number of states that are looked up together for one step or predicate.
 
-It is 64, so that a subset of them fits into one word as a bit mask.
+It is 64, so that a 64-bit mask can select any subset of these states.
 """
 AHEAD = 24
-"""The prefetch distance, in rows."""
+"""How many states ahead a loop prefetches memory into the processor's cache."""
 BATCH = 128
-"""The number of row hashes held at a time: a power of two, and more than twice AHEAD."""
+"""How many hashes of states a loop keeps at a time.
+
+It must be a power of two, and more than twice the prefetch distance AHEAD.
+"""
 WHO, COUNT, COUNT_MASK, START_MASK = 48, 32, 0xFFFF, 0xFFFFFFFF
 PENDING = START_MASK
 """Marks a slot of the result cache whose outcomes Python has not computed yet.
 
-It takes the place of the index of the first outcome.
+It is stored where the index of the first outcome would be.
 """
 ARRIVAL, ARRIVALS = 56, 127
-"""The bit offset and maximum of the field that says which step first reached a state.
+"""The bit offset and the maximum of the field that says which step first reached a state.
 
-The field is in the state's first word, and counts steps from 1.
+The field is in the first 64 bits of a packed state, and counts steps from 1.
 """
 MIX, MIX_AGAIN = -0x61C8864680B583EB, -0x3D4D51C2D82B14B1
 
 
 def factor(word: int) -> int:
-    """Return the odd multiplier that the row hash uses for the word at index `word`."""
+    """Return the odd multiplier for hashing the 64-bit word number `word` of a packed state."""
     mixed = product(word + 1, MIX)
     return product(mixed ^ shifted(mixed, 29), MIX_AGAIN) | 1
 
 
 def finished(mixed: int) -> int:
-    """Return a state's final hash, by mixing the XOR of the hashes of its words."""
+    """Finish the hash of a state by scrambling `mixed`, the XOR of its partial hashes."""
     mixed = product(mixed ^ shifted(mixed, 32), MIX_AGAIN)
     return mixed ^ shifted(mixed, 32)
 
 
 def term(word: int, place: int) -> int:
-    """Return the contribution of one word to the hash of a row."""
+    """Hash one 64-bit word of a packed state. `place` is the index of that word."""
     return product(word ^ shifted(word, 31), factor(place))
 
 
 def state_in(row: int, place: int) -> int:
-    """Return one word of a row, without the bits that record which step reached the row."""
+    """Return the 64-bit word at index `place` of a packed state, for hashing or comparing.
+
+    The bits that record which step first reached the state are cleared.
+    """
     return load(row, place) & (-1 if place else ~(ARRIVALS << ARRIVAL))
 
 
 def hash_of(row: int) -> int:
     """Return the hash of a packed state.
 
-    Its lowest bit selects one of the two partitions of the visited set, and its upper bits the
-    slot.
+    The lowest bit selects one of the two halves of the visited set. The upper bits select the
+    position in that half's hash index.
     """
     mixed = 0
     for j in range(WORDS):
@@ -240,7 +260,10 @@ def key_hash(row: int, masks: int, who: int) -> int:
 
 
 def difference(slot: int, row: int, masks: int) -> int:
-    """Return 0 if and only if a cache slot's key equals the bits of `row` under `masks`."""
+    """Compare a cache slot's key with a packed state, and return 0 only if they match.
+
+    Only the bits of the state that `masks` selects are compared.
+    """
     different = 0
     for j in range(WORDS):
         different |= load(slot, j) ^ (load(row, j) & load(masks, j))
@@ -257,9 +280,10 @@ def find(table: int, shift: int, last: int, row: int, masks: int, who: int) -> i
 
 
 def find_from(place: int, table: int, last: int, row: int, masks: int, who: int) -> int:
-    """Probe the result cache from index `place`, for the step or predicate `who` in `row`.
+    """Probe the result cache for the result of step or predicate `who` in the state `row`.
 
-    Returns the address of the slot with that key, or of the first empty slot.
+    Probing starts at index `place`. Returns the address of the matching slot, or of the first empty
+    slot.
     """
     while True:
         slot = table + place * (SLOT * 8)
@@ -272,10 +296,10 @@ def find_from(place: int, table: int, last: int, row: int, masks: int, who: int)
 
 
 def emit(context: int, row: int, information: int, target: int) -> int:
-    """Apply the outcomes of one cache entry to a state, and write the successors at `target`.
+    """Apply a step's cached outcomes to a state, and write the successors at address `target`.
 
-    `information` is the entry's word that locates its outcomes. Returns the address after the last
-    successor.
+    `information` comes from the cache entry, and encodes the number and position of the outcomes.
+    Returns the address after the last successor.
     """
     count = shifted(information, COUNT) & COUNT_MASK
     outcome = load(context, OUTCOMES) + (information & START_MASK) * ((WORDS + 1) * 8)
@@ -293,9 +317,9 @@ def emit(context: int, row: int, information: int, target: int) -> int:
 
 
 def hand_on(context: int, row: int, end: int) -> None:
-    """Copy each state from address `row` up to `end` to one of two output buffers, by its hash.
+    """Copy each state between the addresses `row` and `end` to one of two output buffers.
 
-    There is one buffer for each partition of the visited set.
+    There is one buffer for each half of the visited set. The state's hash selects it.
     """
     while row < end:
         size, odd = min(BLOCK, (end - row) // (WORDS * 8)), 0
@@ -330,9 +354,10 @@ def rows_that_fit(context: int) -> int:
 
 
 def note(context: int, pairs: int, count: int, index: int, who: int) -> None:
-    """Append the pair (index, who) to one of the kernel's output lists.
+    """Append a state's index and the number `who` of a step or predicate to an output list.
 
-    `pairs` and `count` are the indices in `context` of the list's address and length.
+    The list is that of cache misses, or of states found. `pairs` and `count` say where the argument
+    array `context` has the list's address and length.
     """
     number = load(context, count)
     place = load(context, pairs) + number * 16
@@ -364,10 +389,11 @@ def expand(context: int) -> int:
 
 
 def look_up(context: int, first: int, size: int, who: int) -> int:
-    """Look up the cached results of the step or predicate `who` for a block of states.
+    """Look up the cached results of the step or predicate `who` for up to 64 states.
 
-    Returns a bit mask of the states in which it has outcomes, and records the cache entries found
-    and the misses. Most keys are in the first slot that is tried, and are found without a branch.
+    Returns a bit mask of the states in which `who` has outcomes. It also records the cache entries
+    found, and the misses. Most keys are in the first slot that is tried, and are found without a
+    branch.
     """
     rows = load(context, ROWS) + first * (WORDS * 8)
     mask, entries = load(context, MASKS) + who * (WORDS * 8), load(context, ENTRIES)
@@ -403,14 +429,14 @@ def look_up(context: int, first: int, size: int, who: int) -> int:
 
 
 def has_outcomes(information: int) -> bool:
-    """Return whether a cached result has at least one outcome, given its information word."""
+    """Return whether the outcome count that a cache entry encodes in `information` is not 0."""
     return information & (COUNT_MASK << COUNT) != 0
 
 
 def answer_misses(context: int) -> int:
-    """Generate the successors that cache misses had left out, now that their outcomes are cached.
+    """Generate the successors that `expand` skipped because their outcomes were not cached.
 
-    Begins at the miss with index FIRST.
+    Call this once Python has cached them. It begins at the cache miss with index FIRST.
     """
     rows, masks, table = load(context, ROWS), load(context, MASKS), load(context, TABLE)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
@@ -470,11 +496,11 @@ def enter(
 
 
 def take_in(context: int) -> int:
-    """Add the input states that are new to the visited set, beginning at index FIRST.
+    """Add each input state to the visited set unless it is there, beginning at index FIRST.
 
-    Three states are pipelined, to hide memory latency: the hash index is prefetched for one, the
-    stored state for another, and the third is compared. States whose top hash bits differ from
-    PORTION are left to another pass.
+    To hide memory latency, the loop works on three states at once. It prefetches the index entry
+    for one, prefetches the stored state for another, and compares the third. A state is left to
+    another pass if the top bits of its hash differ from PORTION.
     """
     rows, last = load(context, IN), load(context, IN_COUNT)
     seen, shift = load(context, SEEN), load(context, SEEN_SHIFT)
@@ -508,12 +534,12 @@ def take_in(context: int) -> int:
 
 
 def in_batch(index: int) -> int:
-    """Return the position of a row's hash in the ring buffer of BATCH hashes."""
+    """Return the position of state number `index` in the ring buffer of recent hashes."""
     return index & (BATCH - 1)
 
 
 def prefetch_entries(context: int, rows: int, count: int) -> None:
-    """Store the hashes of `count` rows, and prefetch their entries of the visited index."""
+    """Hash `count` states, store the hashes, and prefetch their slots in the visited set."""
     seen, shift, hashes = load(context, SEEN), load(context, SEEN_SHIFT), load(context, HASHES)
     for number in range(count):
         mixed = hash_of(rows + number * (WORDS * 8))
@@ -522,9 +548,9 @@ def prefetch_entries(context: int, rows: int, count: int) -> None:
 
 
 def tag_of(mixed: int, last: int) -> int:
-    """Return the bits of a hash that an entry of the visited set's index stores as a tag.
+    """Return a state's tag: the bits of its hash that the visited set's index stores.
 
-    The tag lets most other states be ruled out without comparing them.
+    If two tags differ, the states differ, so most states need not be compared in full.
     """
     return mixed & (START_MASK ^ last)
 
@@ -542,7 +568,10 @@ def candidate(seen: int, place: int, last: int, tag: int) -> int:
 
 
 def probe(seen: int, place: int, last: int, log: int, mixed: int, row: int) -> int:
-    """Look a state up in the visited set; return -1 if it is there, else a free index position."""
+    """Look a state up in the visited set, and return -1 if it is there.
+
+    Otherwise return the free position in the hash index where it belongs.
+    """
     tag = tag_of(mixed, last)
     while True:
         entry = load_half(seen, place)
@@ -558,7 +587,7 @@ def probe(seen: int, place: int, last: int, log: int, mixed: int, row: int) -> i
 
 
 def put(target: int, row: int) -> None:
-    """Copy a row."""
+    """Copy the packed state at address `row` to address `target`."""
     for j in range(WORDS):
         store(target, j, load(row, j))
 
@@ -608,7 +637,7 @@ def tally_misses(context: int) -> int:
 def deal(context: int) -> int:
     """Distribute the states from index FIRST to LAST over two output buffers, by their hashes.
 
-    There is one buffer for each partition of the visited set.
+    There is one buffer for each half of the visited set.
     """
     rows, first, last = load(context, ROWS), load(context, FIRST), load(context, LAST)
     hand_on(context, rows + first * (WORDS * 8), rows + last * (WORDS * 8))
@@ -658,7 +687,10 @@ def rebuild(context: int) -> int:
 
 
 def match(context: int) -> int:
-    """List each state whose bits, under the mask at MASKS, equal the pattern at KEY."""
+    """List the states that match a bit pattern, such as those where a step reads given values.
+
+    The arguments KEY and MASKS point to the pattern, and to the mask of the bits to compare.
+    """
     rows, mask, key = load(context, ROWS), load(context, MASKS), load(context, KEY)
     for index in range(load(context, FIRST), load(context, LAST)):
         row = rows + index * (WORDS * 8)
@@ -724,10 +756,12 @@ def lay_out(context: int) -> int:
 
 
 def split(context: int) -> int:
-    """For each new cache key of a group of steps, list the keys that its single steps lack.
+    """List the results of single steps that are still needed for new cache entries of groups.
 
-    The keys of the groups are at IN. This runs first for the steps' guards, and then for the steps
-    whose guards hold. It stops at a group whose keys may not all fit.
+    A group of steps shares one cache entry, which is built from the entries of its steps. The
+    argument IN points to the groups' new keys. This loop runs twice: for the steps' guards, and
+    then for the steps whose guards hold. It stops at a group whose keys might not fit into the
+    list.
     """
     table, masks = load(context, TABLE), load(context, MASKS)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
@@ -754,10 +788,10 @@ def split(context: int) -> int:
 
 
 def compose(context: int) -> int:
-    """Fill each new cache entry of a group of steps by joining the outcomes of its single steps.
+    """Build the new cache entries of groups of steps, by joining the outcomes of their steps.
 
-    The keys of these entries are at IN. Stops at an entry whose outcomes do not fit into the
-    reserved space.
+    The argument IN points to the keys of these entries. The loop stops at an entry whose outcomes
+    do not fit into the reserved space.
     """
     table, masks = load(context, TABLE), load(context, MASKS)
     shift, table_last = load(context, TABLE_SHIFT), load(context, TABLE_LAST)
@@ -820,7 +854,7 @@ def canonicalise(context: int) -> int:
 
 
 def least_image(context: int, row: int) -> int:
-    """Return the address of the smallest row in a row's symmetry class, the row included."""
+    """Return the address of the smallest of a packed state and all its symmetric states."""
     least, image = row, load(context, IMAGE)
     exchange = load(context, EXCHANGES)
     for _ in range(load(context, EXCHANGE_COUNT)):
@@ -832,7 +866,7 @@ def least_image(context: int, row: int) -> int:
 
 
 def is_less(exchange: int, row: int, least: int) -> bool:
-    """Return whether a row, renamed by a permutation, is smaller than the row `least`."""
+    """Return whether the state `row`, after a symmetry permutation, is less than `least`."""
     field = exchange + (WORDS + 1) * 8
     for _ in range(load(exchange, 0)):
         known = shifted(load(row, load(field, 0)), load(field, 1)) & load(field, 2)
@@ -845,7 +879,7 @@ def is_less(exchange: int, row: int, least: int) -> bool:
 
 
 def rename(exchange: int, row: int, image: int) -> None:
-    """Apply a symmetry permutation to a row, and write the result to `image`."""
+    """Apply a symmetry permutation to a packed state, and write the result at address `image`."""
     for j in range(WORDS):
         store(image, j, load(row, j) & load(exchange, j + 1))
     field = exchange + (WORDS + 1) * 8
@@ -873,4 +907,4 @@ CALLED = (
     compose,
     canonicalise,
 )
-"""The kernels that Python calls: the entry points of the compiled code."""
+"""The entry points of the compiled code: the functions that Python calls."""

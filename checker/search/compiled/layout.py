@@ -1,4 +1,8 @@
-"""The bit layout of a packed state (a row): which bits hold the value id of each part."""
+"""The bit layout of a packed state: which bits hold each state variable.
+
+The code calls a state variable a part, and a packed state a row. A variable's bits hold the id of
+its value.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -6,22 +10,22 @@ from dataclasses import dataclass
 from malachi_model.checker.search.compiled.kernels import ARRIVAL
 
 PRESENT = 1 << 63
-"""A bit that is set in the first word of every row, so that no row is all zeros."""
+"""A bit that is set in every packed state, so that no packed state is all zeros."""
 BITS = 64
 
 
 Field = tuple[int, int, int]
-"""A bit field of a row: the index of its word, its shift, and its mask."""
+"""A bit field of a packed state: the index of its 64-bit word, its shift, and its mask."""
 
 
 def ids_in(words: Sequence[int], fields: Sequence[Field]) -> tuple[int, ...]:
-    """Extract the ids from the given bit fields of a row."""
+    """Return the value ids that the given bit fields of a packed state hold."""
     return tuple([(words[word] >> shift) & kept for word, shift, kept in fields])
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The word, shift and bit width of each part's id in a packed row."""
+    """Says where a packed state stores each state variable: 64-bit word, shift and width."""
 
     words: int
     word: tuple[int, ...]
@@ -29,45 +33,45 @@ class Layout:
     width: tuple[int, ...]
 
     def mask(self, parts: Sequence[int]) -> list[int]:
-        """Return a row-sized mask in which the bits of the given parts are set."""
+        """Return a bit mask that selects the given state variables in a packed state."""
         words = [0] * self.words
         for part in parts:
             words[self.word[part]] |= ((1 << self.width[part]) - 1) << self.shift[part]
         return words
 
     def packed(self, parts: Sequence[int], ids: Sequence[int]) -> list[int]:
-        """Pack the ids of the given parts into row words, with all other bits zero."""
+        """Pack the value ids of some state variables into 64-bit words; other bits are zero."""
         words, word, shift = [0] * self.words, self.word, self.shift
         for part, known in zip(parts, ids):  # noqa: B905 - of one length; hot
             words[word[part]] |= known << shift[part]
         return words
 
     def row(self, ids: Sequence[int]) -> list[int]:
-        """Pack the ids of all parts of a state into a row."""
+        """Pack a whole state, given as one value id for each variable, into 64-bit words."""
         words = self.packed(range(len(self.word)), ids)
         words[0] |= PRESENT
         return words
 
     def fields(self, parts: Sequence[int]) -> list[Field]:
-        """Return the bit fields of the given parts, for `ids_in`."""
+        """Return the bit fields in which a packed state stores the given state variables."""
         return [(self.word[part], self.shift[part], (1 << self.width[part]) - 1) for part in parts]
 
     def ids(self, parts: Sequence[int], words: Sequence[int]) -> tuple[int, ...]:
-        """Extract the ids of the given parts from a packed row."""
+        """Extract the value ids of the given state variables from a packed state."""
         return ids_in(words, self.fields(parts))
 
     def holds(self, counts: Sequence[int]) -> bool:
-        """Return whether each part's bit field is wide enough for its number of distinct values."""
+        """Return whether each state variable `i` has enough bits for `counts[i]` values."""
         return all(count <= 1 << width for count, width in zip(counts, self.width, strict=True))
 
 
 def layout_for(
     counts: Sequence[int], before: Sequence[int] | None = None, least_words: int = 1
 ) -> Layout:
-    """Return a bit layout for packed states, with room for `counts[i]` values of each part `i`.
+    """Return a bit layout with room for `counts[i]` values of each state variable `i`.
 
-    `before` has the counts at an earlier time. Spare bits go to the parts whose counts grew, the
-    fastest first.
+    `before` has the counts at an earlier time. Spare bits go to the variables whose counts grew,
+    the fastest first.
     """
     needs = [max(1, (count - 1).bit_length()) for count in counts]
     words = least_words
@@ -89,14 +93,14 @@ def layout_for(
 
 
 def _room(words: int) -> list[int]:
-    """Return how many bits of each word may hold ids."""
+    """Return for each 64-bit word of a packed state how many bits are free for value ids."""
     return [ARRIVAL, *[BITS] * (words - 1)]
 
 
 def _placed(widths: Sequence[int], words: int) -> list[int] | None:
-    """Return for each part the word of a packed state that holds it; None if they do not fit.
+    """Assign each state variable to a 64-bit word of a packed state; None if they do not fit.
 
-    The widest part is placed first, each into the word with the most free bits.
+    The widest variable is placed first. Each goes into the word with the most free bits.
     """
     free = _room(words)
     placed = [0] * len(widths)

@@ -1,7 +1,8 @@
-"""Hash tables that cache the results of rules, invariants and goals for the kernels.
+"""Hash tables in which compiled code finds cached results of rules, invariants and goals.
 
-Python fills them. Steps that read nearly the same parts form a group with one look-up. A group's
-entry is built from the entries of its steps, so that Python only ever evaluates single steps.
+Python fills them. Steps that read nearly the same state variables form a group, which needs only
+one look-up. A group's entry is built from the entries of its steps, so Python evaluates only single
+steps.
 """
 
 from array import array
@@ -21,11 +22,11 @@ from malachi_model.checker.search.report import ModelError
 from malachi_model.checker.search.tables import Change, Row, Tables, ids_of, key_of
 
 Words = Sequence[int]
-"""The words of a packed row or of a table key."""
+"""A packed state or a cache key, as a sequence of 64-bit integers."""
 Records = list[int]
-"""Outcomes as a flat list of integers.
+"""The outcomes of a step, as a flat list of 64-bit integers.
 
-Each outcome is the packed words that it writes into a state, followed by the index of its step.
+Each outcome is the bits that it writes into a packed state, followed by the index of its step.
 """
 NOTHING: Records = []
 """The empty list of outcomes. It is shared, and must not be modified."""
@@ -50,13 +51,13 @@ class Rules:
         self.is_noting = False
         """Whether rule calls and their results are recorded, as checkpoints need."""
         self.calls = array("q")
-        """The rule calls recorded so far, each as the step and the ids that it read."""
+        """The rule calls recorded so far: for each, the step's index and the value ids read."""
         self._answered = array("q")
         self._sum = 0
 
     @property
     def reads(self) -> list[Row]:
-        """The parts that each step reads, followed by the parts that each guard reads."""
+        """The state variables that each step reads, followed by those that each guard reads."""
         guards = (step.guard.reads if step.guard else () for step in self.tables.model.steps)
         return [*self.tables.step_reads, *map(self.tables.positions_of, guards)]
 
@@ -85,7 +86,7 @@ class Rules:
 
     @property
     def layout(self) -> Layout:
-        """The current bit layout of the rows."""
+        """The bit layout in which states are currently packed."""
         return self._layout
 
     @layout.setter
@@ -150,13 +151,16 @@ class Questions:
         for place, law in enumerate(judges.laws):
             by_parts.setdefault(law.parts, []).append(place)
         self.laws = list(by_parts.values())
-        """The invariants, grouped by the parts they read. Each group is one look-up."""
+        """The invariants, grouped by the state variables that they read.
+
+        Each group needs only one cache look-up.
+        """
         self.reads = [*by_parts, *(goal.parts for goal in judges.goals)]
         self.broken: set[int] = set()
         self.lay_out(layout)
 
     def lay_out(self, layout: Layout) -> None:
-        """Switch to a new row layout."""
+        """Switch to a new bit layout of the packed states."""
         self._fields = [layout.fields(parts) for parts in self.reads]
         self._outcome = [0] * (layout.words + 1)
 
@@ -196,7 +200,7 @@ FIRST_BITS = 12
 MOST_KEYS = 1 << 14
 """The maximum number of cache misses that Python evaluates in one batch."""
 FULL = 0.5
-"""The maximum load factor of a table."""
+"""The fraction of its slots that a hash table may fill before it is enlarged."""
 
 
 class Answers(Protocol):
@@ -210,7 +214,7 @@ class Answers(Protocol):
 
 
 class LayoutFullError(Exception):
-    """A part has more distinct values than its bit field can number; a wider layout is needed."""
+    """A state variable has more values than its bits can encode; a wider layout is needed."""
 
 
 class Lookups:
@@ -232,7 +236,7 @@ class Lookups:
         self.reads = [tuple(parts) for parts in reads]
         self.active = list(range(len(reads)))
         self.most = [0] * len(reads)
-        """For each step or predicate, the largest number of outcomes that it has had."""
+        """For each step or predicate, the most outcomes that it has had in any one state."""
         self.answers = answers
         self._count = 0
         self._outcome_count = 0
@@ -250,7 +254,7 @@ class Lookups:
             self._masks.put(who * words, self.layout.mask(parts))
 
     def attach(self, context: Block) -> None:
-        """Write this table's addresses and sizes into `context`, the argument array of a kernel."""
+        """Write this table's addresses and sizes into the argument array of a compiled loop."""
         view, size = context.view, 1 << self._bits
         self._active.put(0, self.active)
         view[k.ASKERS], view[k.ACTIVE] = len(self.active), self._active.address
@@ -260,10 +264,10 @@ class Lookups:
         view[k.TABLE_LIMIT] = int(FULL * size) - self._count
 
     def learn(self, context: Block) -> None:
-        """Compute and cache the results for all misses that a kernel listed in `context`.
+        """Compute and cache the results for the misses that compiled code listed in `context`.
 
-        Raises LayoutFullError if a part gets more values than its bit field can number. Pass the
-        same misses again after moving to a wider layout.
+        Raises LayoutFullError if a state variable gets more values than its bits can encode. In
+        that case, move to a wider layout and pass the same misses again.
         """
         view, start = context.view, 0
         while start < view[k.MISS_COUNT]:
@@ -275,7 +279,10 @@ class Lookups:
             self.grow_where_full(context)
 
     def tally_misses(self, context: Block) -> None:
-        """Count the states that missed the cache and then broke an invariant or reached a goal."""
+        """Count the states that break an invariant or reach a goal, among the cache misses.
+
+        Call this after `learn` has computed their results.
+        """
         self.attach(context)
         self.machine.tally_misses(context.address)
 
@@ -285,7 +292,7 @@ class Lookups:
             self.grow(context)
 
     def answer_keys(self, count: int) -> None:
-        """Compute the outcomes of the `count` listed new keys, and store them in the table."""
+        """Compute and store the outcomes for the `count` new keys that compiled code listed."""
         words, stride = self.layout.words, self.layout.words + 2
         flat, answer = self._keys.view[: count * stride].tolist(), self.answers.answer
         made, entries, start, most = list[int](), [], self._outcome_count, self.most
@@ -333,7 +340,7 @@ class Lookups:
         view[k.ROWS], view[k.LAST] = rows, last
 
     def move(self, machine: Machine, layout: Layout, context: Block) -> None:
-        """Convert the table to another row layout, dropping keys that have no result yet."""
+        """Convert the table to a new bit layout of states, dropping keys with no result yet."""
         old, size = self.layout, 1 << self._bits
         slots, stride = slot_words(layout.words), slot_words(old.words)
         moved = Move(fields_between(old, layout, beside=1))
@@ -355,17 +362,24 @@ class Lookups:
 SAMPLE = 400
 """The number of states that are sampled to decide which steps share a cache look-up."""
 MOST_SAMPLED_KEYS = 160
-"""The most distinct keys that a group of steps may have in a sample of states.
+"""Limits how large a group of steps that share one cache look-up may become.
 
-Groups that share one cache look-up are merged up to this limit.
+Two groups are merged only if the result has at most this many distinct cache keys in a sample of
+states.
 """
 
 Group = tuple[tuple[int, ...], tuple[int, ...]]
-"""Steps that share one cache look-up: the parts that they read, and the steps, both sorted."""
+"""A group of steps that share one cache look-up, as a pair of sorted tuples.
+
+The first has the state variables that the steps read, and the second has the steps.
+"""
 
 
 def groups_for(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Group]:
-    """Partition the steps into groups that share a look-up, given their reads and sample rows."""
+    """Divide the steps into groups, each of which needs only one cache look-up.
+
+    `reads` has the state variables that each step reads, and `rows` is a sample of states.
+    """
     width = max(map(max, rows), default=0).bit_length()
     sample = [sum(each << width * at for at, each in enumerate(row)) for row in rows[-SAMPLE:]]
     counts: dict[frozenset[int], int] = {}
@@ -403,7 +417,7 @@ def groups_for(reads: Sequence[Sequence[int]], rows: Sequence[Row]) -> list[Grou
 def _with_subsets(
     groups: list[tuple[frozenset[int], tuple[int, ...]]],
 ) -> list[tuple[frozenset[int], tuple[int, ...]]]:
-    """Merge each group of steps into another group that reads a superset of its parts."""
+    """Merge a group of steps into another one if that reads all of its state variables too."""
     hosts: list[tuple[frozenset[int], tuple[int, ...]]] = []
     for parts, steps in sorted(groups, key=lambda group: (-len(group[0]), group[1])):
         for index, (host, carried) in enumerate(hosts):
@@ -478,6 +492,6 @@ class Grouped(Lookups):
             raise ModelError("the steps of the model have more outcomes than a table can hold")
 
     def move(self, machine: Machine, layout: Layout, context: Block) -> None:
-        """Convert the table of single steps, and then this table, to another row layout."""
+        """Convert this table, and the table of single steps, to a new bit layout of states."""
         self._steps.move(machine, layout, context)
         super().move(machine, layout, context)

@@ -1,4 +1,4 @@
-"""Loads the kernels' machine code from the cache, or compiles it if it is not there.
+"""Loads the search's machine code from the cache, or compiles it if it is not there.
 
 A cache file is named by a hash of all that the code depends on: the source of the kernels and of
 their compiler, llvmlite, Python and the processor. Code with another hash is never read.
@@ -61,19 +61,22 @@ _said = set[str]()
 
 
 def machine_for(words: int, warn: Callable[[str], None] | None = None) -> Machine:
-    """Return the compiled kernels for rows of `words` words, loading them only once."""
+    """Return the compiled search loops for states of `words` 64-bit words; load them once."""
     if words not in _made:
         _made[words] = Machine(stored_or_compiled(words, warn))
     return _made[words]
 
 
 def slot_words(words: int) -> int:
-    """Return the words in a cache slot: a packed state plus one, rounded up to a power of two."""
+    """Return the size of a result cache slot in 64-bit words, given the size of a state.
+
+    It is the size of a state plus one, rounded up to a power of two.
+    """
     return 1 << words.bit_length()
 
 
 def kernels_for(words: int) -> ModuleType:
-    """Return a fresh copy of the Python module `kernels`, set up for rows of `words` words."""
+    """Return a fresh copy of the module `kernels`, set up for states of `words` 64-bit words."""
     module = ModuleType(f"{__package__}.kernels_{words}")
     exec(compile(KERNELS.read_bytes(), KERNELS, "exec"), module.__dict__)  # noqa: S102 - own text
     module.__dict__.update(WORDS=words, SLOT=slot_words(words))
@@ -95,7 +98,7 @@ def stored_or_compiled(words: int, warn: Callable[[str], None] | None = None) ->
 
 
 def compiled(words: int) -> bytes:
-    """Compile the kernels. Raises NoMachineCodeError if there is too little memory."""
+    """Compile the search's inner loops. Raises NoMachineCodeError if memory is too short."""
     left = address_space_left()
     if left < COMPILER_BYTES:
         raise TooLittleToCompileError(

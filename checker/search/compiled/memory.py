@@ -1,7 +1,8 @@
-"""Blocks of raw memory, addressed by 64-bit words.
+"""Blocks of raw memory, used as arrays of 64-bit words.
 
-The first functions are the only primitives that a kernel may use besides arithmetic. Each compiles
-to one machine instruction. They also work in Python, so that a kernel can run without a compiler.
+The functions from `load` to `product` are the only primitives that the compiled search loops may
+use besides arithmetic. Each compiles to one machine instruction. They also work in Python, so that
+the loops can run without a compiler.
 """
 
 import ctypes
@@ -23,14 +24,14 @@ Mapped = TypeVar("Mapped")
 WORD, HALF = 8, 4
 FULL_WORD = (1 << 64) - 1
 NO_RESERVE = 0x4000 if sys.platform == "linux" else 0
-"""MAP_NORESERVE, which `mmap` does not name."""
+"""The Linux flag MAP_NORESERVE, for which Python's `mmap` module has no constant."""
 ANONYMOUS = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | NO_RESERVE
 GROWTH = 1.5
-"""The minimum factor by which a block grows when it is too small."""
+"""The factor by which a block of memory is enlarged, at least, when it is too small."""
 PORTION = 4 << 20
 """The number of bytes that are copied at a time, before their source memory is released."""
 HUGE = 2 << 20
-"""The size of a huge page. Larger blocks request huge pages."""
+"""The size of a huge memory page, in bytes. Larger allocations ask for huge pages."""
 STATM = Path("/proc/self/statm")
 RUSAGE_WORDS, FOOTPRINT = 12, 9
 """The size of macOS's `rusage_info_v0` in words, and the index of `ri_phys_footprint` in it."""
@@ -57,7 +58,7 @@ def store_half(address: int, index: int, value: int) -> None:
 
 
 def fetch(address: int, index: int) -> None:
-    """Prefetch a word into the processor's cache."""
+    """Prefetch memory into the processor's cache. In plain Python this does nothing."""
 
 
 def shifted(value: int, bits: int) -> int:
@@ -110,10 +111,11 @@ class Block:
         self.address = ctypes.addressof(ctypes.c_char.from_buffer(mapped))
 
     def ensure(self, words: int) -> None:
-        """Make room for at least `words` words, on the disk too. The address may change.
+        """Enlarge the array, and its file if it has one, to at least `words` 64-bit words.
 
-        Raises OSError if the disk is full, because writing to a mapped file without room would kill
-        the process silently. Raises MemoryError if the system grants no memory.
+        The address may change. Raises OSError if the disk is full; a later write to the mapped file
+        would otherwise kill the process silently. Raises MemoryError if the system grants no
+        memory.
         """
         if self._file is not None and (size := max(words, 1) * WORD) > self._reserved:
             reserve(self._file, self._reserved, size)
@@ -143,21 +145,21 @@ class Block:
         self.words = words
 
     def rest(self) -> None:
-        """Release the resident pages of a block that is backed by a file."""
+        """Free the RAM that this array uses, if a file backs it. The data stays in the file."""
         if self._file is not None:
             self._map.madvise(mmap.MADV_DONTNEED)
 
     def clear(self, words: int) -> None:
-        """Set the first `words` words to zero."""
+        """Set the first `words` elements of the array to zero."""
         for start in range(0, words * WORD, PORTION):
             ctypes.memset(self.address + start, 0, min(PORTION, words * WORD - start))
             self.rest()
 
     def moved(self, words: int, path: Path) -> "Block":
-        """Move the first `words` words to a new file-backed block of equal size, and return it.
+        """Move the first `words` elements to a new, file-backed array, and return that array.
 
-        This block is unusable afterwards. Raises OSError if the disk is full; this block is then
-        still intact.
+        It has the same size as this one, which is unusable afterwards. Raises OSError if the disk
+        is full; this array is then still intact.
         """
         copy = Block(self.words, path)
         copy.ensure(words)
@@ -169,7 +171,7 @@ class Block:
         return copy
 
     def put(self, start: int, values: Sequence[int]) -> None:
-        """Write consecutive words, beginning at index `start`."""
+        """Write `values` into the array, beginning at index `start`."""
         self.view[start : start + len(values)] = memoryview(array("Q", values))
 
 
@@ -192,7 +194,10 @@ def reserve(file: int, start: int, end: int) -> None:
 
 
 def size_for(words: int) -> int:
-    """Return the number of bytes to map for `words` words; large blocks fill whole huge pages."""
+    """Return how many bytes to map for `words` 64-bit words.
+
+    A large size is rounded up to a multiple of the huge page size.
+    """
     size = max(words, 1) * WORD
     return size if size < HUGE else -(-size // HUGE) * HUGE
 
@@ -206,7 +211,7 @@ def granted(size: int, ask: Callable[[], Mapped]) -> Mapped:
 
 
 def why_not() -> str:
-    """Return the end of an error message that names the `ulimit -v` limit, if there is one."""
+    """Return a suffix for an out-of-memory message that names the `ulimit -v` limit, if any."""
     most = resource.getrlimit(resource.RLIMIT_AS)[0]
     return "" if most == resource.RLIM_INFINITY else f" more: ulimit -v allows {most >> 20:,} MB"
 

@@ -1,7 +1,7 @@
-"""Stores the visited states (rows) in two partitions, on the disk if memory is short.
+"""Stores the visited states in two halves (partitions), on the disk if memory is short.
 
-The lowest bit of a row's hash selects its partition, so that two threads never write to the same
-table.
+The lowest bit of a state's hash selects its half, so that two threads never write to the same
+table. The code calls a packed state a row.
 """
 
 import os
@@ -25,16 +25,19 @@ from malachi_model.checker.search.compiled.memory import (
 )
 
 FIELD = 5
-"""The number of words that describe a field to copy: old word, shift, mask, new word, shift."""
+"""The number of integers that describe how to copy one bit field to a new layout.
+
+They are the old word index, old shift, mask, new word index and new shift.
+"""
 
 
 Field = tuple[int, int, int, int, int]
 
 
 def fields_between(old: Layout, new: Layout, beside: int = 0) -> list[Field]:
-    """Return the bit fields to copy to convert rows from one layout to another.
+    """Return the bit fields to copy when packed states are converted to a new bit layout.
 
-    `beside` further words after each row are copied unchanged.
+    Each state may be followed by `beside` more 64-bit words, which are copied unchanged.
     """
     parts = [
         (word, shift, (1 << width) - 1, new.word[part], new.shift[part])
@@ -47,16 +50,16 @@ def fields_between(old: Layout, new: Layout, beside: int = 0) -> list[Field]:
 
 
 def fields_from_ids(new: Layout) -> list[Field]:
-    """Return the bit fields to copy in order to pack states that are not packed yet.
+    """Return the bit fields to copy when unpacked states are packed into the layout `new`.
 
-    Such a state has one word for each part's id, and a last word that is 1.
+    An unpacked state has one 64-bit integer for each state variable, followed by a 1.
     """
     parts = [(part, 0, FULL_WORD, word, new.shift[part]) for part, word in enumerate(new.word)]
     return [*parts, (len(parts), 0, 1, 0, BITS - 1)]
 
 
 class Move:
-    """Converts packed rows from one bit layout to another."""
+    """Converts packed states from one bit layout to another."""
 
     def __init__(self, fields: Sequence[Field]) -> None:
         self._count = len(fields)
@@ -66,7 +69,11 @@ class Move:
     def copy(
         self, machine: Machine, context: Block, source: tuple[int, int, int], to: tuple[int, int]
     ) -> None:
-        """Convert rows from `source` (address, stride, count) into `to` (address, stride)."""
+        """Convert an array of packed states to the new bit layout.
+
+        `source` is the array's address, record size and count; `to` is the target's address and
+        record size.
+        """
         view = context.view
         view[k.ROWS], view[k.STRIDE], view[k.LAST] = source
         view[k.TO], view[k.TO_STRIDE] = to
@@ -78,22 +85,22 @@ WORD_BITS = 64
 FIRST_BITS = 13
 FIRST_ROWS = 1 << FIRST_BITS
 FULL = 0.7
-"""The maximum load factor of a partition's hash index."""
+"""The fraction of its slots that the visited set's hash index may fill before it grows."""
 MOST_BITS = 32
-"""The most bits that an entry of the visited set's index has for a state's position."""
+"""The maximum number of bits for a state's position in an entry of the visited set's index."""
 PARTITIONS = 2
 MOST_PORTION_BITS = 10
 UNEVEN = 1.1
-"""The assumed maximum size of a partition, as a multiple of an even share of the rows."""
+"""A safety factor for reserving disk space: one half of the visited set may be the larger."""
 PORTION = 1 << 16
-"""The number of states inserted into a rebuilt hash index before memory is released."""
+"""While a hash index is rebuilt, memory is released each time this many states are inserted."""
 
 
 class Buffers:
-    """The buffers into which one thread's kernels write.
+    """The output buffers of one thread of the compiled search.
 
-    They hold successors for each partition of the visited set, cache misses, and the states that a
-    kernel was looking for.
+    They hold successors for each half of the visited set, cache misses, and the states that a loop
+    was looking for.
     """
 
     def __init__(self, words: int, rows: int, askers: int) -> None:
@@ -120,12 +127,15 @@ class Buffers:
         self._tallies.put(0, [0] * self._askers)
 
     def out(self, partition: int) -> tuple[int, int]:
-        """Return the address and the count of the buffered successors for a partition."""
+        """Return address and count of the successors buffered for one half of the visited set."""
         view = self.context.view
         return view[k.OUT + partition], view[k.OUT_COUNT + partition]
 
     def hits(self) -> list[int]:
-        """Return the indices of the states that the last kernel found, such as violating ones."""
+        """Return the indices of the states that the last compiled loop was looking for.
+
+        For example, these are the states that break an invariant.
+        """
         return self._hits.view[: 2 * self.context.view[k.HIT_COUNT] : 2].tolist()
 
     def tallied(self, who: int) -> int:
@@ -148,7 +158,7 @@ class Partition:
 
     @property
     def log(self) -> int:
-        """The address of the first row; `make_room` and `take_in` may move it."""
+        """The address of the array of visited states. `make_room` and `take_in` may change it."""
         return self._log.address
 
     def take_in(self, machine: Machine, rows: tuple[int, int]) -> None:
@@ -180,7 +190,7 @@ class Partition:
                 self._grow(machine)
 
     def take_in_by(self, size: int) -> None:
-        """Limit later insertions to touching at most `size` bytes of the index at a time."""
+        """Make later insertions run in passes that touch at most `size` bytes of the hash index."""
         self._portion_bits = min(MOST_PORTION_BITS, (2 * self.growth // size).bit_length())
 
     def attach(self, view: memoryview, portion: int = 0) -> None:
@@ -212,19 +222,22 @@ class Partition:
 
     @property
     def growth(self) -> int:
-        """The size of the index in bytes, which is also what its next doubling adds."""
+        """The size of the hash index in bytes. Doubling the index needs this much more memory."""
         return HALF << self._bits
 
     def growth_with(self, rows: int) -> int:
-        """Return by how many bytes the index may grow while `rows` more rows are added."""
+        """Return by how many bytes the hash index may grow if `rows` more states are added."""
         return self.growth if self.count + rows > int(FULL * (1 << self._bits)) else 0
 
     def bytes_for(self, rows: int) -> int:
-        """Return the bytes that this partition needs if the search has `rows` states in all."""
+        """Return the bytes that this half of the visited set needs if both hold `rows` states."""
         return int(rows / PARTITIONS * (self.words * WORD + 2 * HALF / FULL))
 
     def reserve(self, rows: int) -> None:
-        """Reserve disk space for this partition's share of `rows` rows. Raises OSError if full."""
+        """Reserve disk space for this half of a visited set that has `rows` states in all.
+
+        Raises OSError if the disk is full.
+        """
         share = int(rows * UNEVEN / PARTITIONS)
         self._log.ensure(max(1, share * self.words))
         size = 1 << max(FIRST_BITS, int(share / FULL).bit_length())
@@ -236,16 +249,16 @@ class Partition:
         self._seen = self._seen.moved(self.growth // WORD, folder / f"{name}-seen")
 
     def rest(self) -> None:
-        """Free the memory that the stored states and their index use, if files back them."""
+        """Free the RAM that the visited states and their index use, if they are in files."""
         self._log.rest()
         self._seen.rest()
 
     def rows(self, start: int, end: int) -> memoryview:
-        """Return the bytes of the rows from index `start` up to `end`."""
+        """Return the packed states from index `start` up to `end`, as bytes."""
         return self._log.view[start * self.words : end * self.words].cast("B")
 
     def row(self, index: int) -> list[int]:
-        """Return the words of a row."""
+        """Return the packed state with this index, as a list of 64-bit integers."""
         return self._log.view[index * self.words : (index + 1) * self.words].tolist()
 
 
@@ -256,7 +269,7 @@ def deal(
     move: Move,
     source: tuple[int, int, int],
 ) -> None:
-    """Repack states in a new bit layout, and add them to the partitions of the visited set."""
+    """Repack states in a new bit layout, and add each to its half of the visited set."""
     address, stride, count = source
     words = partitions[0].words
     copied = Block(min(count, buffers.rows) * words)
@@ -275,13 +288,13 @@ def deal(
 
 PLENTY = 2 << 30
 MOST_EXPECTED = 10_000_000
-"""The most states that an index is sized for in advance, since a search may end early."""
+"""The visited set is sized in advance for at most this many states: a search may end early."""
 NEARLY = 0.75
-"""The fraction of the memory budget at which the pages of file-backed rows are released."""
+"""Above this fraction of the memory limit, states that are in files are dropped from RAM."""
 AT_HAND = 16
-"""One part in this many of the memory budget is kept for working data, not visited states."""
+"""The fraction 1/AT_HAND of the memory limit is kept free for the search's working data."""
 LEAST_ROOM = 1 << 20
-"""The least bytes of the hash index that one insertion pass covers, even if memory is short."""
+"""The smallest slice of the hash index, in bytes, that one insertion pass may be limited to."""
 
 
 SPARED = 1 / 16
@@ -301,28 +314,28 @@ class Stop(NamedTuple):
 
 
 def no_room(folder: Path | None, error: OSError) -> str:
-    """Return the message that the spill folder has no room for more rows."""
+    """Return the error message for a disk that has no room for more visited states."""
     return f"no room for rows in {folder}: {error.strerror or error}; --spill names another folder"
 
 
 class Budget:
-    """The memory limit of a search, and an optional folder for the rows that exceed it."""
+    """The memory limit of a search, and an optional folder for the states that do not fit."""
 
     def __init__(self, most: int, folder: Path | None) -> None:
         self.most = most
         self.folder = folder
         self.is_spilled = False
-        """Whether the rows have been moved to files."""
+        """Whether the visited states have been moved from memory to files."""
         self._first_bits = FIRST_BITS
 
     def expect(self, states: int) -> None:
-        """Size new indexes for the expected number of states, if memory is plentiful."""
+        """Presize the visited set for the expected number of states, if memory is plentiful."""
         if self.folder is None and min(self.most, address_space_left()) > PLENTY:
             bits = int(min(states, MOST_EXPECTED) / PARTITIONS / FULL).bit_length()
             self._first_bits = max(FIRST_BITS, bits)
 
     def new_partitions(self, words: int, rows: int) -> list[Partition]:
-        """Return the empty partitions of a visited set that is expected to hold `rows` states.
+        """Return the two empty halves of a visited set that is expected to hold `rows` states.
 
         They are backed by files if memory is short.
         """
@@ -344,7 +357,7 @@ class Budget:
         return partitions
 
     def spill(self, partitions: Sequence[Partition]) -> None:
-        """Move the partitions' rows to files. Raises OSError if the disk has no room."""
+        """Move the visited states from memory to files. Raises OSError if the disk is full."""
         assert self.folder is not None, "without a folder no rows go to files"
         self.is_spilled = True
         for number, partition in enumerate(partitions):
@@ -384,7 +397,7 @@ class Budget:
         )
 
     def let_go(self, partitions: Sequence[Partition]) -> None:
-        """Release the resident pages of file-backed rows if memory use is near the limit."""
+        """If memory is nearly full, drop from RAM the visited states that are in files."""
         if self.is_spilled and resident() > self.most * NEARLY:
             for partition in partitions:
                 partition.rest()
@@ -395,7 +408,7 @@ def budget_for(
 ) -> Budget:
     """Return a search's memory budget: `most` bytes, or all available memory if that is None.
 
-    Rows are moved to files only if `most` is given.
+    Visited states are moved to files only if `most` is given.
     """
     if most is None:
         return Budget(memory_allowed(), None)
@@ -409,7 +422,7 @@ def memory_allowed(root: Path = Path("/")) -> int:
 
 
 def folder_for_rows(asked: Path | None, warn: Callable[[str], None] | None = None) -> Path:
-    """Return the folder for rows that do not fit into memory, preferring one on a real disk."""
+    """Return the folder for states that do not fit into memory, preferring one on a real disk."""
     if asked is not None:
         folder = asked
     else:

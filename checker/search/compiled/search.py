@@ -1,8 +1,9 @@
-"""Breadth-first search in machine code, over packed rows and cached results of the rules.
+"""Breadth-first search in machine code, over packed states and cached results of the rules.
 
-It continues a search that plain Python began. Work is done in rounds: both partitions expand some
-rows of the layer, Python computes the entries that the tables lack, and each partition adds its new
-rows. The order does not depend on the number of threads, so counts and traces do not either.
+It continues a search that plain Python began. The visited set has two halves, and work is done in
+rounds. In a round, both halves expand some states of the current depth, Python computes the results
+that are not cached yet, and each half adds its new states. The order does not depend on the number
+of threads, so counts and traces do not either.
 """
 
 from array import array
@@ -55,13 +56,14 @@ LARGE = 200_000
 The groups are then chosen from a sample of the states.
 """
 YOUNGER = 4
-"""How far back to look when guessing which parts will get more values, and need spare bits.
+"""How far back to look when guessing which state variables will need more bits.
 
-A part counts as growing if it gained values since the search had 1/YOUNGER of its present states.
+A variable counts as growing if it gained values since the search had 1/YOUNGER of its present
+states.
 """
 
 Bounds = tuple[int, ...]
-"""A position in the visited set: for each of its two partitions, an index into its states."""
+"""A position in the visited set: one index for each of its two arrays of states."""
 
 
 class Compiled:
@@ -79,22 +81,22 @@ class Compiled:
         self.tables, self.judges, self.limits = begun.tables, begun.judges, begun.limits
         self.stopped_by: str | None = None
         self.bounds: list[Bounds] = []
-        """For each layer, the index of its first row in each partition."""
+        """For each depth, the index of its first state in each half of the visited set."""
         self.foreign = len(begun.layers) - 1
-        """The number of initial layers whose outcomes may be missing from the current cache.
+        """For states below this depth, the steps' outcomes may be missing from the cache.
 
-        Plain Python or an earlier process expanded them, or the cache was rebuilt since.
+        Plain Python or an earlier process expanded these states, or the cache was rebuilt since.
         """
         self._lookups, self._misses = begun.successors.lookups, begun.tables.rule_calls
-        """The numbers of look-ups and of misses in the steps' tables."""
+        """The numbers of look-ups and of misses in the cache of the steps' outcomes."""
         self._warn = warn
         self._transitions = begun.transitions
         self._pool = ThreadPoolExecutor(1) if workers > 1 else None
         some = begun.rows[: max(1, len(begun.rows) // YOUNGER)]
         self._ages = [(len(some), [max(ids) + 1 for ids in zip(*some, strict=True)])]
-        """How the search has grown, to guess which parts need spare bits.
+        """The history of the search's growth, to guess which state variables need more bits.
 
-        Each pair has the number of states at some time, and each part's number of values then.
+        Each pair has the number of states at some time, and each variable's number of values then.
         """
         self.layout = self._new_layout(k.WORDS, len(begun.rows))
         self.machine = machine_for(self.layout.words, warn)
@@ -106,7 +108,7 @@ class Compiled:
         self.steps = Grouped(each_step, groups)
         self.questions = Lookups(self.machine, self.layout, self.asked.reads, self.asked)
         self._room = ROOM
-        """The capacity of a worker's buffers, in rows or pairs."""
+        """How many states, or cache misses, fit into each buffer of a thread."""
         self._keeper: Keeper | None = None
         self._budget = budget
         self.is_torn = False
@@ -117,7 +119,7 @@ class Compiled:
         self._settle(0)
         self._take_over(begun)
         self._firsts, self._to = self.bounds[-1], self.ends()
-        """The start and end indices of the layer's rows that are still to be expanded."""
+        """The start and end of the states at the current depth that are still to be expanded."""
 
     @property
     def states(self) -> int:
@@ -131,7 +133,7 @@ class Compiled:
 
     @property
     def depth(self) -> int:
-        """The number of the last non-empty layer."""
+        """The greatest depth (number of steps from the initial state) that the search reached."""
         is_open = self.stopped_by is not None or self.ends() == self.bounds[-1]
         return len(self.bounds) - 1 - is_open
 
@@ -148,7 +150,10 @@ class Compiled:
                 return
 
     def _settle(self, rows: int) -> None:
-        """Allocate the storage for rows of the current layout, sized for `rows` rows at first."""
+        """Allocate the visited set and the buffers for the current bit layout of states.
+
+        `rows` is the number of states that the visited set is expected to hold at first.
+        """
         words = self.layout.words
         askers = len(self.steps.reads) + len(self.questions.reads)
         self.partitions = self._budget.new_partitions(words, rows)
@@ -170,11 +175,11 @@ class Compiled:
             deal(self.machine, self.partitions, self.buffers[0], move, source)
 
     def ends(self) -> Bounds:
-        """Return the number of rows in each partition, which is the index after its last row."""
+        """Return the number of states in each half of the visited set."""
         return tuple(partition.count for partition in self.partitions)
 
     def _both(self, work: Callable[[int], None], rows: int) -> None:
-        """Call `work` for both partitions, on two threads if there are enough rows."""
+        """Call `work` for both halves of the visited set, on two threads if `rows` is large."""
         if self._pool is None or rows < SMALL:
             for partition in range(PARTITIONS):
                 work(partition)
@@ -186,7 +191,7 @@ class Compiled:
             other.result()
 
     def _judge_last(self) -> bool:
-        """Check the invariants on the last layer, and return whether the search ends there."""
+        """Check the invariants on the deepest states, and return whether the search must end."""
         try:
             return self._judge(self.bounds[-1], self.ends())
         except MemoryError as error:
@@ -203,7 +208,7 @@ class Compiled:
             self._say(no_room(self._budget.folder, error))
 
     def _judge(self, firsts: Bounds, ends: Bounds) -> bool:
-        """Check the rows from `firsts` to `ends`, and return whether any breaks an invariant."""
+        """Check the states from `firsts` to `ends`, and return whether any breaks an invariant."""
         self.judges.begin_layer()
         laws = len(self.asked.laws)
         while firsts != ends:
@@ -226,7 +231,7 @@ class Compiled:
         ends: Bounds,
         prepare: Callable[[int, memoryview], None] | None = None,
     ) -> Bounds:
-        """Run a compiled loop (`kernel`) on the next batch of states in both partitions.
+        """Run a compiled loop on the next batch of states in each half of the visited set.
 
         The batches begin at `firsts` and stop before `ends`. Returns the indices at which the next
         batches begin.
@@ -253,7 +258,10 @@ class Compiled:
         return tuple(each.context.view[k.NEXT] for each in self.buffers)
 
     def _regroup(self) -> None:
-        """Let more steps share each cache look-up, in groups chosen from a sample of states."""
+        """Merge the steps into larger groups, each of which needs only one cache look-up.
+
+        The groups are chosen from a sample of the states.
+        """
         first, end, parts = self.bounds[-1][0], self._to[0], range(len(self.tables.names))
         if end - first < SAMPLE:
             return
@@ -301,7 +309,7 @@ class Compiled:
     def _stop(self) -> bool:
         """End an unfinished search: write a checkpoint if enabled, and return False.
 
-        The current layer is closed as it is.
+        The successors found so far become the last, incomplete layer of the search.
         """
         if self._keeper is not None and not self.is_torn:
             try:
@@ -333,10 +341,10 @@ class Compiled:
         return (row,)
 
     def _learn_and_take_in(self) -> bool:
-        """Run the rules for the cache misses, while the known successors join the visited set.
+        """Run the rules for the cache misses, and add the known successors to the visited set.
 
-        Returns whether all new values fit the bit layout of a state. If not, this batch of states
-        must be expanded again in a wider layout.
+        The two may run in parallel. Returns whether all new values fit the bit layout of a state.
+        If not, this batch of states must be expanded again in a wider layout.
         """
         fits, waiting = True, list(range(PARTITIONS))
         self._make_room()
@@ -369,7 +377,7 @@ class Compiled:
             each.context.view[k.ROWS] = partition.log
 
     def _finish_round(self) -> None:
-        """Generate the successors that cache misses had left out, and store the new ones."""
+        """Generate the successors that were skipped at cache misses, and store the new ones."""
         waiting, counts = (
             [0] * PARTITIONS,
             [each.context.view[k.MISS_COUNT] for each in self.buffers],
@@ -394,7 +402,7 @@ class Compiled:
             self.partitions[number].take_in(self.machine, each.out(number))
 
     def _widen(self, firsts: Bounds, ends: Bounds) -> tuple[Bounds, Bounds]:
-        """Repack all states in a bit layout that is wide enough for every part's values.
+        """Repack all states in a bit layout that has enough bits for every state variable.
 
         Returns the positions `firsts` and `ends` as they are after repacking.
         """
@@ -409,7 +417,7 @@ class Compiled:
     def _relaid(
         self, old: Layout, partitions: Sequence[Partition], places: Sequence[Bounds]
     ) -> tuple[Bounds, Bounds]:
-        """Copy all visited states from the old partitions into the new bit layout.
+        """Copy all states from the old visited set to the new one, in the new bit layout.
 
         `places` are the starts of the layers, and then the start and end of the states still to
         expand. Returns the new positions of these last two.
@@ -445,7 +453,7 @@ class Compiled:
             self._pool.shutdown()
 
     def keep_with(self, keeper: Keeper) -> None:
-        """Write checkpoints from now on."""
+        """Make the search write checkpoints through `keeper` from now on."""
         self._keeper, self._rules.is_noting = keeper, True
 
     def _keep(self) -> None:
@@ -498,7 +506,7 @@ class Compiled:
 
 
 Hits = tuple[list[int], ...]
-"""A selection of visited states: for each partition of the visited set, their indices."""
+"""A selection of visited states: one list of indices for each half of the visited set."""
 NO_HITS: Hits = ([],) * PARTITIONS
 
 
@@ -537,13 +545,13 @@ def _look_up(search: Compiled, layer: tuple[Bounds, Bounds]) -> None:
 
 
 def _breaking(search: Compiled, layer: tuple[Bounds, Bounds]) -> Hits:
-    """Return the rows of a layer that break an invariant."""
+    """Return the states at one depth (`layer`) that break an invariant."""
     search.questions.active = list(range(len(search.asked.laws)))
     return _hits(search, search.questions, search.machine.ask, layer)
 
 
 def _leading(search: Compiled, layer: tuple[Bounds, Bounds], targets: Hits) -> Hits:
-    """Return the rows of a layer that lead to one of `targets` in one step."""
+    """Return the states at one depth (`layer`) that lead to one of `targets` in one step."""
     words = search.layout.words
     images = [
         image
@@ -578,7 +586,7 @@ def _reading(search: Compiled, layer: tuple[Bounds, Bounds], step: int, read_ids
 
 
 def _nothing_more(_number: int, _view: memoryview) -> None:
-    """Do nothing: the default for a hook that prepares a kernel context."""
+    """Do nothing. This is the default for the hook that sets extra arguments of a compiled loop."""
 
 
 def _hits(

@@ -1,6 +1,6 @@
-"""Symmetry reduction in machine code: each new row is replaced by its canonical row.
+"""Symmetry reduction in machine code: of all symmetric states, only the smallest is stored.
 
-Everything else is done by the tables and checks of the plain Python search.
+The plain Python search still verifies the symmetries, and computes the renamed values.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,7 +13,7 @@ from malachi_model.checker.search.compiled.search import Compiled
 from malachi_model.checker.search.symmetry import ClosedTables, Exchange, Symmetric
 
 FIELD = 7
-"""The number of words that tell compiled code how a symmetry renames one part of a state."""
+"""The number of integers that describe how a symmetry renames one state variable."""
 
 
 class CompiledSymmetric(Compiled):
@@ -52,7 +52,7 @@ class CompiledSymmetric(Compiled):
         self.machine.canonicalise(context)
 
     def images(self, row: Sequence[int]) -> list[list[int]]:
-        """Return all rows in the symmetry class of a row."""
+        """Return a packed state and all states that are symmetric to it."""
         layout = self.layout
         ids = layout.ids(range(len(layout.word)), row)
         return [layout.row(image) for image in self._closed.images(ids)]
@@ -90,20 +90,20 @@ class Renaming:
         self._ids = [Block(sum(self._sizes)) for _ in self._exchanges]
         self._firsts = [sum(self._sizes[:part]) for part in self._parts]
         self._entered = [0] * len(self._parts)
-        """For each part, how many of its values the renaming tables cover so far."""
+        """For each state variable, how many of its values the renaming tables cover so far."""
         self._stays = [True] * len(self._parts)
-        """For each part, whether every permutation has mapped all its ids to themselves."""
+        """For each state variable, whether all permutations have left its values unchanged."""
         self._words = 1 + layout.words + FIELD * len(self._parts)
         self._all = Block(len(self._exchanges) * self._words)
 
     def attach(self, context: Block) -> None:
-        """Write the address and sizes of the permutation tables into a kernel context."""
+        """Write the renaming tables' address and sizes into the arguments of a compiled loop."""
         view = context.view
         view[k.EXCHANGES], view[k.EXCHANGE_COUNT] = self._all.address, len(self._exchanges)
         view[k.EXCHANGE_WORDS] = self._words
 
     def catch_up(self) -> None:
-        """Add the ids created since the last call to the permutation tables."""
+        """Extend the renaming tables with the values that were created since the last call."""
         counts, shift = [len(values) for values in self._values], self._layout.shift
         if counts == self._entered:
             return
