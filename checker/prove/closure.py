@@ -1,7 +1,8 @@
-"""Checks that each step of the proof ends in a state of the form that the proof starts from.
+"""Checks that the state after a proof step has the form that the proof assumes before a step.
 
-The start states that `states` generates fix more than the invariants do: the brokers, the primary,
-the range and some lower bounds. The induction is valid only if each step preserves all of that too.
+The symbolic start states (see `states`) assume more than the invariants say: they fix the brokers,
+the primary, the range and some lower bounds. The induction is valid only if each step preserves
+these assumptions too.
 """
 
 from collections.abc import Iterable
@@ -29,7 +30,7 @@ SHAPE_CLAUSE = "RNG-2"
 
 
 def can_be_drawn(old: object, new: object) -> bool:  # noqa: PLR0911 - one for each kind of part
-    """Return whether a state part's new value has the form that the proof's start states have."""
+    """Return whether a state variable's new value has the form that the proof assumes of states."""
     match new:
         case _ if new is old:
             return True
@@ -51,7 +52,10 @@ def can_be_drawn(old: object, new: object) -> bool:  # noqa: PLR0911 - one for e
 
 
 def _drawn(part: Any) -> Iterable[Any]:  # noqa: ANN401 - a map of any values
-    """Return the values of a map; nothing for a `LazyMap`, which the step has left unchanged."""
+    """Return the values of a map, to be checked.
+
+    A `LazyMap` gives none: it comes from the start state, so the step has not changed it.
+    """
     return () if isinstance(part, LazyMap) else part.values()
 
 

@@ -1,4 +1,4 @@
-"""Symbolic integers, on which the reference runs as on ordinary ones.
+"""Symbolic integers, which the reference's functions can use like ordinary integers.
 
 A `Number` is a sum of named unknowns and a constant. It can be added, subtracted, multiplied by a
 constant and compared. A comparison asks the current path explorer which branch to take, and returns
@@ -14,7 +14,10 @@ from math import gcd
 from typing import Literal, NamedTuple, NoReturn, Protocol, TypeVar, cast
 
 Parts = tuple[tuple[str, int], ...]
-"""The terms of a sum: each unknown's name, once, with its coefficient."""
+"""The terms of a linear sum, as pairs of an unknown's name and its coefficient.
+
+Each name occurs only once.
+"""
 Kind = Literal["<=", "=="]
 Named = TypeVar("Named", bound=int)
 
@@ -24,10 +27,17 @@ class NotSymbolicError(Exception):
 
 
 class Atom(NamedTuple):
-    """A linear constraint: a sum of unknowns is at most, or equals, a bound; or its negation."""
+    """A linear constraint on unknown integers, such as `x + 2*y <= 5` or `x == 3`.
+
+    If `holds` is false, the constraint is negated.
+    """
 
     parts: Parts
-    """The terms, normalised: the first coefficient is positive, and they have no common divisor."""
+    """The terms of the sum, as pairs of an unknown's name and its coefficient.
+
+    They are normalised: the first coefficient is positive, and the coefficients have no common
+    divisor.
+    """
     kind: Kind
     bound: int
     holds: bool = True
@@ -49,7 +59,7 @@ class Atom(NamedTuple):
 
 
 class Decider(Protocol):
-    """Decides symbolic comparisons for the path that is being explored."""
+    """Decides the result of each comparison of symbolic integers, on the current execution path."""
 
     def decide(self, atom: Atom) -> bool:
         """Return whether the constraint holds on the current path."""
@@ -59,9 +69,9 @@ class Decider(Protocol):
 
 
 class Spelling:
-    """A decider that treats two symbolic sums as equal only if they are written identically.
+    """Makes two symbolic sums compare as equal only if they are written identically.
 
-    That allows values with symbolic integers to be hashed and used as keys.
+    While it is the active `Decider`, values with symbolic integers can be hashed and used as keys.
     """
 
     def decide(self, _atom: Atom) -> bool:
@@ -78,7 +88,7 @@ DECIDERS: list[Decider] = []
 
 @contextmanager
 def deciding(decider: Decider) -> Iterator[None]:
-    """Use this decider for all symbolic comparisons within the block."""
+    """Within the `with` block, let `decider` decide all comparisons of symbolic integers."""
     DECIDERS.append(decider)
     try:
         yield
@@ -208,7 +218,10 @@ def value_of(number: object, values: Mapping[str, int]) -> int:
 
 
 def atom_of(number: int, kind: Kind) -> Atom | bool:
-    """Return the constraint `number <= 0` or `number == 0`, or a bool if it is trivial."""
+    """Return the constraint `number <= 0` or `number == 0`, as `kind` says.
+
+    Returns a bool instead if the result does not depend on any unknown.
+    """
     if not is_unknown(number):
         return number <= 0 if kind == "<=" else number == 0
     found = cast("Number", number)
@@ -285,7 +298,10 @@ def _written(parts: Parts, rest: int) -> str:
 
 @dataclass(slots=True)
 class Facts:
-    """The known lower bound, upper bound and excluded values of each sum."""
+    """What is known about sums of unknowns: their lower and upper bounds, and excluded values.
+
+    It decides simple comparisons without calling the solver.
+    """
 
     least: dict[Parts, int] = field(default_factory=dict)
     most: dict[Parts, int] = field(default_factory=dict)

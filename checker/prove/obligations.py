@@ -1,4 +1,4 @@
-"""All proof obligations, by name: one for each step of the model, and the following.
+"""Lists all proof obligations: one for each step of the model, and the ones below.
 
 `initially`: the initial state satisfies the invariants.
 
@@ -112,9 +112,9 @@ def obligations(
 
 
 _WEIGHTS: Mapping[str, int] = {"plan": 9, "open": 8, "open unheard": 7, "record": 6, "hear": 5}
-"""The relative cost of obligations.
+"""The relative time that it takes to prove the steps of each rule.
 
-The slowest start first, so that the processors end together.
+The slowest start first, so that the parallel processes finish at about the same time.
 """
 
 
@@ -134,10 +134,10 @@ def initially(rules: Rules, segments: int) -> Obligation:
 
 
 def growth(drawer_of: Drawers) -> Obligation:
-    """Return the obligation that a new or newly sealed segment breaks no other part's invariants.
+    """Return the obligation that opening or sealing a segment breaks no invariant elsewhere.
 
-    The control plane's list of segments grows in this way, while frontends, messages, views and
-    copies stay unchanged.
+    The control plane's list of segments changes, while frontends, messages, views and copies stay
+    unchanged. Their invariants must still hold.
     """
 
     def stage(draw: Draw) -> Iterable[Taken]:
@@ -183,7 +183,10 @@ def _copies(
 
 
 def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
-    """Return the control plane after its active segment is sealed, or else a new one is opened."""
+    """Return the control plane after one change: its active segment is sealed, or one is opened.
+
+    Returns None if a new segment would exceed the limit `segments`.
+    """
     if entries and entries[-1].state is State.ACTIVE:
         closed = replace(
             entries[-1],
@@ -203,10 +206,11 @@ def _grown(draw: Draw, entries: Entries, segments: int) -> View | None:
 
 
 def replaying(rules: Rules, drawer_of: Drawers) -> Obligation:
-    """Return the obligation that a refresh keeps the commands sent since its read began.
+    """Return the obligation that refreshing a view keeps the frontend's recent commands.
 
-    Nothing else is required of it: a frontend that replays its journal of commands may list
-    segments that the control plane does not.
+    These are the commands sent since the read of the control plane began. No other invariant is
+    checked: a frontend that replays its journal of commands may list segments that the control
+    plane does not.
     """
 
     def stage(draw: Draw) -> Iterable[Taken]:
@@ -230,7 +234,7 @@ def replaying(rules: Rules, drawer_of: Drawers) -> Obligation:
 def _commanded(draw: Draw, name: str, entries: Entries) -> Command:
     """Return a symbolic command that the frontend may have sent.
 
-    It seals a listed segment, or registers the first one.
+    The command seals a listed segment, or registers the first segment.
     """
     seq = draw.pick(f"{name} closes", (None, *range(len(entries))))
     if seq is None:
@@ -244,7 +248,7 @@ def _commanded(draw: Draw, name: str, entries: Entries) -> Command:
 
 
 def overlap(drawer_of: Drawers) -> Obligation:
-    """Return the obligation that acknowledged batches neither overlap nor pass a sealed end."""
+    """Return the obligation that acknowledged batches do not overlap or exceed a sealed end."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         drawer = drawer_of(draw)
@@ -329,7 +333,7 @@ LAWS: tuple[Judgement, ...] = (
     rolling.a_sealed_length_is_what_closing_answered,
     rolling.an_owed_roll_is_due_again_past_its_window,
 )
-"""All invariants that are proved, except the step invariants of the model."""
+"""The invariants that the prover checks in addition to the model's own step invariants."""
 
 
 def clause_of_law(name: str) -> str:

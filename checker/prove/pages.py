@@ -1,9 +1,9 @@
-"""Proof obligations for reading: every page is exact, for all offsets, lengths and budgets.
+"""Proof obligations for reading: every page of records is exact, for all offsets and sizes.
 
-A page is read from any cursor with any budget. An invariant about each record of a page is checked
-at one arbitrary position of the stream: it is shown the page, and what the page passed, as if no
-other position existed. If the proof is limited to one segment, ranges have no ancestors. The
-obligations are:
+A page is read from any cursor with any budget (the most records to return). An invariant about each
+record of a page is checked at one arbitrary position of the stream. It sees the page as if no other
+position existed. If the proof is limited to one segment, ranges have no ancestors. The obligations
+are:
 
 `read`: one read of a range of up to two segments.
 
@@ -21,14 +21,14 @@ empty or not.
 `read_history`: the whole history of a range like that of `stream_history`, with up to 1500 records
 in each segment.
 
-`read_consume goes on`: one turn of a page, from any partial page.
+`read_consume goes on`: one iteration of the loop that fills a page, from any partial page.
 
-The last one proves pages of any length, by induction. A page is filled turn by turn: each turn
-reads one segment or leaves an ancestor, until the page is full or the range is caught up. If the
-page invariants hold for a page that has not begun, and each turn preserves them, they hold for
-every page. A turn looks only at the source that the page is in, so two sources are enough: any
-ancestor, and the range. The turn is the reference's own code: `read_consume` resumes from the
-partial page, and is stopped where it would begin its next turn.
+The last one proves pages of any length, by induction. Each iteration (a "turn" in the code) reads
+one segment or leaves an ancestor, until the page is full or the range is read to its end. If the
+page invariants hold before the first iteration, and each iteration preserves them, they hold for
+every page. An iteration looks only at the range that the cursor is in, so two ranges are enough:
+any ancestor, and the consumer's range. The iteration is the reference's own code: `read_consume`
+resumes from the partial page, and is stopped before its next iteration.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -88,11 +88,11 @@ if TYPE_CHECKING:
     from malachi_model.spec.truth import Passed
 
 MOST_OF_A_HISTORY = 1500
-"""The most records per segment in the proof of `read_history`, which reads a range's whole past."""
+"""The maximum number of records per segment in the proof of `read_history`."""
 PAGES = ("read", "read_consume", "stream_history")
 """The names of the reading functions that the proof obligations of this module cover."""
 MOST_OF_A_PAGE = 2
-"""The most segments of a range that has no parent range, in the proofs about reading."""
+"""The maximum number of segments in the proofs about reading a range without ancestors."""
 
 
 def paging(rules: Rules, segments: int) -> Mapping[str, Obligation]:
@@ -114,7 +114,7 @@ def paging(rules: Rules, segments: int) -> Mapping[str, Obligation]:
 
 
 def one_read(rules: Rules, segments: int) -> Obligation:
-    """Return the obligation for one `read` at any offset, with any budget."""
+    """Return the proof obligation for one call of `read`, with any offset and record limit."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         reader = drawn_reader(draw, segments, UNTROUBLED, is_child=False)
@@ -141,7 +141,7 @@ def _of_a_read(draw: Draw, reader: Reader, offset: Offset, records: tuple[Record
 def consuming(
     rules: Rules, segments: int, troubles: Sequence[Trouble], *, is_child: bool = False
 ) -> Obligation:
-    """Return the obligation for a `read_consume` page from any cursor, with any budget.
+    """Return the proof obligation for `read_consume`, with any cursor and record limit.
 
     With `is_child`, the range has an ancestor whose first segment has expired.
     """
@@ -170,7 +170,7 @@ def consuming(
 
 
 def waiting(rules: Rules) -> Obligation:
-    """Return the obligation for a page of a range whose end the frontend never learned."""
+    """Return the proof obligation for reading a range whose end the frontend does not know."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         reader = drawn_reader(draw, 1, UNTROUBLED, is_child=False)
@@ -204,7 +204,7 @@ def _of_a_page(draw: Draw, reader: Reader, asked: Asked) -> Iterator[Claim]:
 
 
 def whole_claims(asked: Asked) -> Iterator[Claim]:
-    """Yield the invariants to prove of a page as a whole, independent of its individual records."""
+    """Yield the invariants to prove about a page of records that concern no single record."""
     whole = asked.whole()
     yield claim(reading.a_skip_is_behind_the_cursor, whole)
     yield claim(reading.a_skip_of_unknown_length_ends_its_source, whole)
@@ -214,7 +214,7 @@ def whole_claims(asked: Asked) -> Iterator[Claim]:
 
 
 def place_claims(asked: Asked, place: Place) -> Iterator[Claim]:
-    """Yield the invariants to prove of a page at one position: an offset in one of its ranges."""
+    """Yield the invariants to prove about what a page of records holds at one offset, `place`."""
     passage = asked.near(place)
     for law in (
         reading.a_page_delivers_what_is_stored_between_its_cursors,
@@ -233,7 +233,7 @@ def reads_claims(reader: Reader) -> Iterator[Claim]:
 
 
 def streaming(rules: Rules, *, is_child: bool) -> Obligation:
-    """Return the obligation for a `stream_history` page from any cursor, with any budget."""
+    """Return the proof obligation for `stream_history`, with any cursor and record limit."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         reader = drawn_reader(draw, 1, UNTROUBLED, is_child=is_child)
@@ -258,7 +258,7 @@ def streaming(rules: Rules, *, is_child: bool) -> Obligation:
 
 
 def gathering(*, is_child: bool) -> Obligation:
-    """Return the obligation for reading a whole history with `read_history`."""
+    """Return the proof obligation for `read_history`, which reads a range and its ancestors."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         reader = drawn_reader(draw, 1, UNTROUBLED, is_child=is_child)
@@ -296,9 +296,9 @@ NOT_OF_ONE_CALL = frozenset(
         "paging_a_history_ends",
     }
 )
-"""The reading invariants that are not proved: they need whole runs, or real records."""
+"""The invariants about reading that are not proved: they need whole runs, or real records."""
 LAWS = tuple(law for law in laws_in(reading) if law.__name__ not in NOT_OF_ONE_CALL)
-"""The reading invariants that these obligations prove."""
+"""The invariants about reading that this module's obligations prove."""
 LAW_NAMES = frozenset(law.__name__ for law in LAWS)
 
 
@@ -308,13 +308,22 @@ MOST = 1
 With two, there are ten times as many execution paths.
 """
 BEFORE = b"before"
-"""The placeholder content of a partly filled page's records, except the one being examined."""
+"""A dummy value for the records that a partly filled page already holds.
+
+Only the one record that the proof examines has its real value.
+"""
 ENDS_OF_A_TURN = ("_delivered", "_next_source")
-"""The helper functions with which `read_consume` ends a loop iteration that is not its last."""
+"""The functions that `read_consume` calls at the end of each loop iteration but the last.
+
+The proof patches them to stop the loop after one iteration.
+"""
 
 
 class Look(Enum):
-    """Which part of a page the proof checks: the whole page, its last skip, or one position."""
+    """What the proof checks of a page of records: all of it, its last skip, or one offset.
+
+    A skip is a gap in the offsets that the page reports.
+    """
 
     WHOLE = "as a whole"
     SKIPS = "at the last skip so far"
@@ -326,9 +335,9 @@ TROUBLES: Mapping[Look, tuple[Trouble, ...]] = {
     Look.SKIPS: (None,),
     Look.PLACE: (("limits", 1),),
 }
-"""The store faults to try in one iteration of `read_consume`, by the part of the page checked.
+"""The store faults to inject into one iteration of `read_consume`, for each kind of check.
 
-A failed page has no records to examine.
+A read that fails is tried only for the check of the whole page, since a failed page has no records.
 """
 
 
@@ -342,7 +351,7 @@ class TurnedError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class SoFar:
-    """A partly filled page, with the cursor and the budget of its request."""
+    """A partly filled page of records, with the cursor and the record limit of its request."""
 
     cursor: Cursor
     budget: Count
@@ -463,9 +472,10 @@ def _claims(
 def _drawn_sources(
     draw: Draw, segments: int, stands_in: int, *, is_child: bool
 ) -> tuple[Source, ...]:
-    """Return symbolic ranges for a page to read: the one that its cursor is in, with segments.
+    """Return the symbolic ranges that a page is read from.
 
-    With `is_child` there is a second range, the ancestor or the child, which has no segments.
+    The range that the page's cursor is in has segments. With `is_child` there is a second range,
+    its ancestor or its child, which has none.
     """
     if not is_child:
         return (drawn_source(draw, RANGE, segments, is_ancestor=False),)
@@ -477,9 +487,9 @@ def _drawn_sources(
 def _drawn_page(
     draw: Draw, reader: Reader, stands_in: int, place: Place | None, look: Look
 ) -> SoFar:
-    """Return an arbitrary partly filled page that satisfies the invariants.
+    """Return an arbitrary, partly filled page of records that satisfies the invariants.
 
-    It may also be a page that has not begun.
+    It may also be the empty page before the first loop iteration.
     """
     start = Offset(draw.integer("at", 0))
     if not draw.pick("the page has begun", (False, True)):
@@ -519,10 +529,10 @@ def _any_skip(draw: Draw, reader: Reader, stands: Cursor) -> Skip:
 def _at_a_place(
     draw: Draw, passed: Asked, place: Place, stands: Cursor
 ) -> tuple[tuple[Record, ...], tuple[Skip, ...]]:
-    """Return the records and skips that a partly filled page holds for one position.
+    """Return what a partly filled page holds for one offset, as records and skips.
 
-    That is the record stored there, or a skip (a reported gap) that covers the position; or
-    nothing, if the page has not passed it.
+    That is the record stored there, or a skip (a reported gap) that covers the offset. It is
+    nothing if the page has not passed the offset.
     """
     if not passed.is_between(place):
         return (), ()

@@ -1,9 +1,10 @@
 """Symbolic execution: explores every path of a function by running it again for each path.
 
-A function gets its integers and its structural choices (shapes) from a `Draw`. An `Explorer`
-returns symbolic integers. Each run repeats the previous run's decisions up to the last open branch,
-and takes that branch; at each comparison the solver says which branches are feasible. `Given` and
-`Random` return concrete integers, so the same function also runs as one plain call.
+The function gets its integers and its choices among options from a `Draw`. One kind of `Draw`, the
+`Explorer`, returns symbolic integers. Each run repeats the previous run's decisions up to the last
+unexplored branch, and takes that branch. At each comparison, the solver says which branches are
+feasible. `Given` and `Random` return concrete integers, so the same function also runs as one plain
+call.
 """
 
 import random
@@ -23,7 +24,7 @@ LARGE = 1 << 40
 
 
 class ExcludedError(Exception):
-    """The drawn values contradict an assumption, so the run is dropped."""
+    """The values chosen on this execution path contradict an assumption, so the path is dropped."""
 
 
 class Draw(ABC):
@@ -38,7 +39,7 @@ class Draw(ABC):
 
     @abstractmethod
     def integer(self, name: str, at_least: int | None = None) -> int:
-        """Return an integer with this name; each name may be drawn only once."""
+        """Return an input integer with this name; each name may be requested only once."""
 
     @abstractmethod
     def pick(self, name: str, options: Sequence[Value]) -> Value:
@@ -61,7 +62,7 @@ DRAWS: list[Draw] = []
 
 @contextmanager
 def drawing(draw: Draw) -> Iterator[None]:
-    """Within the block, let `draw` supply the values that are chosen only on first use."""
+    """Within the `with` block, let `draw` supply the lazy values: those chosen on first use."""
     DRAWS.append(draw)
     try:
         yield
@@ -70,13 +71,16 @@ def drawing(draw: Draw) -> Iterator[None]:
 
 
 def current() -> Draw:
-    """Return the `Draw` that currently supplies the values that are chosen only on first use."""
+    """Return the `Draw` that currently supplies the lazy values: those chosen on first use."""
     assert DRAWS, "what is drawn late is asked for while somebody draws"
     return DRAWS[-1]
 
 
 class Given(Draw):
-    """A `Draw` that replays given values; anything not given is 0, or the first option."""
+    """A source of proof inputs that replays given values, such as those of a counterexample.
+
+    An integer that is not given is 0, and a choice that is not given is the first option.
+    """
 
     def __init__(self, values: Mapping[str, int], picks: Mapping[str, int]) -> None:
         super().__init__()
@@ -96,7 +100,10 @@ class Given(Draw):
 
 
 class Random(Draw):
-    """A `Draw` that returns and records random values, mostly small ones that often coincide."""
+    """A source of proof inputs that returns random values, and records them.
+
+    Most integers are small, so that they are often equal.
+    """
 
     def __init__(self, source: random.Random) -> None:
         super().__init__()
@@ -131,31 +138,31 @@ class Path(Generic[Result]):
     domain: Clause
     """The constraints that the unknowns were created with, such as lower bounds."""
     assumed: tuple[tuple[Clause, ...], ...]
-    """The assumptions made on the path; each is a disjunction of clauses."""
+    """The assumptions made on the path. Each is an OR of ANDs of constraints."""
     condition: Clause
     """The path condition: the comparisons decided along the path."""
     outcome: Result
     witness: Mapping[str, int]
-    """Concrete integers that take this path."""
+    """Concrete values of the unknowns with which the function takes this path."""
     quotients: Mapping[str, tuple[Number, int]]
     """The unknowns introduced by divisions, each with its dividend and its constant divisor."""
 
 
 @dataclass(slots=True)
 class _Turn:
-    """A decision point of a run: a comparison, a pick or an assumption."""
+    """A decision on an execution path: a comparison, a choice among options, or an assumption."""
 
     atom: Atom | None
-    """The constraint that was decided; None for a pick or an assumption."""
+    """The constraint that was decided; None for a choice among options, or an assumption."""
     taken: int
     ways: int
     """The number of branches at this point."""
     frames: int = 0
-    """The number of frames that this decision pushed on the solver's stack."""
+    """The number of assertions that this decision pushed on the solver's stack."""
     clauses: tuple[Clause, ...] = ()
-    """For an assumption, the alternative clauses under which it holds."""
+    """For an assumption, the alternative sets of constraints under which it holds."""
     other: Values | None = None
-    """Concrete integers that take the next branch."""
+    """Concrete values of the unknowns that lead into the next unexplored branch."""
 
 
 @dataclass(slots=True)
@@ -185,9 +192,10 @@ class Explorer(Draw):
         self._known: dict[str, object] = {}
 
     def paths(self, run: Callable[[], Result]) -> Generator[Path[Result], None, None]:
-        """Yield each path while its constraints are still on the solver's stack.
+        """Run the function `run` once for each feasible execution path, and yield the paths.
 
-        Raises UndecidedError once the solver's time is used up, even if no path was found yet.
+        While the caller handles a path, its constraints are still on the solver's stack. Raises
+        UndecidedError once the solver's time is used up, even if no path was found yet.
         """
         is_open = True
         try:
@@ -230,7 +238,7 @@ class Explorer(Draw):
         return unknown(name)
 
     def pick(self, name: str, options: Sequence[Value]) -> Value:
-        """Return the option for this path: the first one that is not yet fully explored."""
+        """Return the option that this execution path takes; other paths take the others."""
         if not self._is_replayed():
             self._turns.append(_Turn(None, 0, len(options), other=dict(self.witness)))
         taken = self._turns[self._sofar.position].taken
@@ -261,7 +269,10 @@ class Explorer(Draw):
             self._sofar.assumed.append(clauses)
 
     def branches(self, run: Callable[[], Result]) -> Generator[Path[Result], None, None]:
-        """Yield the paths of a nested function under the current path, which then continues."""
+        """Explore the paths of `run` under the current path's constraints, and yield them.
+
+        The current path continues unchanged afterwards.
+        """
         inner = Explorer(self.solver)
         inner.witness = dict(self.witness)
         inner._base = self._facts.copy()
@@ -309,9 +320,10 @@ class Explorer(Draw):
         return _Turn(atom, 0, 2, frames=1, other=second)
 
     def _on_the_edge(self, atom: Atom, *, is_met: bool) -> Values | None:
-        """Find integers for the other branch without the solver, or return None.
+        """Try to find values that reverse a comparison's result, without calling the solver.
 
-        This works if the constraint has an unknown that nothing else constrains.
+        This works if the constraint has an unknown that nothing else constrains. Otherwise it
+        returns None.
         """
         free = [(name, times) for name, times in atom.parts if self.solver.is_free(name)]
         if not free or abs(free[0][1]) != 1:

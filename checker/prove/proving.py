@@ -77,7 +77,10 @@ _CACHE_IGNORES = ("time",)  # it measures, and decides nothing
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The assertion that an invariant holds for specific arguments, evaluated later."""
+    """Something to prove: that an invariant holds for specific arguments.
+
+    The invariant is not evaluated until `holds` is called.
+    """
 
     law: str
     clause: str
@@ -99,7 +102,7 @@ FRONT_LAWS: tuple[Judgement, ...] = (
 
 
 def laws_in(module: ModuleType) -> tuple[Judgement, ...]:
-    """Return the invariants of a module: the functions whose docstring begins with a clause."""
+    """Return a module's invariants: the functions whose docstring begins with a clause id."""
     own = (
         each for each in vars(module).values() if getattr(each, "__module__", "") == module.__name__
     )
@@ -112,12 +115,15 @@ def clause_of(law: Judgement) -> str:
 
 
 def claim(law: Judgement, *shown: object) -> Claim:
-    """Return the claim that an invariant holds for the given arguments."""
+    """Return a `Claim`, to be proved later, that an invariant holds for these arguments."""
     return Claim(law.__name__, clause_of(law), lambda: law(*shown))
 
 
 def shape_claim(*changes: tuple[object, object]) -> Claim:
-    """Return the claim that each changed state part still has the form assumed of start states."""
+    """Return the claim that each changed state variable still has the form the proof assumes.
+
+    Each change is a pair of the old and the new value.
+    """
     return Claim(SHAPE, SHAPE_CLAUSE, lambda: all(can_be_drawn(*each) for each in changes))
 
 
@@ -167,7 +173,7 @@ def number_claims(step: Step, before: Parts, after: Parts, size: ByteSize) -> It
 
 
 def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
-    """Yield the claims about the parts that a step wrote, in the state after the step."""
+    """Yield the invariants to prove after a step, about the state variables that it wrote."""
     listed = listing_of(cast("View", after["control"]))
     if "control" in step.writes:
         known = listing_of(cast("View", before["control"]))
@@ -183,7 +189,7 @@ def state_claims(step: Step, before: Parts, after: Parts) -> Iterator[Claim]:
 
 
 def claims_of(parts: Parts) -> Iterator[Claim]:
-    """Yield the claims of all state invariants about a whole or partial state."""
+    """Yield all state invariants that apply to a whole or partial state, as claims to prove."""
     listed = listing_of(cast("View", parts["control"]))
     for law in LISTING_LAWS:
         yield claim(law, listed)
@@ -197,12 +203,12 @@ def claims_of(parts: Parts) -> Iterator[Claim]:
 
 
 def is_kept(law: str, parts: Parts) -> bool:
-    """Return whether the named state invariant holds for these parts."""
+    """Return whether the named state invariant holds in a whole or partial state."""
     return all(each.holds() for each in claims_of(parts) if each.law == law)
 
 
 def excluding(parts: Parts) -> tuple[str, ...]:
-    """Return the names of the invariants that these parts violate."""
+    """Return the names of the invariants that a whole or partial state violates."""
     if "control" not in parts:
         return ()
     return tuple(sorted({each.law for each in claims_of(parts) if not each.holds()}))
@@ -238,7 +244,7 @@ def _part_claims(value: object, listed: Listing) -> Iterator[Claim]:
 
 
 def front_claims(front: Frontend, listed: Listing) -> Iterator[Claim]:
-    """Yield the claims about a frontend in relation to the control plane's listing."""
+    """Yield the invariants to prove about a frontend, given the control plane's segments."""
     for law in FRONT_LAWS:
         yield Claim(law.__name__, clause_of(law), _of_front(law, front, listed))
     yield from view_claims(front.view)
@@ -249,7 +255,7 @@ def _of_front(law: Judgement, front: Frontend, listed: Listing) -> Callable[[], 
 
 
 def view_claims(view: View) -> Iterator[Claim]:
-    """Yield the claim that a view, wherever it is held, is a valid listing."""
+    """Yield the claim that the segments in a view form a valid list of segments."""
     law = supporting.a_view_is_a_listing_of_its_time
     yield Claim(law.__name__, clause_of(law), lambda: law(listing_of(view)))
 
@@ -269,7 +275,10 @@ def _copies_claims(place: int, copies: Copies, listed: Listing) -> Iterator[Clai
 
 
 def _message_claims(after: Parts) -> Iterator[Claim]:
-    """Yield the claims that relate each message to its segment's copies and to other batches."""
+    """Yield the invariants to prove about the messages in a state.
+
+    They relate each message to the copies of its segment, and to other batches.
+    """
     placed = {name: batch for name, value in after.items() if (batch := placed_by(value))}
     for name, value in after.items():
         if isinstance(value, Fence) and value.closed is not None:
@@ -321,7 +330,7 @@ def _stored(parts: Parts, place: int) -> Stored | None:
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """One outcome of a step: the states before and after, and the claims to check."""
+    """One outcome of a proof step: the states before and after, and the invariants to prove."""
 
     label: str
     before: Parts
@@ -330,7 +339,7 @@ class Taken:
 
 
 Drawers = Callable[[Draw], StateDrawer]
-"""Creates a `StateDrawer`, which generates the symbolic start states of proof steps.
+"""A function that creates the `StateDrawer`, which generates symbolic start states.
 
 It fixes how many segments those states have, and which invariants they satisfy.
 """
@@ -343,7 +352,7 @@ It yields nothing if the step is not enabled in that state.
 
 @dataclass(frozen=True, slots=True)
 class Refuted:
-    """The choices and concrete integers for which an invariant fails after a step."""
+    """A counterexample to a proof step: the choices and integers that make an invariant fail."""
 
     picks: Mapping[str, int]
     values: Mapping[str, int]
@@ -362,7 +371,7 @@ class Judged:
 
     @property
     def verdict(self) -> str:
-        """`proved`, `refuted` or `unknown`."""
+        """The result of the proof attempt: `proved`, `refuted` or `unknown`."""
         if self.refuted is not None:
             return "refuted"
         return "proved" if self.unknown is None else "unknown"
@@ -386,7 +395,10 @@ class Outcomes:
 
 
 def bounds_for(segments: int) -> World:
-    """Return the settings of the model whose steps are proved, with every step and fault."""
+    """Return the settings of the model whose steps are proved.
+
+    They enable every kind of step and fault that the proof covers.
+    """
     return World(
         batches=((1,), (1,)),
         segments=segments,
@@ -397,9 +409,10 @@ def bounds_for(segments: int) -> World:
 
 
 def model_for(rules: Rules, segments: int) -> Model:
-    """Return the model whose steps are proved, run by the given rules.
+    """Return the model whose steps are proved, built from the given rules.
 
-    Its frontends keep no journal of the commands that they send: `CUT` in `obligations` says why.
+    Its frontends keep no journal of the commands that they send. `obligations.CUT` gives the
+    reason.
     """
     model = model_of("prove", bounds_for(segments), rules)
     vacuous = refreshing.the_journal_takes_what_changed_the_view.__name__
@@ -419,7 +432,7 @@ def steps_of(model: Model) -> tuple[Step, ...]:
 
 
 def obligation_of(model: Model, step: Step, cast: Drawers) -> Obligation:
-    """Return the obligation that takes a step from any state that satisfies the invariants."""
+    """Return the proof obligation for one step: that it preserves the invariants."""
 
     def stage(draw: Draw) -> Iterable[Taken]:
         state = StepState(cast(draw), step)
@@ -459,7 +472,7 @@ def work(
     timeout: float = 300.0,
     hear: Hearer | None = None,
 ) -> Outcomes:
-    """Check the selected invariants on every path of an obligation, and return the results."""
+    """Try to prove an obligation: check the selected invariants on all its execution paths."""
     worked = Outcomes(name)
     explorer = Explorer(Solver(timeout, hear))
     started = time.perf_counter()

@@ -1,12 +1,12 @@
 """A symbolic frontend that serves reads, with its ranges, their segments and their stores.
 
-A store replies as `reference.store.read` does: the records from an offset on, each with its offset,
-and at most as many as were requested. Consecutive indistinguishable records are one `Run`. The last
-record of a reply is separate, so that it has its own offset.
+A store replies as `reference.store.read` does: it returns the records from an offset on, each with
+its offset, and at most as many as were requested. One value (a `Run`) represents consecutive
+records that look alike. The last record of a reply is separate, so that it has its own offset.
 
-A claim about a page is proved at one arbitrary position, and so holds at all positions. Unless
-stated otherwise, the frontend lists what the control plane lists, and its offset counter for a
-range is at or above the end of the listed segments.
+An invariant about a page is proved at one arbitrary offset, and so holds at all offsets. Unless
+stated otherwise, the frontend's view equals the control plane, and its offset counter for a range
+is at or above the end of the listed segments.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -49,7 +49,7 @@ from malachi_model.spec.vocabulary import (
 from malachi_model.spec.vocabulary import Sequence as SequenceOf
 
 INSIDE, OUTSIDE = b"in", b"out"
-"""The record keys that fall inside and outside the key interval of the range being read."""
+"""Two record keys: one that belongs to the range being read, and one that does not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class Stretch:
 
 @dataclass(frozen=True, slots=True)
 class StoredSegment:
-    """A symbolic segment with its records, either listed or expired."""
+    """A symbolic segment with its records. It may still be listed, or may have expired."""
 
     segment_id: SegmentId
     segment: Segment
@@ -129,10 +129,10 @@ class Store:
     draw: Draw
     sources: Sequence[Source]
     trouble: tuple[str, int] | None = None
-    """The store's fault and the number of the read that it hits; None for no fault.
+    """The fault to inject, as its kind and the number of the affected read; None for none.
 
-    With `fails` that read returns an error. With `short` it is limited to fewer records than were
-    requested, and with `limits` to any number up to the requested one.
+    With `fails`, that read returns an error. With `short`, it is limited to fewer records than were
+    requested. With `limits`, it is limited to any number up to the requested one.
     """
     asked: list[tuple[Broker, SegmentId]] = field(default_factory=list)
     is_failed: bool = False
@@ -170,7 +170,10 @@ class Store:
 def in_a_row(
     held: StoredSegment, first: int, count: int, *, is_in_slice: bool
 ) -> tuple[Record, ...]:
-    """Return `count` consecutive records of a segment, at least one, in compact form."""
+    """Return `count` consecutive records of a segment, as two values.
+
+    The first value (a `Run`) represents all records but the last. `count` must be at least 1.
+    """
     one = held.record(first, is_in_slice=is_in_slice)
     others = Run(one.key, one.value, offset=one.offset, count=Count(count - 1))
     return others, replace(one, offset=Offset(first + count - 1))
@@ -179,9 +182,9 @@ def in_a_row(
 def drawn_source(draw: Draw, range_id: RangeId, most: int, *, is_ancestor: bool) -> Source:
     """Return a symbolic range with up to `most` segments, each sealed or expired.
 
-    The last one may be open, unless the range is an ancestor of the range being read. An ancestor's
-    segment holds records with keys inside the read range's key interval, outside it, or one kind
-    after the other.
+    The last one may be open, unless this is an ancestor of the range being read. In an ancestor's
+    segment, the keys of all records, of none, or of only the last ones belong to the range being
+    read.
     """
     name = f"r{range_id.seq}"
     count = draw.pick(f"{name} has segments", range(most + 1))
@@ -255,7 +258,7 @@ def _drawn_slices(draw: Draw, name: str, inside: Stretch) -> tuple[Stretch, ...]
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A position that a consumer passes: an offset in its range or in an ancestor range.
+    """A position in a consumer's stream: an offset in its range or in an ancestor range.
 
     `held` is the segment that stored a record there, if any ever did.
     """
@@ -294,7 +297,7 @@ def any_place(
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A page that was read, with its request and the ranges that it was read from."""
+    """A page of records that was read, with its request and the ranges that it came from."""
 
     front: Frontend
     sources: tuple[Source, ...]
@@ -303,12 +306,12 @@ class Asked:
     page: Page
 
     def whole(self) -> Passage:
-        """Return the page in the form that invariants take, without the positions it passed."""
+        """Return the page as an argument for the invariants that concern no single offset."""
         names = tuple(source.range_id for source in self.sources)
         return Passage(names, self.cursor, self.budget, self.page, ())
 
     def near(self, place: Place) -> Passage:
-        """Return the page in the form that invariants take, reduced to what it has at `place`."""
+        """Return the page as an argument for invariants, with only its records at `place`."""
         page = replace(self.page, records=tuple(records_at(self.page.records, place)))
         is_passed = place.is_a_record and self.is_between(place)
         passed = (self.passed(place),) if is_passed else ()
@@ -325,7 +328,10 @@ class Asked:
         )
 
     def is_between(self, place: Place) -> bool:
-        """Return whether a position is at or after the request's cursor and before the page's."""
+        """Return whether the page covers a position: it lies between the old and new cursors.
+
+        The request's cursor is included, and the cursor that the page returns is not.
+        """
         begun, ended = at(self.cursor), at(self.page.cursor, self.sources)
         return bool(begun <= (place.source, place.offset) < ended)
 
@@ -344,11 +350,11 @@ class Asked:
         )
 
     def is_known(self, place: Place) -> bool:
-        """Return whether a position is below the frontend's counter for its range."""
+        """Return whether a position is below the frontend's next offset for that range."""
         return place.offset < self.front.offsets.get(place.range_id, Offset(0))
 
     def is_gone(self, place: Place) -> bool:
-        """Return whether the page passed a position whose record is missing or has expired.
+        """Return whether the page moved past a position whose record is missing or expired.
 
         Only positions below the frontend's offset counter count.
         """
@@ -357,7 +363,10 @@ class Asked:
 
 
 def at(cursor: ConsumeCursor | HistoryCursor, sources: Sequence[Source] = ()) -> tuple[int, int]:
-    """Convert a cursor to (index of its range in `sources`, offset); `DONE` is past the last."""
+    """Convert a cursor to a pair: the index of its range in `sources`, and its offset.
+
+    The cursor `DONE` comes after the last range.
+    """
     if cursor == DONE:
         return len(sources), 0
     return (cursor.source, cursor.offset) if isinstance(cursor, Cursor) else (0, 0)
@@ -387,7 +396,7 @@ SPLIT = vnodes.command(first_view(), SplitRange(RANGE), NOW)[0]
 
 @dataclass(frozen=True, slots=True)
 class InWords:
-    """A part of a state that exists only as a description, which is built when it is displayed."""
+    """A value shown in a counterexample, as a function that builds its description on demand."""
 
     words: Callable[[], str]
 
@@ -401,14 +410,17 @@ class Reader:
     front: Frontend
     store: Store
     is_level: bool
-    """Whether the frontend's offset counter is not ahead of the open segment's stored records."""
+    """Whether the open segment, if any, holds records right up to the frontend's counter.
+
+    It is False if the counter may be ahead of the stored records.
+    """
 
     def asked(self, cursor: ConsumeCursor, budget: Count, page: Page) -> Asked:
-        """Return an `Asked`: a page with its request and the ranges that it was read from."""
+        """Bundle a page with its request and this reader's ranges, to check invariants on it."""
         return Asked(self.front, self.sources, cursor, budget, page)
 
     def shown(self, **others: Callable[[], str]) -> dict[str, InWords]:
-        """Return descriptions of the reader's parts, for display in a counterexample."""
+        """Return descriptions of the ranges, counters and store fault, for a counterexample."""
         told = {f"r{each.range_id.seq}": _told_source(each) for each in self.sources}
         told["counters"] = lambda: ", ".join(
             f"r{each.seq} {counter}" for each, counter in sorted(self.front.offsets.items())
@@ -482,12 +494,12 @@ def drawn_cursor(draw: Draw, sources: int, *, may_start: bool = True) -> Consume
 
 
 def position_of(key: bytes | None, size: int) -> Position:
-    """Return a key's position in the keyspace: `INSIDE` is in the child range's (lower) half."""
+    """Return a key's position in the keyspace. Only `INSIDE` falls into the child range."""
     return Position(0) if key == INSIDE else Position(size - 1)
 
 
 def seen_by(front: Frontend, range_id: RangeId) -> Seen:
-    """Return the part of a frontend's knowledge of a range that matters for reading."""
+    """Return what a frontend knows about a range, as far as the reading invariants need it."""
     listing = segments_of(metadata_of(front.view, TOPIC), range_id)
     is_recovered = range_id not in front.unrecovered
     return Seen(front.offsets.get(range_id), None, None, None, None, listing, (), is_recovered)
@@ -520,7 +532,7 @@ def _told_segment(held: StoredSegment) -> str:
 
 
 def answered(answer: object) -> dict[str, InWords]:
-    """Return a reply as the state part `answer`, for display in a counterexample."""
+    """Wrap a reply under the name `answer`, so that a counterexample can display it."""
     return {"answer": InWords(lambda: in_words(answer))}
 
 

@@ -1,9 +1,9 @@
-"""Checks which defects the prover refutes, and searches for runs that reach a refuted state.
+"""Checks which defects make the proof fail, and searches for real runs that show a failure.
 
-A step is refuted if an invariant is false after it, from a state that satisfies all invariants. A
-search then looks for a run that reaches such a state, first with small batches and then with
-symbolic integers. If it finds none, the state may be unreachable, and the known invariants that
-exclude it are named.
+A proof step is refuted if it leads from a state that satisfies all invariants to one that does not.
+A search then looks for a run that reaches such a state, first with small batches and then with
+symbolic integers. If it finds none, the state may be unreachable. The known invariants that exclude
+the state are then named.
 """
 
 import tomllib
@@ -51,7 +51,7 @@ def rules_of(defect: str | None) -> Rules:
 def has_rules(defect: str) -> bool:
     """Return whether a defect changes one of the functions that the proof covers.
 
-    A defect in which a caller omits an action does not count: it breaks no single step, and shows
+    A defect in which a caller omits an action does not count. It breaks no single step, and shows
     only in whole runs.
     """
     fault = FAULTS[defect]
@@ -64,7 +64,7 @@ def has_rules(defect: str) -> bool:
 
 
 class Refutation(NamedTuple):
-    """The step of the proof and the invariant that fail under a defect."""
+    """Where the proof fails when a defect is switched on: the step and the invariant."""
 
     step: str
     law: str
@@ -78,11 +78,11 @@ _DATA = tomllib.loads(
 REFUTED = {name: Refutation(*where) for name, where in _DATA["steps"].items()}
 REFUTED_OF_PAGES = {name: Refutation(*where) for name, where in _DATA["pages"].items()}
 KNOWN: Mapping[str, Refutation] = ChainMap(REFUTED, REFUTED_OF_PAGES)
-"""For each defect in a function that is proved, the proof step and the invariant that fail."""
+"""For each defect that the proof should catch, the step and the invariant that then fail."""
 
 
 def refuted(defect: str) -> Refutation | None:
-    """Rerun the proof step recorded as failing under a defect; return that record if it does.
+    """Check that a defect still makes its recorded proof step fail, and return the record.
 
     Return None if the step no longer fails, or if none is recorded.
     """
@@ -95,9 +95,9 @@ def refuted(defect: str) -> Refutation | None:
 
 
 MOST_STATES = 20_000
-"""The most states that are searched in each model, for all invariants together."""
+"""The limit on the states of each search for a run that breaks an invariant."""
 MOST_SYMBOLIC = 2_000
-"""The most states that are searched in each model whose batch sizes are symbolic integers."""
+"""The limit on the states of each search in which batch sizes are symbolic integers."""
 OF_JOURNALS = frozenset({"a_refresh_replays_what_was_commanded_since_the_read"})
 """The invariants that can be searched only if frontends keep a journal of their commands."""
 STEPS_ONLY = frozenset(
@@ -180,9 +180,9 @@ def reach(rules: Rules, laws: Collection[str], segments: int, most: int = MOST_S
 
 
 def bounds_by_name(segments: int) -> Iterator[tuple[str, World]]:
-    """Yield (name, settings) of the worlds in which to search for a run that breaks an invariant.
+    """Yield the name and settings of each scope in which to search for a counterexample.
 
-    Some small scopes come first, and then the world whose steps are proved.
+    Some small scopes come first, and then the scope whose steps are proved.
     """
     names = ("faults", "roll", "race", "age")
     yield from ((name, worlds()[name]) for name in names)
@@ -190,7 +190,7 @@ def bounds_by_name(segments: int) -> Iterator[tuple[str, World]]:
 
 
 def judged(name: str, bounds: World, rules: Rules, laws: Collection[str]) -> Model:
-    """Return the model of a world that checks only the invariants `laws`.
+    """Return the model of a scope, reduced to checking only the invariants `laws`.
 
     Its frontends keep a journal of their commands only if one of these invariants needs it.
     """

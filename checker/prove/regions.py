@@ -42,14 +42,17 @@ class Regions:
         return self._solver.calls
 
     def narrowed(self, region: int, atom: Atom) -> int:
-        """Return the part of a region in which a constraint holds: possibly all, or `NOWHERE`."""
+        """Return the subset of a region (values of the unknowns) that satisfies a constraint.
+
+        That may be the whole region, or `NOWHERE` if it is empty.
+        """
         found = self._narrowed.get((region, atom))
         if found is None:
             found = self._narrowed[region, atom] = self._narrow(region, atom)
         return found
 
     def met(self, one: int, other: int) -> int:
-        """Return the intersection of two regions."""
+        """Return the intersection of two regions (sets of values for the unknowns)."""
         if one in {EVERYWHERE, other}:
             return other
         if other == EVERYWHERE:
@@ -64,14 +67,17 @@ class Regions:
         return found
 
     def is_covered(self, region: int, others: tuple[int, ...]) -> bool:
-        """Return whether a region is contained in the union of the others."""
+        """Return whether a region (a set of values) lies within the union of the others."""
         found = self._covered.get((region, others))
         if found is None:
             found = self._covered[region, others] = self._is_covered(region, others)
         return found
 
     def fewest(self, region: int, within: Iterable[Atom] = ()) -> Values:
-        """Return an assignment in a region whose values have a minimal or nearly minimal sum."""
+        """Return small concrete values of the unknowns that satisfy a region's constraints.
+
+        Their sum is minimal or nearly minimal.
+        """
         best = self._solver.fulfilled(*self.atoms[region], *within)
         assert best is not None, "a region that is somewhere has integers in it"
         names = sorted(best)
@@ -128,7 +134,7 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True, slots=True)
 class Way(Generic[Result]):
-    """One path through a function: the region of values that take it, and its result."""
+    """One execution path of a function: the values of the unknowns that take it, and its result."""
 
     region: int
     outcome: Result
@@ -136,13 +142,16 @@ class Way(Generic[Result]):
 
 @dataclass(frozen=True, slots=True)
 class Raised:
-    """An exception raised on a path. It matters only if some reachable state takes that path."""
+    """An exception that one execution path raised.
+
+    It matters only if some reachable state takes that path.
+    """
 
     error: Exception
 
 
 Turns = tuple[bool, ...]
-"""For each branch point of a path, whether its constraint was taken to hold."""
+"""For each branch point of an execution path, whether the path took the true branch."""
 
 
 class Ways:
@@ -152,13 +161,16 @@ class Ways:
         self.regions = regions
         self._turns: list[bool] = []
         self._regions: list[int] = []
-        """The id of the unknowns' possible values before each branch point, and after the last."""
+        """The unknowns' possible values at each branch point of the path, and at its end.
+
+        Each set of values is given by its id in `Regions`.
+        """
         self._place = 0
 
     def through(
         self, run: Callable[[], Result], region: int = EVERYWHERE
     ) -> list[Way[Result | Raised]]:
-        """Return each path through `run` that some values in a region take.
+        """Return the execution paths that `run` can take for the unknowns' values in `region`.
 
         Two paths that split at a constraint and return the same result are merged.
         """

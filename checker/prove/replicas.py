@@ -1,8 +1,8 @@
-"""Proof obligations that justify the two-log model of replicas in the mode `authoritative`.
+"""Proof obligations that justify modelling three replicas of a segment with only two logs.
 
-That model keeps two logs of a segment: the primary's, and one for what a majority holds. Here the
-reference's own quorum and failover run on three real copies instead. The same invariants check
-them, with the longer follower's log in place of the majority's.
+In the mode `authoritative`, the model keeps the primary's log, and one log for what a majority
+holds. Here the reference's own quorum and failover run on three real copies instead. The same
+invariants check them, with the longer follower's log in place of the majority's.
 """
 
 from collections.abc import Iterable

@@ -1,11 +1,11 @@
 """Proves obligations in several processes, and caches the results.
 
 Each process takes the next obligation as soon as it is free: it reads names, one per line, and
-writes results as JSON. If a process ends before it answers, its obligation is unknown and a new
-process replaces it.
+writes results as JSON. If a process ends before it answers, the obligation's result is `unknown`,
+and a new process replaces it.
 
-The process that decides an obligation stores the result, under the key of the code that it has in
-memory: see `search.verdicts`.
+The process that decides an obligation also caches the result. The cache key is a hash of the code
+that this process has loaded: see `search.verdicts`.
 """
 
 import json
@@ -65,11 +65,11 @@ class Asked:
     laws: frozenset[str] | None = None
     """The names of the invariants to prove; None for all."""
     without: frozenset[str] = frozenset()
-    """The invariants that are neither assumed of start states nor proved."""
+    """The invariants to leave out: the proof neither assumes nor proves them."""
     scripts: str | None = None
     """The folder to which solver queries are written; None to write none."""
     repairs: tuple[str, ...] | None = None
-    """The repairs in force if this is the durability proof (mode `raft`); None otherwise."""
+    """For the durability proof (mode `raft`), the repairs that are on; None for other proofs."""
 
     def rules(self, defect: str | None) -> Rules:
         """Return the rules to prove, with a seeded defect or none."""
@@ -134,7 +134,7 @@ def _law(stage: Obligation, worked: Outcomes, judged: Judged) -> Plain:
 
 
 def told(stage: Obligation, refuted: Refuted, law: str) -> Plain:
-    """Describe a refuted step with concrete integers: its label, start state and changes."""
+    """Describe the counterexample to a proof step: its label, start state and changes."""
     taken = again(stage, refuted, law)
     with measuring(), drawing(Given(refuted.values, refuted.picks)):
         before, after = shown(taken.before), shown(taken.after)
@@ -155,7 +155,7 @@ def told(stage: Obligation, refuted: Refuted, law: str) -> Plain:
 
 
 def shown(parts: Parts) -> dict[str, object]:
-    """Return a short display form of each part of a state."""
+    """Return a short form of each variable of a state, for display."""
     told: dict[str, object] = {
         name: value.words() for name, value in parts.items() if isinstance(value, InWords)
     }
@@ -164,7 +164,7 @@ def shown(parts: Parts) -> dict[str, object]:
 
 
 def in_lines(state: Mapping[str, object]) -> list[str]:
-    """Return one line of text for each part of a state."""
+    """Return one line of text for each variable of a state."""
     return [f"{name}: {words(said)}" for name, said in state.items()]
 
 
@@ -239,7 +239,7 @@ class Worker(Thread):
         self._close()
 
     def end(self) -> None:
-        """Kill the process. The thread that reads its output then closes it."""
+        """Kill the prover process. The worker's own thread closes its pipes afterwards."""
         process = self.process
         if process is not None:
             process.kill()
@@ -338,9 +338,9 @@ class Proofs:
         return None if self._verdicts is None else self._verdicts.read(self._verdicts.key(name))
 
     def work_on(self, name: str) -> tuple[Plain, str | None]:
-        """Prove an obligation; return its result, and why it was not cached if it was not.
+        """Try to prove an obligation, and cache the result if every invariant was decided.
 
-        Only a result that is decided for every invariant is cached.
+        Returns the result, and the reason why the cache could not be used or None.
         """
         if self._verdicts is None:
             return run(name, self._asked, self._rules), self._reason

@@ -1,7 +1,8 @@
-"""Queries to the solver: whether constraints on integers are satisfiable, and by which values.
+"""Asks the solver whether constraints on integers can be satisfied, and by which values.
 
-The queries of a proof can be saved as scripts that any SMT solver reads. A step is proved if the
-answers are `unsat`: no integers take a path, or none make an invariant false on it.
+The queries of a proof can be saved as scripts that any SMT solver reads. The answer `unsat` means
+that no integers take an execution path, or that none make an invariant false on it. Such answers
+prove a step.
 """
 
 import re
@@ -20,14 +21,14 @@ _CACHE_IGNORES = ("Answers", "Scripts", "Solver")  # the key has this text and t
 Values = dict[str, int]
 """An assignment of integers to unknowns; a missing unknown is 0."""
 Clause = tuple[Atom, ...]
-"""A conjunction of constraints."""
+"""Constraints that must all hold (a conjunction). This is not a clause of the specification."""
 
 
 _DEFINED = re.compile(r"\(define-fun (?:([^\s|]+)|\|([^|]*)\|) \(\) Int\s+(?:\(- (\d+)\)|(\d+))\)")
 
 
 NO_LIMIT = 2**32 - 1
-"""The timeout that means no limit to the solver, which counts milliseconds in 32 bits."""
+"""The timeout value that tells Z3 to use no limit: the largest 32-bit number of milliseconds."""
 
 Hearer = Callable[[str, str], None]
 """A callback that receives each query as SMT-LIB text, and its answer."""
@@ -42,13 +43,13 @@ class Answers:
 
     def __init__(self) -> None:
         self.numbers: dict[tuple[Clause, ...], int] = {}
-        """A unique number for each disjunction of clauses that was ever asserted."""
+        """A unique number for each formula that was ever asserted, for use in cache keys."""
         self.known: dict[tuple[frozenset[int], tuple[Atom, ...]], Values | None] = {}
         self.formulas: dict[Atom, z3.BoolRef] = {}
         self.unknowns: dict[str, z3.ArithRef] = {}
 
     def number(self, alternatives: tuple[Clause, ...]) -> int:
-        """Return the unique number of a disjunction of clauses, assigning one if it is new."""
+        """Return the unique number of an asserted formula, assigning one if it is new."""
         return self.numbers.setdefault(alternatives, len(self.numbers))
 
     def formula(self, atom: Atom) -> z3.BoolRef:
@@ -70,12 +71,12 @@ class Answers:
 
 @dataclass(frozen=True, slots=True)
 class _Frame:
-    """One frame of the solver's stack: a disjunction of clauses."""
+    """One assertion on the solver's stack: at least one of its sets of constraints must hold."""
 
     alternatives: tuple[Clause, ...]
     number: int
     names: frozenset[str]
-    """The unknowns that occur in the frame."""
+    """The names of the unknowns that occur in this assertion."""
 
 
 class Solver:
@@ -100,11 +101,11 @@ class Solver:
             self._solver.set("timeout", round(min(max(1, timeout * 1000), NO_LIMIT)))
         self._frames: list[_Frame] = []
         self._places: defaultdict[str, list[int]] = defaultdict(list)
-        """For each unknown, the indexes of the frames in which it occurs."""
+        """For each unknown, the stack positions of the assertions in which it occurs."""
         self.calls = 0
 
     def push(self, *alternatives: Clause) -> None:
-        """Assert that one of the given clauses holds, until the matching `pop`."""
+        """Assert that one of the given sets of constraints holds, until the matching `pop`."""
         names = frozenset(
             name for clause in alternatives for atom in clause for name, _ in atom.parts
         )
@@ -113,7 +114,7 @@ class Solver:
         self._frames.append(_Frame(alternatives, self._answers.number(alternatives), names))
 
     def pop(self) -> None:
-        """Remove the frame that was pushed last."""
+        """Remove the assertion that was pushed last."""
         for name in self._frames.pop().names:
             self._places[name].pop()
 
@@ -122,10 +123,10 @@ class Solver:
         return not self._places[name]
 
     def fulfilled(self, *further: Atom, beside: Values | None = None) -> Values | None:
-        """Return integers that satisfy the stack and the further constraints, or None.
+        """Return integers that satisfy the stack and the constraints `further`, or None.
 
-        `beside` is a known solution for the stack. If it is given, only the constraints connected
-        to the further ones are solved.
+        `beside` is a known solution for the stack. If it is given, the solver gets only the
+        constraints that are connected to `further` through shared unknowns.
         """
         if beside is None:
             return self._answered(self._frames, further)
@@ -134,7 +135,10 @@ class Solver:
         return None if found is None else {**beside, **dict.fromkeys(names, 0), **found}
 
     def _tied(self, further: tuple[Atom, ...]) -> tuple[list[_Frame], set[str]]:
-        """Return the frames and unknowns that shared unknowns connect to these constraints."""
+        """Return the assertions and unknowns that are connected to the constraints `further`.
+
+        Two assertions are connected if they share an unknown, directly or through others.
+        """
         left = [name for atom in further for name, _ in atom.parts]
         names, places = set(left), set[int]()
         while left:
@@ -185,7 +189,7 @@ class Solver:
 
 
 def _values(model: z3.ModelRef) -> Values:
-    """Parse the values of a Z3 model from its text, which takes one call for all unknowns."""
+    """Return the values in a Z3 model. Parsing its text needs only one call to Z3 for all."""
     return {
         bare or quoted: -int(negative) if negative else int(positive)
         for bare, quoted, negative, positive in _DEFINED.findall(model.sexpr())
@@ -202,7 +206,7 @@ class Scripts:
 
     root: Path
     obligation: str
-    """The obligation's name, which names the folder, with dashes for unsafe characters."""
+    """The obligation's name. It is also the folder's name, with dashes for unsafe characters."""
     count: int = field(default=0, init=False)
 
     @property

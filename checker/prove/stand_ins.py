@@ -84,9 +84,9 @@ class LazyMap(Generic[Key, Value]):
         return iter(self._map().values())
 
     def set(self, key: Key, value: Value) -> Map[Key, Value]:
-        """Return a map with a key set.
+        """Return a copy of the map in which `key` has this value.
 
-        Setting the only possible key does not read the old entry.
+        If `key` is the map's only possible key, the old lazy entry is not evaluated.
         """
         return Map({key: value}) if key == self.key else self._map().set(key, value)
 
@@ -183,7 +183,10 @@ def owed(roll: Roll, name: str, make: Callable[[Draw], Millis | None]) -> Roll:
 
 
 class LazyRanges(frozenset):  # type: ignore[type-arg] # of range ids
-    """A set that is empty or holds the only range; the choice is made when it is first read."""
+    """A lazy set that either is empty or holds the proof's single range.
+
+    Which of the two is decided when the set is first read.
+    """
 
     name: str
 
@@ -215,18 +218,18 @@ _SHOWN: Mapping[str, tuple[Callable[[Frontend], object], Callable[[Frontend], ob
     ),
     "is_guessed": (lambda front: front.guessed, lambda front: RANGE in front.guessed),
 }
-"""How `LazySeen` computes each field of `Seen`, the invariants' picture of a frontend.
+"""How to compute each field of `Seen`, the summary of a frontend that invariants receive.
 
-Each field has two functions: one returns the frontend's attribute that it comes from, the other its
-value.
+Each field has two functions. The first returns the frontend's attribute that the field comes from,
+and the second the field's value.
 """
 
 
 class LazySeen:
-    """A lazy `spec.truth.Seen`: what the invariants see of a frontend, computed field by field.
+    """A lazy version of `spec.truth.Seen`, the summary of a frontend that invariants receive.
 
-    Each field is computed when it is read. Two instances are equal in a field if they take it from
-    the same object of their frontends.
+    Each field is computed only when it is read. When two instances are compared, a field is not
+    computed if both take it from the same object.
     """
 
     __class__ = Seen  # type: ignore[assignment] # what isinstance answers by
@@ -274,7 +277,10 @@ MEASURED = (
     "malachi_model.checker.world.",
     "malachi_model.checker.prove.",
 )
-"""The prefixes of the modules whose `len` is patched to count a `Run` as many records."""
+"""The name prefixes of the modules in which symbolic execution replaces `len`.
+
+The new `len` counts a `Run` (one value for many records) as that many records.
+"""
 UNMEASURED = frozenset(
     {
         "malachi_model.checker.prove.durability.formulas",
@@ -297,21 +303,33 @@ KEEPING = (
     "malachi_model.checker.world.",
     "malachi_model.checker.prove.",
 )
-"""The prefixes of the modules whose functions cache results that depend on integers."""
+"""The name prefixes of the modules whose caches symbolic execution must bypass.
+
+Their cached results depend on integers, so they may be wrong on another execution path.
+"""
 JUDGING = "malachi_model.spec.laws."
-"""The prefix of the invariants' modules, whose `replace` is patched to keep a `LazySeen` lazy."""
+"""The name prefix of the invariants' modules, in which symbolic execution patches `replace`.
+
+The patched function copies a `LazySeen` without evaluating its lazy fields.
+"""
 
 
 ONE = Count(1)
 
 
 _LISTINGS: dict[int, tuple[View, Listing]] = {}
-"""The cached listing of each view, by `id`. The view is stored too, so its `id` is not reused."""
+"""A cache of each view's list of segments, by the view's `id()`.
+
+The view is stored too, so that its `id()` is not reused.
+"""
 MOST_LISTINGS = 1 << 10
 
 
 def listed(view: View, _topic: object = TOPIC) -> Listing:
-    """Return the segments that a view lists. All ids are concrete, so this never forks a path."""
+    """Return the segments that a view lists, with caching.
+
+    All segment ids are concrete, so sorting them does not fork the execution path.
+    """
     if type(view.vnodes) is not Map:
         # It is drawn when it is looked at, on each path for itself.
         return segments_of(metadata_of(view, TOPIC), RANGE)
@@ -323,12 +341,12 @@ def listed(view: View, _topic: object = TOPIC) -> Listing:
 
 
 def replaced(some: object, **changes: object) -> object:
-    """Return a copy with some fields replaced, keeping a `LazySeen` lazy."""
+    """Copy a dataclass with some fields replaced, without evaluating those of a `LazySeen`."""
     return some.but(**changes) if type(some) is LazySeen else replace(cast("Any", some), **changes)
 
 
 def seen_lazily(front: Frontend, _range_id: RangeId = RANGE) -> LazySeen:
-    """Return a `LazySeen` of what a frontend knows about the only range."""
+    """Return what a frontend knows about the proof's single range, with lazy fields."""
     return LazySeen(front)
 
 
@@ -337,7 +355,7 @@ INSTEAD: dict[object, object] = {seen_by: seen_lazily, segments_in: listed, list
 
 
 class Counted:
-    """A sequence whose length may be unknown."""
+    """A sequence whose length may be a symbolic integer."""
 
     size: int
 
@@ -366,7 +384,7 @@ class Run(Record):
 
 
 def run_of(count: int, byte_size: int, overhead: int) -> Run:
-    """Return a `Run` of `count` records whose encoded size is `byte_size`."""
+    """Return one value (a `Run`) that represents `count` records of `byte_size` bytes in all."""
     return Run(key=None, value=Blob(byte_size - overhead), count=Count(count))
 
 
@@ -385,16 +403,17 @@ def measured(some: object) -> int:
 def _concerned(modules: tuple[str, ...]) -> list[str]:
     """Return the names of the modules in which symbolic execution patches `len` and caches.
 
-    Thousands of modules are loaded, and `measuring` does this patching for each case.
+    The result is cached, because thousands of modules are loaded and the patching is done often.
     """
     return [name for name in modules if name.startswith((*MEASURED, JUDGING, *KEEPING))]
 
 
 @contextmanager
 def measuring() -> Iterator[None]:
-    """Within the block, make the reference's `len` count a `Run` as many records; bypass caches.
+    """Within the `with` block, patch the reference so that it can run on symbolic records.
 
-    A nested block has no further effect.
+    `len` then counts a `Run` (one value for many records) as that many records, and caches are
+    bypassed. A nested block has no further effect.
     """
     if "len" in vars(store):
         yield

@@ -1,11 +1,12 @@
-"""Generates ("draws") a proof step's symbolic start state: any that satisfies the invariants.
+"""Generates the symbolic start state of a proof step: any state that satisfies the invariants.
 
-The state's structure is chosen among finitely many cases, and its integers are unknowns. If an
-invariant says that two integers are equal, one unknown serves for both: a segment starts at the
-sealed end of the one before. So no state that satisfies the invariants is left out.
+The code calls this "drawing" a state. The state's structure is chosen among finitely many cases,
+and its integers are unknowns. If an invariant says that two integers are equal, one unknown serves
+for both. For example, a segment starts at the sealed end of the one before. So no state that
+satisfies the invariants is left out.
 
-The control plane's list of segments is drawn first, and every other part is drawn to fit it. Only
-the parts that the step needs are drawn.
+The control plane's list of segments is generated first, and every other state variable is made to
+fit it. Only the variables that the step needs are generated.
 """
 
 from collections.abc import Callable, Hashable, Mapping
@@ -64,7 +65,7 @@ from malachi_model.spec.vocabulary import (
 FIRST_VIEW = first_view()
 """The view before any segment is registered."""
 Entries = tuple[Segment, ...]
-"""The listed segments, in ascending id from 0."""
+"""The segments that a view lists, in the order of their ids, starting at 0."""
 TAKEN_OUT: tuple[Judgement, ...] = (
     ranges.the_segments_of_a_range_tile_its_offsets,
     rolling.a_sealed_length_is_what_closing_answered,
@@ -91,7 +92,7 @@ def placed(seq: int) -> tuple[Broker, ...]:
 
 
 def sealed_sets(seq: int) -> tuple[tuple[Broker, ...], ...]:
-    """Return the replicas that a segment has after a roll, and those after a failover."""
+    """Return the two possible replica lists of a sealed segment: after a roll, after a failover."""
     holder = min(placed(seq)[1:])
     return placed(seq), (holder, *(each for each in placed(seq) if each != holder))
 
@@ -106,7 +107,10 @@ def any_run(draw: Draw, name: str, at_least: int = 1) -> Run:
 
 @dataclass(frozen=True, slots=True)
 class StateDrawer:
-    """Generates the symbolic parts of one start state, consistent with its control plane."""
+    """Generates the symbolic values of a proof step's start state.
+
+    Frontends, copies and messages are made consistent with the state's control plane.
+    """
 
     draw: Draw
     segments: int
@@ -115,11 +119,11 @@ class StateDrawer:
     """The names of the invariants that the state need not satisfy: see `TAKEN_OUT`."""
 
     def keeps(self, law: Judgement) -> bool:
-        """Return whether the drawn state must satisfy an invariant."""
+        """Return whether the generated state must satisfy this invariant."""
         return law.__name__ not in self.without
 
     def offset(self, name: str, known: Offset, law: Judgement) -> Offset:
-        """Return `known` if the state must satisfy the invariant, or else any offset."""
+        """Return the offset `known` if the proof assumes the invariant `law`, else any offset."""
         return known if self.keeps(law) else Offset(current().integer(name))
 
     def control(self) -> View:
@@ -178,14 +182,18 @@ class StateDrawer:
     def _as_seen(self, name: str, seq: int, entry: Segment) -> Segment:
         """Return a segment of the control plane as a frontend's view lists it.
 
-        Its length is arbitrary if the proof does not assume that views list the truth.
+        Its length is arbitrary if the proof does not assume that views agree with the control
+        plane.
         """
         if entry.length is None or self.keeps(supporting.a_view_lists_what_the_control_plane_does):
             return entry
         return replace(entry, length=Count(current().integer(f"{name} lists s{seq}.length", 0)))
 
     def front(self, name: str, entries: Entries, *, floors: bool) -> Frontend:
-        """Return a symbolic frontend that refers only to listed segments, at their true starts."""
+        """Return a symbolic frontend that knows only segments that the control plane lists.
+
+        It has the correct start offset for each.
+        """
         view = self.seen(name, entries)
         front = open_frontend(brokers=BROKERS, replication_factor=len(BROKERS), view=view)
         limit = ByteSize(self.draw.integer("segment_max_bytes", 1))
@@ -305,7 +313,10 @@ class _Remembered:
     """
 
     def counter(self, draw: Draw) -> Offset | None:
-        """Return an arbitrary offset counter of the range, or None; 0 while there is no segment."""
+        """Return an arbitrary value of the frontend's offset counter, or None if it has none.
+
+        While the range has no segment, the counter is 0.
+        """
         if not draw.pick(f"{self.name} has a counter", (False, True)):
             return None
         if not self.entries and self.cast.keeps(supporting.nobody_counts_before_the_first_segment):
@@ -335,7 +346,7 @@ class _Remembered:
         return None if seq is None else segment_of(seq)
 
     def head(self, draw: Draw) -> Head | None:
-        """Return the frontend's cached segment: any listed one, with its start offset; or None."""
+        """Return the segment that the frontend caches as active: any listed one, or None."""
         found = self._one_of(draw, "caches")
         if found is None:
             return None
@@ -343,7 +354,7 @@ class _Remembered:
         return Head(found, self._start("head", found.seq), tally, placed(found.seq))
 
     def owed(self, draw: Draw) -> Roll | None:
-        """Return the roll that the frontend owes: of any listed segment, or None."""
+        """Return the roll that the frontend still has to do, for any listed segment; or None."""
         found = self._one_of(draw, "owes")
         if found is None:
             return None
@@ -351,13 +362,16 @@ class _Remembered:
         return owed(roll, f"{self.name}.owed.sent_at", self.sent_at)
 
     def sent_at(self, draw: Draw) -> Millis | None:
-        """Return an arbitrary time at which the owed roll's fence was sent, or None if unsent."""
+        """Return an arbitrary time at which a pending roll's fence was sent; None if unsent."""
         if not draw.pick(f"{self.name} has sent its fence", (False, True)):
             return None
         return Millis(draw.integer(f"{self.name}.owed.sent_at"))
 
     def awaited(self, draw: Draw) -> Fencing | None:
-        """Return the fence that the frontend awaits: of any listed segment and time, or None."""
+        """Return the fence whose answer the frontend waits for, or None.
+
+        It may be for any listed segment, and sent at any time.
+        """
         found = self._one_of(draw, "awaits")
         if found is None:
             return None
@@ -382,7 +396,11 @@ DrawnParts = dict[str, Hashable]
 
 OPEN = (False, False)
 FORMS = (None, OPEN, (True, False), (False, True), (True, True))
-"""The states of a segment's replicas: None if unwritten, else (primary fenced, others fenced)."""
+"""The cases to explore for a segment's replicas.
+
+None means that nothing was written. A pair says whether the primary is fenced, and whether the
+other replicas are.
+"""
 CLOSED_AT_THE_PRIMARY = ((True, False), (True, True))
 
 
@@ -401,7 +419,7 @@ class NotTakenError(Exception):
 
 
 class StepState:
-    """Builds the symbolic start state of one proof step, part by part."""
+    """Builds the symbolic start state of one proof step, one state variable at a time."""
 
     def __init__(self, drawer: StateDrawer, step: Step) -> None:
         self.draw = drawer.draw
@@ -424,9 +442,9 @@ class StepState:
         self.parts[self.name] = self.cast.front(self.name, self.entries, floors=floors)
 
     def place(self) -> int:
-        """Return the sequence number of the step's segment.
+        """Return the sequence number of the segment that the step concerns.
 
-        Raises NotTakenError if it is unlisted.
+        Raises NotTakenError if the control plane does not list that segment.
         """
         place = place_of(self.step)
         if place is None or place >= len(self.entries):
@@ -491,8 +509,8 @@ class StepState:
 def _planning(state: StepState) -> None:
     """Build the symbolic state before a new batch is planned.
 
-    This also covers the retry of a batch that waited for a seal: the same call plans it, from a
-    subset of these states.
+    This also covers the retry of a batch that waited for a seal. The same function plans a retry,
+    and it starts from a subset of these states.
     """
     state.front(floors=True)
     state.parts["f1.1"] = None
@@ -603,7 +621,7 @@ IDLE: Mapping[str, str] = {
 
 
 def with_any_batch(step: Step, records: tuple[object, ...]) -> Step:
-    """Return a copy of a planning step that plans these records instead."""
+    """Return a copy of a step that plans a batch, with `records` as the batch's content."""
     batch = owner_of(step.rule)
     assert isinstance(batch, Producing), "a step that plans is a method of what plans"
     other = replace(batch, records=cast("tuple[Record, ...]", records))

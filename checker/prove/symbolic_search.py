@@ -1,8 +1,9 @@
 """Breadth-first search over symbolic states, each of which covers all batch and segment sizes.
 
-A state is a shape and a region. The shape is the row of its values, in which offsets, sizes and
-lengths are sums of unknowns; the region is the set of constraints collected on the path. A state is
-dropped if its region is covered by the regions already seen with the same shape.
+A state has two components. Its shape is the tuple of its values, in which offsets, sizes and
+lengths are sums of unknown integers. Its region is the set of constraints on these unknowns,
+collected on the path. A state is dropped if its region is covered by the regions already seen with
+the same shape.
 
 A counterexample is reported with the smallest integers that lead to it, and confirmed by the plain
 rules.
@@ -49,7 +50,7 @@ class Change(NamedTuple):
 
     region: int
     ids: Row
-    """The ids, in the table of interned values, of the state parts' values after the outcome."""
+    """The ids of the values that the outcome writes, one for each state variable written."""
 
 
 class Breach(NamedTuple):
@@ -74,7 +75,7 @@ Entries = list[Entry | None]
 
 
 class Tables(tables.Tables):
-    """A symbolic search's tables: the interned values of a model, and its cached step results.
+    """The caches of a symbolic search: an id for each value, and the results of each step.
 
     Each result comes with the region (the values of the unknowns) in which it holds. Two values
     count as the same if their symbolic integers are written identically.
@@ -87,7 +88,7 @@ class Tables(tables.Tables):
             super().__init__(model)
 
     def successors(self) -> Successors[Any]:
-        """Return new, empty successor tables for the steps."""
+        """Return a new, empty cache of the steps' outcomes."""
         return Successors(self.step_reads, self.step_writes, self.explored)
 
     def explored(self, index: int, ids: Row) -> Entry | None:
@@ -216,7 +217,7 @@ class Search(breadth_first.Search):
         self.inside = array("q", [EVERYWHERE])
         """For each state, the id of its region: the constraints on its unknown integers."""
         self.known: dict[Row, Regioned] = {learned.initial: ALL}
-        """For each state's symbolic values, the regions (constraints) it has been visited with."""
+        """For each tuple of symbolic values, the sets of constraints it was visited with."""
         self.covered = 0
         """The number of symbolic states dropped because visited states covered all their values."""
         self.found: Found | None = None
@@ -234,7 +235,7 @@ class Search(breadth_first.Search):
         self.known.clear()
 
     def is_broken(self) -> bool:
-        """Check the newest depth of states; return whether some integers break an invariant."""
+        """Check the deepest states, and return whether some integers break an invariant there."""
         start = self.layers[-1]
         layer, inside = self.rows[start:], self.inside[start:]
         broken = [
@@ -280,10 +281,10 @@ class Search(breadth_first.Search):
                 self._origins.append((entries, step))
 
     def _is_added(self, shape: Row, region: int, held: Regioned) -> bool:
-        """Record a visit of known symbolic values (`shape`) under new constraints (`region`).
+        """Record that a known symbolic state (`shape`) is reached under new constraints.
 
-        Return False, and record nothing, if the regions `held` from earlier visits already cover
-        it.
+        Returns False, and records nothing, if the constraints `held` from earlier visits already
+        allow all values that `region` allows.
         """
         if self.regions.is_covered(region, held):
             self.covered += 1
@@ -307,7 +308,11 @@ class Search(breadth_first.Search):
                 self.found = Found(ordinal, region, breach.law, breach)
 
     def told(self, trace: Trace | None) -> Report:
-        """Build the search report, without counts of cases: each symbolic state represents many."""
+        """Build the report of the search.
+
+        It omits the number of inputs checked per invariant, since each symbolic state represents
+        many.
+        """
         if self.found is not None and self.found.breach is None:
             self.judges.violations = {self.found.law: self.found.ordinal}
         elif self.found is not None and self.found.breach is not None:
@@ -326,7 +331,7 @@ class Search(breadth_first.Search):
 
 
 MOST_BYTES = 1 << 20
-"""The largest total size of batches, in bytes, that is replayed with real records."""
+"""A counterexample is replayed with real records only if they take at most this many bytes."""
 
 
 def retold(search: Search, world: World, found: Found) -> tuple[Trace, Mapping[str, int]]:

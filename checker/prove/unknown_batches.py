@@ -1,8 +1,8 @@
 """Converts a model so that its batches have any number of records and bytes.
 
-A batch is one `Run`, which counts as the number of records that it represents. Each record has a
+A batch becomes one value (a `Run`) that represents an unknown number of records. Each record has a
 name of `NAME_BYTES` bytes, and the batch may have any number of bytes beyond that. Once the
-unknowns have concrete values, a batch becomes that many records of the reference.
+unknowns have concrete values, a batch is turned into that many real records.
 """
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
@@ -79,12 +79,12 @@ def _part_of(record: Record, count: int) -> Record:
 
 @dataclass(frozen=True, slots=True)
 class Unknowns:
-    """The symbolic integers of a model: the batch sizes and the roll threshold."""
+    """The symbolic integers of a model: the batch sizes, and the size at which a segment rolls."""
 
     slots: tuple[str, ...]
     """The names of the model's batches, such as `f1.1`."""
     is_rolled: bool
-    """Whether batches can fill a segment; if not, the threshold is above their total size."""
+    """Whether the batches can fill a segment. If not, its size limit exceeds their total."""
 
     @property
     def threshold(self) -> ByteSize:
@@ -92,10 +92,10 @@ class Unknowns:
         return ByteSize(unknown(THRESHOLD))
 
     def domain(self) -> Clause:
-        """The constraints on the unknowns.
+        """Return the constraints that the unknown sizes must satisfy.
 
-        Each batch has a record, each record has room for its name, and the threshold is at least
-        one byte.
+        Each batch has at least one record, each record has room for its name, and a segment's size
+        limit is at least one byte.
         """
         found: list[Atom | bool] = [atom_of(1 - self.threshold, "<=")]
         for slot in self.slots:
@@ -129,7 +129,7 @@ def counted_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
 
 
 def real_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
-    """Return `count` real records of `size` bytes in total; the first takes the spare bytes."""
+    """Return `count` real records of `size` bytes in total; the first is padded to fit."""
     names = (f"{slot}.{number}".ljust(NAME_BYTES).encode() for number in range(1, count + 1))
     first, *others = names
     spare = b" " * (size - count * LEAST_BYTES)
@@ -137,7 +137,7 @@ def real_records(slot: str, count: int, size: int) -> tuple[Record, ...]:
 
 
 def named(value: object) -> object:
-    """Return a value for display, with the consecutive records of each batch collapsed."""
+    """Return a value for display, in which the records of each batch are shown as one item."""
     if isinstance(value, tuple) and value and all(isinstance(each, Record) for each in value):
         return tuple(_told(cast("tuple[Record, ...]", value)))
     if is_dataclass(value) and not isinstance(value, type):
@@ -176,12 +176,15 @@ class World:
     unknowns: Unknowns
 
     def unknown(self) -> Model:
-        """Return the model with symbolic batch sizes and a symbolic threshold."""
+        """Return the model with symbolic batch sizes and a symbolic segment size limit."""
         model = with_batches(self.plain, self.unknowns.records(), self.unknowns.threshold)
         return replace(model, bounds=bounds_of(self))
 
     def known(self, values: Mapping[str, int], *, is_counted: bool = False) -> Model:
-        """Return the model with concrete sizes; with `is_counted`, each batch stays one `Run`."""
+        """Return the model with the concrete batch and segment sizes in `values`.
+
+        With `is_counted`, each batch stays one value (a `Run`) instead of becoming real records.
+        """
         make = counted_records if is_counted else real_records
         batches = {
             slot: make(slot, values[f"{slot}.records"], values[f"{slot}.bytes"])
@@ -244,7 +247,7 @@ def _in_whole_batches(rule: Function) -> Function:
 
 
 def cut_between_batches(cut: Cut, log: Log, edge: Offset) -> Log:
-    """Truncate a log at `edge`; raise NotSymbolicError if that would split a `Run`."""
+    """Truncate a log at offset `edge`; raise NotSymbolicError if that would split a batch."""
     for record in log.records:
         if isinstance(record, Run) and record.offset is not None:
             behind = record.offset + record.count
@@ -258,7 +261,7 @@ def _limit(limit: Limit, batches: Batches) -> Limit:
 
 
 def _with(function: Function, batches: Batches) -> Function:
-    """Rebind a method of a batch's `Producing` steps to the batch's records in `batches`.
+    """Return a method of a batch's producer, rebound to use that batch's records in `batches`.
 
     Any other function is returned unchanged.
     """
@@ -269,7 +272,7 @@ def _with(function: Function, batches: Batches) -> Function:
 
 
 def _is_batch(owner: object) -> bool:
-    """Return whether an object is the behaviour that produces one batch."""
+    """Return whether an object defines the steps that produce one batch."""
     return is_dataclass(owner) and hasattr(owner, "records") and hasattr(owner, "slot")
 
 
@@ -318,7 +321,7 @@ def _asked_again(remembering: Remembering[..., object], *values: object) -> obje
 
 
 def shown(scope: Scope) -> Scope:
-    """Adapt a scope to a symbolic search: no recorded size, and logs shown batch by batch."""
+    """Adapt a scope to a symbolic search: drop its expected size, and display logs by batch."""
 
     def show(parts: Parts) -> Parts:
         return scope.show({name: named(value) for name, value in parts.items()})

@@ -56,7 +56,7 @@ SegmentCommand = RegisterSegment | SealSegment | SetSegmentReplicas | DeleteSegm
 
 
 def initially(scene: Scene) -> None:
-    """Prove the invariant of the initial state: no segment, no copy and no message exists."""
+    """Prove that the invariant holds at the start, when no segment, copy or message exists."""
     scene.require(not scene.judge_shape(FIRST_VIEW))
     never: dict[str, Any] = dict.fromkeys(FLAGS, False)
     it = replace(history_of(scene.segment_id("any").seq), copy_at=lambda _: NO_COPY, **never)
@@ -71,7 +71,7 @@ def initially(scene: Scene) -> None:
 def replies_to(command: Command) -> tuple[CommandReply, ...]:
     """Return every reply that the control plane may give to a command.
 
-    `land` proves that it gives no other.
+    The function `land` proves that the control plane gives no other reply.
     """
     if isinstance(command, RegisterSegment):
         kinds = replies.SegmentExists, replies.ActiveSegmentExists, replies.SegmentOverlap
@@ -83,7 +83,7 @@ def replies_to(command: Command) -> tuple[CommandReply, ...]:
 
 
 def promise_of(command: Command, reply: CommandReply) -> tuple[Any, ...]:
-    """Return the invariant that the control plane's reply guarantees, followed by its arguments.
+    """Return what a control plane's reply guarantees, as an invariant and its arguments.
 
     The result is empty if the reply guarantees nothing.
     """
@@ -114,7 +114,10 @@ class TheLog:
         self.view = listing(self.listed)
         self.ids = [each for each, _ in self.listed] + ([self.target] if place is None else [])
         self.unlisted = history_of(scene.segment_id("unlisted").seq)
-        """An arbitrary segment that is neither listed nor the target; it represents them all."""
+        """An arbitrary segment that the control plane does not list, other than the target.
+
+        It represents all such segments in the proof.
+        """
         self.newest = history_of(scene.segment_id("newest").seq)
         self._assume()
 
@@ -134,7 +137,7 @@ class TheLog:
         )
 
     def judge(self, after: View, *, has_expired: bool) -> History:
-        """Claim the invariant of the control plane's segment list after a command.
+        """Record as proof goals the invariants of the segment list after a command.
 
         Only the segment that the command concerns may have changed. Return that segment's new
         `History`.
@@ -177,7 +180,7 @@ class TheLog:
 
 
 def land(scene: Scene, log: TheLog, command: SegmentCommand) -> tuple[History, CommandReply]:
-    """Apply a command at the symbolic control plane, and claim the invariant afterwards.
+    """Apply a command at the symbolic control plane, and record the invariants to prove.
 
     Return the new `History` of the segment that the command concerns, and the reply.
     """
@@ -245,7 +248,7 @@ def log_is_read(scene: Scene) -> None:
     """Prove the step in which the control plane's segment list is read.
 
     A frontend gets the list as its view, by a refresh or with a reply. A broker reads it to find
-    copies that the list no longer has.
+    its copies of segments that are no longer listed.
     """
     log = TheLog(scene)
     scene.judge_view(log.view)
@@ -261,7 +264,10 @@ def log_is_read(scene: Scene) -> None:
 
 
 class Some:
-    """An arbitrary subset of some brokers; each one's membership is chosen when first tested."""
+    """An arbitrary subset of the given brokers.
+
+    Whether a broker is a member is decided only when that is first tested.
+    """
 
     def __init__(self, scene: Scene, name: str, among: tuple[Broker, ...]) -> None:
         self.scene, self.name, self.among = scene, name, among
@@ -327,7 +333,7 @@ def broker_restarts(scene: Scene) -> None:
 
 
 def copy_is_removed(scene: Scene) -> None:
-    """Prove the step in which a broker deletes a copy, for retention or as an unlisted leftover."""
+    """Prove the step in which a broker deletes its copy of an expired or unlisted segment."""
     segment_id = scene.segment_id("segment")
     scene.assume(invariant.only_expired_records_are_removed, segment_id)
     it, broker, log = _any_copy(scene, segment_id)
@@ -362,7 +368,7 @@ def overrun_is_cut(scene: Scene) -> None:
 
 
 def judge_plan(scene: Scene, metadata: Metadata, plan: tuple[Command, ...], it: History) -> None:
-    """Claim that a coordinator's planned commands have the form that `plan_is_sent` assumes.
+    """Require that a coordinator's commands have the form that the step `plan_is_sent` assumes.
 
     They must be a seal, a new replica set, or both, for a segment that the coordinator's view
     lists.
@@ -385,7 +391,7 @@ PLANS = ((SealSegment,), (SetSegmentReplicas,), (SealSegment, SetSegmentReplicas
 def premise_in(
     scene: Scene, segment: Segment, command: SealSegment | SetSegmentReplicas
 ) -> tuple[Any, ...]:
-    """Return the invariant that a coordinator's command must satisfy, followed by its arguments.
+    """Return the invariant that a coordinator's command must satisfy, and its arguments.
 
     A new replica set is checked against `segment` as the coordinator's view lists it.
     """
@@ -396,9 +402,9 @@ def premise_in(
 
 
 def _failing(scene: Scene, segment_id: SegmentId, brokers: tuple[Broker, ...]) -> tuple[Any, Any]:
-    """Choose any brokers that a coordinator believes alive, and any copies it believes failed.
+    """Return a coordinator's arbitrary beliefs: the brokers alive, and the copies that failed.
 
-    Its beliefs may be wrong.
+    These beliefs may be wrong.
     """
     failed = tuple((segment_id, each) for each in Some(scene, "failed is replica", brokers))
     return Some(scene, "alive is replica", brokers), failed
@@ -443,7 +449,7 @@ def failover_is_decided(scene: Scene) -> None:
 
 
 class _Again:
-    """An iterable that calls a generator function anew for each loop, and never before a loop."""
+    """An iterable that calls a generator function again each time a loop over it starts."""
 
     def __init__(self, values: Any) -> None:  # noqa: ANN401 - a generator function
         self._values = values

@@ -7,7 +7,7 @@ from malachi_model.checker.prove.integers import Atom, Number, Parts, atom_of, i
 
 Formula = bool | str
 TERM = "@"
-"""The prefix that marks an unknown integer whose name, after the prefix, is an SMT-LIB term."""
+"""A prefix for the name of a symbolic integer: the rest of the name is an SMT-LIB term."""
 
 
 def term(text: str) -> int:
@@ -24,7 +24,7 @@ def text_of(number: int) -> str:
 
 
 def written(formula: Formula) -> str:
-    """Return a formula as SMT-LIB, also if it is a bool."""
+    """Return a formula, or a Python bool, as SMT-LIB text."""
     return formula if isinstance(formula, str) else str(formula).lower()
 
 

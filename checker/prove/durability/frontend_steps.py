@@ -1,10 +1,11 @@
-"""The durability proof's steps for a frontend's calls, which only send messages.
+"""The durability proof's steps for the calls of a frontend.
 
-No such step changes the control plane or a copy.
+These calls only send messages; none changes the control plane or a copy directly.
 
-The invariant of a command is checked when it is sent. The command then gets no reply, or any reply
+The invariant of a command is checked when the command is sent. It then gets no reply, or any reply
 that the control plane can give, with any view that the invariant allows. `cluster_steps.land`
-proves that this covers the real replies, and `reply_brings_a_view` that it covers the real views.
+proves that this covers the real replies, and `reply_brings_a_view` proves that it covers the real
+views.
 """
 
 from collections.abc import Callable, Mapping
@@ -72,10 +73,9 @@ TIMEOUT = Failed("timeout")
 
 
 class _Brought(LazyMap[VnodeId, Metadata]):
-    """The content of a view that a reply brings, chosen when it is first read.
+    """The content of the view that comes with a command's reply, chosen when first read.
 
-    It is any content that the invariant allows, and never equals that of the view that the frontend
-    held.
+    It is any content that the invariant allows, but never equal to the frontend's previous view.
     """
 
     def __init__(self, scene: Scene, name: str, held: View) -> None:
@@ -91,7 +91,7 @@ class _Brought(LazyMap[VnodeId, Metadata]):
 
 
 class Caller:
-    """A symbolic frontend: any that the invariant allows. Each field is chosen on first use."""
+    """An arbitrary frontend that satisfies the invariant. Its fields are chosen on first use."""
 
     def __init__(self, scene: Scene, view: View | None = None) -> None:
         self.scene = scene
@@ -130,7 +130,10 @@ class Caller:
         return owed(self.scene.roll("owed"), "owed.sent_at", sent_at)
 
     def tell(self, held: View, command: Any) -> tuple[View, CommandReply]:  # noqa: ANN401 - of a segment
-        """Claim that a command may be sent, and return an arbitrary possible view and reply."""
+        """Simulate the control plane: return any view and reply that a command may get.
+
+        It also records the proof goal that the command satisfies the invariant.
+        """
         scene, name = self.scene, f"reply {len(self.heard) + 1}"
         scene.judge_command(command)
         unheard = (TIMEOUT, Unexpected("garbled"))
@@ -147,7 +150,7 @@ class Caller:
         return replace(FIRST_VIEW, vnodes=cast("Any", _Brought(scene, name, held))), reply
 
     def judge(self, after: Frontend) -> None:
-        """Claim that the frontend after a call still satisfies all that was assumed of it."""
+        """Record the proof goal that the frontend still satisfies the invariant after a call."""
         scene, before = self.scene, self.front
         changed = {}
         for each in fields(Frontend):
@@ -180,10 +183,10 @@ def _any_commands(scene: Scene, name: str) -> tuple[SegmentCommand, ...]:
 
 
 def reply_brings_a_view(scene: Scene) -> None:
-    """Prove that a command's reply leaves its caller's view as it is, or brings a valid one.
+    """Prove that after a command's reply, the caller's view is either unchanged or valid.
 
-    A view is valid if the invariant allows it. The view before the reply need not be: in the middle
-    of a produce, the caller may hold one that the control plane never had.
+    A view is valid if the invariant allows it. The view before the reply may be invalid: in the
+    middle of a produce, the caller may hold a view that the control plane never had.
     """
     held = listing(scene.entries("view")) if scene.may("it is made up") else scene.view("view")
     command = scene.pick("the command", *_any_commands(scene, "command"))
@@ -273,9 +276,9 @@ def fences_are_sent(scene: Scene) -> None:
 
 
 def head_is_closed_by_hand(scene: Scene) -> None:
-    """Prove the step in which an operator gets the fence for a range's active segment.
+    """Prove the step in which an operator asks a frontend how to fence the active segment.
 
-    An operator asks a frontend for that fence before a split, for example.
+    An operator does that before a split, for example.
     """
     if (roll := scene.rules.active_roll(Caller(scene).front, RANGE)) is not None:
         scene.judge_roll(roll)
@@ -340,7 +343,7 @@ def nothing_is_planned(scene: Scene) -> None:
 def segment_expires(scene: Scene) -> None:
     """Prove the step in which retention deletes any segment that was ever opened.
 
-    It may then delete the segment's copies.
+    Retention may then also delete the segment's copies.
     """
     rules, caller, segment_id = scene.rules, Caller(scene), scene.segment_id("expiring")
     scene.assume(invariant.only_an_opened_segment_is_deleted, segment_id)
@@ -354,9 +357,9 @@ def segment_expires(scene: Scene) -> None:
 
 
 def read_is_installed(scene: Scene) -> None:
-    """Prove the step in which a frontend installs a read of the control plane as its view.
+    """Prove the step in which a frontend replaces its view by a read of the control plane.
 
-    The read may be of any age, or lack the answer of the control plane's shard (vnode).
+    The read may be of any age, and the control plane's shard (vnode) may have failed to answer it.
     """
     caller, commands = Caller(scene), _any_commands(scene, "journaled")
     journal = scene.pick("its journal has", (), *((each,) for each in commands))
@@ -372,7 +375,7 @@ def read_is_installed(scene: Scene) -> None:
 
 
 def ends_are_recovered(scene: Scene) -> None:
-    """Prove the step in which a frontend is told an arbitrary end offset of its range, or none."""
+    """Prove the step in which a frontend recovers its range's end: any offset, or none."""
     caller, last = Caller(scene), SegmentId(RANGE, any_integer("last.seq"))
     end = scene.pick("the end is", None, any_integer("end"))
     caller.judge(scene.rules.recover(caller.front, ((last, end),)))

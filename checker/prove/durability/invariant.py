@@ -1,9 +1,9 @@
 """The durability proof's inductive invariant, about segments and all that refers to them.
 
-Each function is one conjunct (a "part"), and its name says what it states. It returns a formula for
-unknown integers and a bool for concrete ones, so the proof and the search check the same code.
-Brokers are numbers here: b2 is 2. "The log" is the control plane's Raft log, and a segment's "edge"
-is its sealed end.
+The invariant is a conjunction. Each function is one of its conditions (a "part"), and its name says
+what it states. It returns a formula for unknown integers and a bool for concrete ones, so the proof
+and the search check the same code. Brokers are numbers here: b2 is 2. "The log" is the control
+plane's Raft log, and a segment's "edge" is its sealed end.
 """
 
 from collections.abc import Callable, Iterator
@@ -42,7 +42,7 @@ NO_COPY = Copy(is_stored=False, start=0, end=0, is_fenced=False)
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The full truth about one segment id, including what the cluster has since forgotten."""
+    """All that has happened to one segment id, including what the cluster has since forgotten."""
 
     seq: int
     is_opened: Formula
@@ -51,9 +51,9 @@ class History:
     first_replicas: Brokers
     """The replicas that the segment was opened with, the primary first."""
     written: int
-    """The offset after the last record that its primary has stored."""
+    """The offset after the last record that the segment's primary has stored."""
     acknowledged: int
-    """The offset after the last record that its primary has acknowledged."""
+    """The offset after the last record that the segment's primary has acknowledged."""
     is_sealed: Formula
     edge: int
     is_expired: Formula
@@ -252,7 +252,7 @@ def a_head_is_as_it_was_opened(it: History, start: int, replicas: Brokers) -> Fo
 
 
 def a_roll_names_the_primary(it: History, start: int, primary: int) -> Formula:
-    """[ROL-1] An owed roll and its fence name the segment's start and its original primary."""
+    """[ROL-1] A pending roll and its fence have the segment's start and its original primary."""
     return all_of(it.is_opened, equal(start, it.start), equal(primary, it.first_replicas[0]))
 
 
@@ -315,7 +315,7 @@ def a_copy_holds_what_the_primary_wrote(offset: int, serial: int, place: int) ->
 
 
 def a_step_ends_in_a_state_of_the_assumed_shape(is_so: Formula) -> Formula:
-    """[RNG-2] All that the proof assumes of a start state's form still holds after the step."""
+    """[RNG-2] After a step, the state still has the form that the proof assumes before a step."""
     return is_so
 
 

@@ -1,4 +1,4 @@
-"""Asks Z3 whether the assumptions on an execution path of a proof step imply its claims."""
+"""Asks Z3 whether the assumptions on an execution path imply the invariants to be proved."""
 
 import re
 from collections import defaultdict
@@ -13,7 +13,10 @@ from malachi_model.checker.prove.solving import NO_LIMIT, Hearer, UndecidedError
 _CACHE_IGNORES = ("Judge",)  # the key has this text and the version of Z3
 
 Valuation = Callable[[str], int]
-"""Returns the value of an SMT-LIB term in a counterexample; 0 or 1 for a formula."""
+"""A function that returns the value of an SMT-LIB term in a counterexample.
+
+For a formula, the value is 0 or 1.
+"""
 
 
 def unknowns_in(texts: Iterable[str]) -> list[str]:
@@ -27,9 +30,10 @@ def _script(formulas: Collection[str]) -> str:
 
 
 class Judge:
-    """Asks Z3 whether claims follow from facts, and caches which facts each claim needed.
+    """Asks Z3 whether formulas (claims) follow from assumed facts.
 
-    Most execution paths share those facts, so the solver need not be asked again.
+    It remembers which facts each claim needed. Most execution paths share those facts, so the
+    solver need not be asked again.
     """
 
     def __init__(self, timeout: float, hear: Hearer | None = None) -> None:
@@ -40,7 +44,7 @@ class Judge:
         self._cores: defaultdict[Formula, list[frozenset[str]]] = defaultdict(list)
 
     def counterexample(self, facts: dict[str, None], claims: Iterable[Formula]) -> Valuation | None:
-        """Return values with which the facts hold and some claim does not, if there are any."""
+        """Return values that satisfy all `facts` but break one of the `claims`, or None."""
         left = [
             claim
             for claim in dict.fromkeys(claims)

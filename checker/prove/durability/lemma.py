@@ -1,7 +1,7 @@
 """A lemma that summarises some helper functions of the reference for the durability proof.
 
-It says that they only change a frontend's counters and similar fields, and drop its cached segments
-and owed rolls.
+The lemma says that these helpers only change a frontend's counters and similar fields, and drop its
+cached segments and pending rolls.
 
 Each call of such a helper would triple the execution paths of its caller. So one step runs the
 helpers on an arbitrary frontend, and proves the lemma. The other steps replace each helper by a
@@ -27,12 +27,12 @@ from malachi_model.spec.vocabulary import Fencing, RangeId, SegmentId
 _CACHE_IGNORES = ("sys",)  # the loaded modules
 
 FREE = ("offsets", "sequences", "fencing", "durable", "closed", "unrecovered", "guessed")
-"""The fields of a frontend of which the invariant says nothing: they may have any values."""
+"""The fields of a frontend that the invariant does not constrain: they may have any values."""
 AFTER_A_SEAL = ("offsets", "guessed", "heads", "rolling")
 
 
 class Helper(NamedTuple):
-    """The summary of one helper function of the reference: what it takes, and may change."""
+    """Summarises a helper function of the reference: its arguments, and what it may change."""
 
     takes: tuple[str, ...]
     """The kinds of the helper's arguments after the frontend, such as `range` or `integer`."""
@@ -59,13 +59,16 @@ HELPERS: Mapping[str, Helper] = {
 
 
 class _AnyCounter(LazyMap[RangeId, int]):
-    """A map whose entry for the only range is an arbitrary integer, or is missing.
+    """A map that either has an arbitrary integer for the proof's single range, or is empty.
 
     A lookup with a default returns an arbitrary integer, which covers both cases in one path.
     """
 
     def get(self, key: RangeId, default: int | None = None) -> int | None:
-        """Return the entry of a range; with a default, an arbitrary integer for the only range."""
+        """Return a range's entry. With a default, any integer may be the result.
+
+        That holds only for the proof's single range, and saves an execution path.
+        """
         is_any = default is not None and key == self.key
         return any_integer(self.name) if is_any else super().get(key, default)
 
@@ -116,10 +119,7 @@ def _function(name: str) -> Callable[..., Frontend]:
 
 
 def prove_lemma(scene: Scene, front: Frontend, head: Callable[[], object]) -> None:
-    """Run any one function of `HELPERS` on a frontend, and claim that it keeps to its summary.
-
-    The summary in `HELPERS` says which fields of the frontend the function may change.
-    """
+    """Prove that each function in `HELPERS` changes only the frontend fields listed for it."""
     name = scene.pick("the helper", *HELPERS)
     helper = HELPERS[name]
     unread = ("options", "journal", *(() if helper.reads_view else ("view",)))

@@ -1,4 +1,4 @@
-"""Runs one step of the durability proof on all execution paths, and checks each path's claims."""
+"""Runs one step of the durability proof on all execution paths, and checks the invariant."""
 
 import time
 from collections import defaultdict
@@ -51,7 +51,7 @@ def command_at_any_time(view: View, request: Command) -> tuple[View, CommandRepl
 
 
 def rules_with(repairs: Collection[str], defect: Changes | None = None) -> Rules:
-    """Return the rules of the mode `raft` with exactly these repairs, and then `defect` seeded."""
+    """Return the rules of the mode `raft` with exactly these repairs, plus an optional defect."""
     return exchanged(repaired(replace(RAFT, command=command_at_any_time), repairs), defect or {})
 
 
@@ -88,13 +88,13 @@ class _Judged:
 
     judge: Judge
     paths: dict[Part, int] = field(default_factory=lambda: defaultdict(int))
-    """For each conjunct of the invariant, the number of execution paths that claimed it."""
+    """For each condition of the invariant, on how many execution paths it was checked."""
     refuted: dict[Part, Plain] = field(default_factory=dict)
     is_taken: bool = False
     """Whether the step is enabled in some state that satisfies the invariant."""
 
     def take(self, name: str, path: Path[tuple[Scene, Exception | None]]) -> None:
-        """Check the claims of one execution path with the solver, and record any counterexample."""
+        """Check the invariant on one execution path with the solver; record any counterexample."""
         scene, error = path.outcome
         facts = _facts(path, scene)
         if isinstance(error, NotSymbolicError | TypeError):
@@ -126,7 +126,7 @@ class _Judged:
 
 
 def _run(step: Step, scene: Scene) -> tuple[Scene, Exception | None]:
-    """Run a proof step; return its scene, and the exception that it raised or None.
+    """Run a proof step; return its assumptions and goals (`scene`), and any exception raised.
 
     An exception fails the proof only if some valid state takes the path that raises it.
     """
@@ -203,9 +203,9 @@ def prove_step(
 
 
 def _law(judged: _Judged, unknown: str | None, seconds_each: float, part: Part) -> Plain:
-    """Return the proof result of one conjunct of the invariant, as a dict for JSON.
+    """Return the proof result for one condition of the invariant, as a dict for JSON.
 
-    The solver checks all conjuncts at once, so its time is divided among them.
+    The solver checks all conditions at once, so its time is divided among them.
     """
     refuted = judged.refuted.get(part)
     return {

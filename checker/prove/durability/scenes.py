@@ -1,8 +1,8 @@
 """The symbolic state of one proof step: assumed to satisfy the invariant, and checked afterwards.
 
-To "draw" a value is to create an arbitrary symbolic one. Each method that draws a value assumes
-what the invariant says of it. Each `judge_` method claims the same of a value that a step has
-produced, and also that the value has a form that could be drawn.
+Each method that creates ("draws") an arbitrary symbolic value also assumes what the invariant says
+about it. Each `judge_` method takes a value that a step has produced, and records two proof goals
+("claims"): the value satisfies the invariant, and it has the same form as the drawn values.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -104,7 +104,7 @@ def history_of(seq: int) -> History:
 
 
 def any_integer(name: str) -> Any:  # noqa: ANN401 - an offset, a size, a count or a time
-    """Return an integer of which nothing is assumed."""
+    """Return a symbolic integer with this name and no constraints."""
     return unknown(name)
 
 
@@ -143,7 +143,7 @@ def _brokers(name: str, count: int) -> tuple[tuple[Broker, ...], Formula]:
 
 
 class Scene:
-    """The assumptions and the claims that one execution path of a proof step collects.
+    """The assumptions and the proof goals (claims) collected on one execution path of a step.
 
     The path is proved if its assumptions imply its claims.
     """
@@ -177,20 +177,23 @@ class Scene:
         return self.pick(name, False, True)
 
     def assume(self, part: Part, segment_id: SegmentId, *given: object) -> None:
-        """Assume that `part`, a conjunct of the invariant, holds for a segment before the step."""
+        """Assume that `part`, one condition of the invariant, holds for a segment."""
         self.assumed.append(_applied(part, _spelled((segment_id.seq, *given))))
 
     def claim(self, part: Part, segment_id: SegmentId, *given: object) -> None:
-        """Claim that `part`, a conjunct of the invariant, holds for a segment left unchanged."""
+        """Record the proof goal that the invariant `part` holds for an unchanged segment."""
         self.require(segment_id.range_id == RANGE)
         self.claims.append((part, _applied(part, _spelled((segment_id.seq, *given)))))
 
     def conclude(self, part: Part, *given: object) -> None:
-        """Claim that `part`, a conjunct of the invariant, holds for exactly these arguments."""
+        """Record the proof goal that the invariant `part` holds for exactly these arguments."""
         self.claims.append((part, part(*given)))
 
     def require(self, *formulas: Formula) -> None:
-        """Add a claim that the state after the step has the shape assumed of the state before."""
+        """Record the proof goal that these formulas are true.
+
+        They say that the state after the step has the form that the proof assumes before a step.
+        """
         self.conclude(invariant.a_step_ends_in_a_state_of_the_assumed_shape, all_of(*formulas))
 
     # Segments, views and messages
@@ -207,9 +210,9 @@ class Scene:
         return brokers
 
     def know(self, segment_id: SegmentId, brokers: Iterable[Broker] = ()) -> History:
-        """Return a segment's `History`, and assume the invariant of it.
+        """Return a segment's symbolic `History`, and assume that it satisfies the invariant.
 
-        The invariant is also assumed of the segment's copies at `brokers`.
+        The same is assumed for the segment's copies at `brokers`.
         """
         it = history_of(segment_id.seq)
         self.assumed += _known(_spelled((segment_id.seq, *numbers_of(brokers))))
@@ -245,9 +248,10 @@ class Scene:
         return view
 
     def judge_shape(self, view: View) -> list[Listed]:
-        """Claim that a view has the form that `entries` produces; return its segments.
+        """Record the proof goal that a view is well formed, and return its segments.
 
-        In that form, ids ascend and only the last segment may be active.
+        The form is the one that `entries` produces: ids ascend, and only the last segment may be
+        active.
         """
         self.require(view.ring == FIRST_VIEW.ring, [*view.vnodes] == [DEFAULT_VNODE])
         metadata = metadata_of(view, TOPIC)
@@ -271,7 +275,7 @@ class Scene:
         return listed
 
     def lone_segment(self) -> tuple[Metadata, SegmentId, Segment]:
-        """Return metadata that lists one arbitrary segment, the segment's id and the segment.
+        """Return metadata that lists just one arbitrary segment, then its id and the segment.
 
         The segment may be active or sealed.
         """
@@ -280,7 +284,7 @@ class Scene:
         return metadata_of(listing([listed]), TOPIC), *listed
 
     def judge_view(self, view: View) -> None:
-        """Claim that a view satisfies the invariant, so that a frontend may hold it."""
+        """Record the proof goal that a view satisfies the invariant."""
         if view.ring == FIRST_VIEW.ring and isinstance(cast("object", view.vnodes), LazyMap):
             return  # it is drawn by `view` when somebody reads it
         if view.ring == FIRST_VIEW.ring and [*view.vnodes] == [DEFAULT_VNODE]:
@@ -297,14 +301,14 @@ class Scene:
         self.require(len(listed) <= self.segments)
 
     def roll(self, name: str) -> Roll:
-        """Return an arbitrary roll that satisfies the invariant; it also represents its fence."""
+        """Return an arbitrary pending roll, or its fence, that satisfies the invariant."""
         segment_id, (primary,) = self.segment_id(name), self.brokers(f"{name}.primary", 1)
         start = any_integer(f"{name}.start")
         self.assume(invariant.a_roll_names_the_primary, segment_id, start, number_of(primary))
         return Roll(RANGE, segment_id, primary, start)
 
     def judge_roll(self, roll: Roll) -> None:
-        """Claim that a roll satisfies the invariant, so that it may be owed and its fence sent."""
+        """Record the proof goal that a roll, and so its fence, satisfies the invariant."""
         self.require(roll.range_id == RANGE)
         given = roll.start_offset, number_of(roll.primary)
         self.claim(invariant.a_roll_names_the_primary, roll.segment_id, *given)
@@ -322,7 +326,7 @@ class Scene:
         return Dispatch(RANGE, replicas[0], segment_id, replicas, base, records, first, last, count)
 
     def judge_dispatch(self, sent: Dispatch, records: object) -> None:
-        """Claim that a batch being sent satisfies the invariant, and holds exactly `records`."""
+        """Record the proof goal that a sent batch satisfies the invariant and holds `records`."""
         replicas, count = numbers_of(sent.replica_set), measured(records)
         self.claim(
             invariant.a_head_is_as_it_was_opened, sent.segment_id, sent.base_offset, replicas
@@ -335,7 +339,7 @@ class Scene:
             place += run.count
 
     def judge_command(self, command: Command) -> None:
-        """Claim that a command satisfies the invariant, so that it may arrive at any later time."""
+        """Record the proof goal that a command is safe however late it arrives."""
         if isinstance(command, RegisterSegment):
             self.require(command.range_id == command.segment_id.range_id == RANGE)
             self.require(invariant.are_replicas(numbers_of(command.replica_set)))
@@ -378,7 +382,8 @@ class Scene:
     def with_copies(self, it: History, logs: Mapping[Broker, Log | None]) -> History:
         """Return a segment's `History` with the copies of some brokers replaced by `logs`.
 
-        Also claim that each new copy has the form that the proof assumes of copies.
+        It also records the proof goal that each new copy has the form that the proof assumes of
+        copies.
         """
         changed = [(number_of(broker), self._judged_copy(log)) for broker, log in logs.items()]
 
@@ -411,7 +416,7 @@ class Scene:
     # Changes
 
     def judge_change(self, old: History, new: History) -> None:
-        """Claim that the invariant survives a segment's change from `old` to `new`.
+        """Record the proof goal that the invariant survives a segment's change to `new`.
 
         That covers the segment itself, and every frontend and message that refers to it. There may
         be any number of those, so one of each kind with arbitrary values represents them all.
@@ -444,7 +449,7 @@ Step = Callable[[Scene], None]
 
 
 def premise_of(command: SealSegment | SetSegmentReplicas | DeleteSegment) -> tuple[Any, ...]:
-    """Return the invariant that a command under way must satisfy, followed by its arguments."""
+    """Return the invariant that a command in flight must satisfy, followed by its arguments."""
     if isinstance(command, SealSegment):
         return invariant.a_seal_covers_all_that_can_be_acknowledged, command.length
     if isinstance(command, DeleteSegment):

@@ -56,17 +56,17 @@ def numbers_of(brokers: Iterable[Broker]) -> tuple[int, ...]:
 
 
 def entry_of(segment: Segment) -> Entry:
-    """Return a listed segment as the invariant takes it."""
+    """Convert a segment from a view into the `Entry` that the invariant's functions take."""
     edge = None if segment.length is None else segment.start_offset + segment.length
     moves = segment.moves if isinstance(segment, MovedSegment) else 0
     return Entry(segment.start_offset, edge, numbers_of(segment.replica_set), moves)
 
 
 class AnyMetadata(Metadata):
-    """Control plane metadata whose equality with other metadata of its size is left open.
+    """Control plane metadata for which `==` may give either answer if the sizes are equal.
 
-    The proof explores both answers. That covers the real one, and takes two execution paths where a
-    comparison of the fields takes dozens.
+    The proof explores both answers, which covers the real one. That takes two execution paths,
+    whereas comparing the fields would take dozens.
     """
 
     __slots__ = ()
@@ -85,7 +85,7 @@ class AnyMetadata(Metadata):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Written(Run):
-    """Consecutive records as one value, which the primary wrote from the offset `serial` on.
+    """One value that represents consecutive records, which the primary wrote at offset `serial`.
 
     `serial` identifies the records: the reference does not know this field, and so cannot change
     it.
@@ -110,10 +110,10 @@ def first_offset(run: Record) -> int | None:
 
 
 class _Consecutive:
-    """The offsets or indexes of a run of records, as one value inside a loop over records.
+    """The offsets or indexes of many consecutive records, as one value inside a loop.
 
-    One pass of the loop handles a whole run of consecutive records. If a comparison would differ
-    within the run, the run is shortened, and the next pass handles the rest.
+    One iteration of the loop handles all these records at once. If a comparison would give
+    different results for them, the group is shortened, and the next iteration handles the rest.
     """
 
     def __init__(self, run: Written, first: int, loop: list[Written]) -> None:
@@ -154,7 +154,7 @@ class _Consecutive:
 
 
 class Stored(Counted):
-    """The records of a log, as runs: values that each represent many consecutive records.
+    """The records of a log, as a few values (runs) that each represent many records.
 
     A run's length is an unknown integer. Slicing and looping split the runs where necessary.
     """
@@ -176,7 +176,7 @@ class Stored(Counted):
         return (run for _, run in self.enumerated(0))
 
     def enumerated(self, place: int) -> Iterator[tuple[_Consecutive, Written]]:
-        """Yield each run of consecutive records with its indexes, as `enumerate` would."""
+        """Yield each group of consecutive records with its indexes, as `enumerate` would."""
         loop: list[Written] = []
         for run in self.runs:
             done = 0
@@ -227,7 +227,7 @@ def _enumerate(values: Iterable[object], start: int = 0) -> object:
 
 @contextmanager
 def unknown_records() -> Iterator[None]:
-    """Within the block, patch `tuple` and `enumerate` to treat a `Written` run as many records.
+    """Within the `with` block, let `tuple` and `enumerate` work on symbolic groups of records.
 
     Only the reference's modules `producing` and `store` are patched.
     """
