@@ -1,4 +1,4 @@
-"""Finds the function that causes a difference, and the clauses that this function implements.
+"""Finds the function that makes two versions behave differently, and the clauses it cites.
 
 Both versions take the step again while their calls are recorded. The cause is the first function
 whose result differs from the other version's for the same arguments.
@@ -28,7 +28,7 @@ They return a whole step of a client script, so they differ whenever anything in
 
 @dataclass(slots=True)
 class Call:
-    """One call of a function."""
+    """One recorded call of a function, with its arguments and its result."""
 
     path: str
     code: CodeType
@@ -52,7 +52,7 @@ class Call:
 
 
 class Passed(Values):
-    """Compares arguments and results of functions, which may be objects without equality."""
+    """Compares the arguments and results of calls, skipping objects that define no equality."""
 
     def is_opaque(self, value: object) -> bool:
         """Return whether a value cannot be compared, such as a function."""
@@ -60,7 +60,7 @@ class Passed(Values):
 
 
 def clauses_of(code: CodeType) -> tuple[str, ...]:
-    """The clauses that the docstring of a function begins with."""
+    """Return the clause ids, such as `ROL-6`, with which a function's docstring begins."""
     found = CITED.match(str(next(iter(code.co_consts), "")))
     return tuple(found[1].split(", ")) if found else ()
 
@@ -113,10 +113,11 @@ def cause_of(pair: Pair, old: Sequence[Call], new: Sequence[Call], otherwise: Ca
 
 
 def clauses_at_issue(old: Sequence[Call], new: Sequence[Call]) -> tuple[str, ...]:
-    """Return the clauses to cite for a difference that no single function is known to cause.
+    """Return the clauses to cite for a difference when its causing function is unknown.
 
-    `old` and `new` are the function calls of each version. The clauses are those of the repair
-    functions that ran in only one version, or else those of the last call that has any.
+    `old` and `new` are the function calls of each version. If some repair functions ran in only one
+    version, their clauses are returned. Otherwise the clauses are those of the last call that cites
+    any.
     """
     before, after = (
         dict.fromkeys(one for each in made if each.path == REPAIRS for one in clauses_of(each.code))

@@ -24,15 +24,15 @@ from malachi_model.checker.world.scopes import no_such_scope, scope_named
 
 PARTS = ("scopes", "findings", "scenarios")
 FEWER_ACTS = ":acts=1"
-"""The setting that limits the `open-` scopes to one act when they are compared by default.
+"""The setting that limits the `open-` scopes to runs of one action in a default comparison.
 
-Searching two versions in lockstep is too slow for more.
+With more actions, searching both versions together is too slow.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """What to compare, and how far. The names are those of the command's options."""
+    """What to compare, and the limits on the work. The fields mirror the command's options."""
 
     scopes: Sequence[str] = ()
     scenarios: Sequence[str] = ()
@@ -57,7 +57,7 @@ class Overdue(KeyboardInterrupt):
 
 
 def compare(pair: Pair, selection: Selection) -> Result:
-    """Compare two versions. Raises CommandError where one of them does not import."""
+    """Compare two versions. Raises CommandError if one of them cannot be imported."""
     refuse_unfit(pair, selection.scopes)
     result = Result()
     selection = completed(selection, pair)
@@ -100,10 +100,10 @@ def compare(pair: Pair, selection: Selection) -> Result:
 
 
 def completed(selection: Selection, pair: Pair) -> Selection:
-    """Return what to compare, adjusted for any repairs, defects or remedies in the versions.
+    """Adjust what to compare to the repairs, defects or remedies that the versions have.
 
-    These imply default scopes. Repairs also skip findings and scenarios, which describe the
-    unrepaired protocol.
+    If no scope is named, the scope of a defect or remedy is used. With repairs, findings and
+    scenarios are skipped, because they describe the unrepaired protocol.
     """
     if pair.new.repairs:  # findings and scenarios describe the documented protocol
         return replace(selection, skipped={*selection.skipped, "findings", "scenarios"})
@@ -135,12 +135,12 @@ def refuse_unfit(pair: Pair, scopes: Sequence[str]) -> None:
 
 
 def shortened(suites: Suites, difference: Difference) -> Result:
-    """Shrink a scenario's difference to fewer steps, and return it as a `Result`."""
+    """Remove needless steps from a difference that a scenario showed; return it as a `Result`."""
     return Result([suites.shortened(difference)])
 
 
 def shared_scopes(pair: Pair, named: Sequence[str], result: Result) -> Iterator[str]:
-    """Yield the named scopes, or else the default ones, that both versions have.
+    """Yield the scopes to compare: those of the named or default ones that both versions have.
 
     A scope that only one version has is noted in `result` as not compared.
     """

@@ -58,8 +58,9 @@ def model_of(version: Version, finding: Any) -> Model:  # noqa: ANN401 - of that
 def plain_model(version: Version, finding: Any) -> Iterator[Model]:  # noqa: ANN401 - of either
     """Yield the model in which to search for a finding that this version does not list.
 
-    A fix also removes its finding from the list, so the model is the finding's scope with only the
-    finding's invariant. Yields nothing if the version lacks either.
+    A version that fixes a finding also removes it from its list. So the model is built from the
+    finding's scope, with only the finding's invariant. Nothing is yielded if the version lacks that
+    scope or invariant.
     """
     if version.overlay is None and version["scope_named"](finding.scope) is not None:
         with suppress(CommandError):  # the first release cannot add a law to a scope
@@ -118,7 +119,10 @@ def redefined(title: str, old: Any, new: Any) -> Iterator[Gap]:  # noqa: ANN401 
 
 
 def is_counterexample(trace: Trace, model: Model) -> bool:
-    """Return whether a trace also breaks its invariant in another model, which saves a search."""
+    """Return whether a counterexample of one version is also one in the other's `model`.
+
+    If so, that model need not be searched.
+    """
     steps = tuple(WorldStep(each.step, each.label) for each in trace.moves)
     breaks = Breaks(trace.law.name, len(steps), trace.loop)
     with suppress(MalformedError):

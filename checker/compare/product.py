@@ -1,9 +1,9 @@
-"""The product of two models: both versions in lockstep, as one model for the ordinary search.
+"""Combines two versions of a model into one (their product), which the ordinary search runs.
 
-Each part holds a pair of values, the old version's and the new one's. A step runs the rules of that
-name in both. Outcomes that agree lead to a next state; any other outcome is a divergence, a
-`Parting`, and has no successor. So each version only sees values that it made itself, and if there
-is no divergence, both have the same runs.
+Each state variable holds a pair of values, the old version's and the new one's. A step runs the
+rule of that name in both versions. Outcomes that agree lead to a next state. Any other outcome is a
+divergence (a `Parting`), and has no successor. So each version sees only values that it made
+itself. If there is no divergence, both versions have the same runs.
 """
 
 from collections import deque
@@ -19,9 +19,9 @@ from malachi_model.checker.search.model import Guard, Law, Model, Outcome, Parts
 from malachi_model.checker.search.tables import Row, Successors, judges_step, run_rule
 
 Answers = Callable[[Step, Parts, Parts], Parts]
-"""A function that returns a step's answers to clients, which no state holds.
+"""A function that returns the answers that clients get in a step; no state holds them.
 
-It takes the step and the parts before and after it.
+It takes the step, and the state variables before and after it.
 """
 
 
@@ -34,12 +34,12 @@ class End(NamedTuple):
 
 
 class Both(NamedTuple):
-    """An outcome that the versions agree on."""
+    """An outcome of a step that is the same in the old and the new version."""
 
     step: str
     ends: tuple[End, End]
     numbers: Row
-    """For each part of the state that the step writes, the id of its (old, new) pair of values."""
+    """For each state variable that the step writes, the id of its (old, new) pair of values."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ def ends_of(step: Step | None, state: Parts) -> list[End]:
 
 
 def is_open(step: Step, state: Parts) -> bool:
-    """Whether the guard of a step lets it run."""
+    """Return whether a step's guard (a cheap pre-test) allows the step in this state."""
     return step.guard is None or step.guard.holds(*(state[name] for name in step.guard.reads))
 
 
@@ -129,7 +129,7 @@ class Product:
         self.model = Model(new.name, self.initial, tuple(each.step() for each in self.joints))
 
     def number(self, old: Hashable, new: Hashable) -> int:
-        """Return the integer id that represents a pair of old and new values in a product state."""
+        """Return the integer id of a pair of old and new values; a new pair gets a new id."""
         number = self._by_identity.get((id(old), id(new)))
         if number is None:
             number = self._numbers.setdefault((old, new), len(self.pairs))
@@ -139,7 +139,7 @@ class Product:
         return number
 
     def states(self, names: Sequence[str], numbers: Row) -> list[Parts]:
-        """Return the old and the new version's values of the named parts, from their pair ids."""
+        """Decode ids of (old, new) value pairs into one partial state for each version."""
         pairs = [(name, self.pairs[number]) for name, number in zip(names, numbers, strict=True)]
         return [{name: pair[side] for name, pair in pairs} for side in (0, 1)]
 
@@ -190,7 +190,7 @@ class Answer(NamedTuple):
 
 
 class Joint:
-    """A step of the product model, which runs a step or an invariant in both versions."""
+    """One step of the combined model: it runs a step or an invariant in both versions."""
 
     name: str
     reads: tuple[str, ...]
@@ -202,7 +202,7 @@ class Joint:
         self._answers: dict[Row, Answer | None] = {}
 
     def step(self) -> Step:
-        """Return this joint step as a `Step` that the search can run."""
+        """Wrap this step of both versions as one ordinary `Step` that the search can run."""
         return Step(self.name, self.name, self.reads, self.writes, self._rule, self.guard)
 
     def _rule(self, *numbers: int) -> list[Outcome]:
@@ -210,9 +210,9 @@ class Joint:
         return [Outcome(each.ends[1].label, each.numbers) for each in answer[0]] if answer else []
 
     def answer(self, numbers: Row) -> Answer | None:
-        """Run this step in both versions on the value pairs with these ids, with caching.
+        """Run this step in both versions on the inputs with these ids, and cache the result.
 
-        Returns the agreed outcomes and the divergences, or None if there are none.
+        Returns the outcomes that agree and those that differ, or None if there are none.
         """
         if numbers not in self._answers:
             product, answer = self.product, Answer([], {})
@@ -233,7 +233,7 @@ class Joint:
 
 
 def judged(parting: Parting, asks: Sequence[Callable[[], bool]]) -> Iterator[Parting]:
-    """Yield the divergence if an invariant holds in only one of the two versions."""
+    """Evaluate an invariant in both versions, and yield a divergence if the results differ."""
     said = tuple("holds" if ask() else "is broken" for ask in asks)
     if said[0] != said[1]:
         yield replace(parting, again=tuple(asks), holds=said)
@@ -242,7 +242,7 @@ def judged(parting: Parting, asks: Sequence[Callable[[], bool]]) -> Iterator[Par
 class JointLaw(Joint):
     """Evaluates a state invariant in both versions, to find states where the verdicts differ.
 
-    This also covers the frontend's queries that only invariants call.
+    This also compares those query functions of the frontend that only invariants call.
     """
 
     def __init__(self, product: Product, *laws: Law) -> None:
@@ -261,7 +261,7 @@ class JointLaw(Joint):
 class JointStep(Joint):
     """Runs the step with the same name in both versions.
 
-    One version may lack the step, or let it read and write other parts.
+    One version may lack the step, or let it read and write other state variables.
     """
 
     def __init__(self, product: Product, *steps: Step | None) -> None:
@@ -338,10 +338,11 @@ class JointStep(Joint):
 
 
 def candidates(old: list[End], new: list[End]) -> Iterator[tuple[tuple[End, End], bool]]:
-    """Yield each pair of an old and a new outcome of a step twice, with a flag for the round.
+    """Yield the possible pairings of a step's old and new outcomes, in the order to try them.
 
-    The first round (False) is for pairing equal outcomes, the second (True) for pairing those left
-    over. In each round, the pairs with equal labels come first.
+    Every pair comes twice. The first round, with the flag False, is for matching equal outcomes.
+    The second, with True, is for matching those left over. In each round, the pairs with equal
+    labels come first.
     """
     pairs = [(one, other) for one in old for other in new]
     pairs.sort(key=lambda ends: ends[0].label != ends[1].label)

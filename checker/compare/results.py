@@ -1,4 +1,4 @@
-"""What a comparison finds, as plain data: nothing here refers to a value of either version."""
+"""The results of comparing two versions, as plain data that holds no objects of either."""
 
 from dataclasses import dataclass, field, fields
 from typing import Literal
@@ -7,10 +7,10 @@ SIDES = ("old", "new")
 Kind = Literal["replaced", "added", "removed", "raises", "law", "reply", "free"]
 """The kind of a difference between two versions.
 
-`replaced`, `added`, `removed`: a step has another outcome, one more, or one fewer. `raises`: a
-version raises an exception. `law`: an invariant judges a run differently. `reply`: a step differs
-only in its reply. `free`: a call behaves differently, and both conformance suites accept both
-behaviours.
+`replaced`: a step has a different outcome. `added`, `removed`: it has one outcome more, or one
+fewer. `raises`: a version raises an exception. `law`: an invariant holds in only one version.
+`reply`: a step differs only in its reply. `free`: a call behaves differently, and both conformance
+suites accept both behaviours.
 """
 Subject = Literal[
     "scope", "label", "scenario", "finding", "code", "declaration", "law", "clause", "suite"
@@ -46,7 +46,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """The last step of a differing run in one version, and the invariants that the run breaks."""
+    """How a run that shows a difference ends in one version: last step and broken invariants."""
 
     outcome: str | None
     """The label of the last step's outcome; None if this version has no such step."""
@@ -79,7 +79,7 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Searched:
-    """One scope that both versions were run in."""
+    """A scope that was searched in both versions, with the number of states compared."""
 
     name: str
     states: int
@@ -99,7 +99,7 @@ class Verdicts:
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """Something that changed, or may have, and was not compared."""
+    """A note for the report on something that may have changed, but was not compared."""
 
     subject: Subject
     name: str
@@ -118,7 +118,7 @@ class Result:
     scenarios: list[str] = field(default_factory=list)
     findings: list[str] = field(default_factory=list)
     functions: list[str] = field(default_factory=list)
-    """The edited functions that ran, and that no difference is attributed to."""
+    """The names of the edited functions that ran, but caused no reported difference."""
     probes: list[int] = field(default_factory=list)
     """The ids of the pieces of changed code that ran while the versions were compared.
 
@@ -148,7 +148,7 @@ class Result:
         return "undetermined" if self.gaps else "same"
 
     def failing(self, broker: str) -> list[Verdicts]:
-        """Return the conformance scenarios of the other version that one version's broker fails.
+        """Return the scenarios that one version's broker fails in the other version's suite.
 
         `broker` is `old` or `new`.
         """

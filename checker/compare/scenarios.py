@@ -1,7 +1,7 @@
 """Runs the conformance suite of each version against the reference brokers of both.
 
-Each suite first runs a scenario against its own broker. If both exchange the same messages, each
-broker passes the other suite too. Otherwise each suite runs it against both brokers.
+Each suite first runs a scenario against its own broker. If both runs have the same messages, each
+broker passes the other suite too. Otherwise each suite runs the scenario against both brokers.
 """
 
 from base64 import b64decode
@@ -53,7 +53,7 @@ def broker_of(version: Version) -> Callable[[], Any] | None:
 
 
 class Suite:
-    """The conformance scenarios of one version, with the means to run them and its own broker."""
+    """The conformance scenarios of one version, with that version's test runner and broker."""
 
     def __init__(self, version: Version, broker: Callable[[], Any], only: Sequence[str]) -> None:
         self.version, self.broker = version, broker
@@ -71,7 +71,7 @@ class Suite:
         ]
 
     def scenario(self, name: str) -> Any:  # noqa: ANN401 - of that version
-        """Build the named scenario. This runs the reference, which may raise."""
+        """Build the named scenario. This runs the reference, so any exception may be raised."""
         if name in self.texts:
             return self._of_text(name, self.texts[name])
         return self._walk(*self._walks[name])
@@ -98,9 +98,10 @@ class Played:
 
 
 def parting(old: Played, new: Played) -> tuple[int, Message, Message] | None:
-    """Return the index and both messages at which two scenario runs first differ, or None.
+    """Find the first message in which two runs of a scenario differ; None if there is none.
 
-    A run that has no more messages gives an empty one.
+    Returns its index, and the old and the new message. If one run has already ended, its message is
+    empty.
     """
     pairs = enumerate(zip_longest(old.messages, new.messages, fillvalue=Message()))
     return next(((at, one, other) for at, (one, other) in pairs if one != other), None)
@@ -161,7 +162,7 @@ class Suites:
     def _cross(self, name: str, scenarios: dict[int, Any], result: Result) -> None:
         """Run a scenario of each version's suite against both brokers, and record differences.
 
-        A version that is only a defect or a remedy has no suite of its own.
+        A version that only adds a defect or a remedy to the working copy has no suite of its own.
         """
         sides = [at for at in scenarios if self.suites[at].version.overlay is None] or [*scenarios]
         found = []
@@ -240,7 +241,10 @@ def calls_before(old: Played, new: Played) -> list[Message]:
 
 
 def narrated(steps: Steps, calls: Sequence[Message]) -> Iterator[str]:
-    """Yield a line for each call, and for each control plane or store action between calls."""
+    """Describe a scenario's run: yield one line per call, and per action between calls.
+
+    The actions are those of the control plane and the stores.
+    """
     coming = iter(steps)
     for call in calls:
         for step in takewhile(lambda each: not hasattr(each, "op"), coming):
@@ -269,7 +273,7 @@ def difference(
 
 
 def plain(term: object) -> Any:  # noqa: ANN401, PLR0911 - any term, and a case for each form
-    """Simplify a protocol 1 term for display by removing its type tags, such as `#map`."""
+    """Simplify a value of the wire protocol for display: remove type tags such as `#map`."""
     match term:
         case {"#bytes": str(coded)}:
             return b64decode(coded).decode(errors="backslashreplace")
@@ -309,7 +313,7 @@ def cases_of(pair: Pair, writer: Version, scenario: object, steps: Steps) -> lis
 
 
 def with_reply(version: Version, text: str) -> str:
-    """Return a case whose last step expects the reply that a version gives to it."""
+    """Return a case file's text, changed so that its last step expects this version's reply."""
     try:
         case = version["parse"](text)
         run = version["begun"](case)

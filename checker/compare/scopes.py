@@ -30,15 +30,15 @@ from malachi_model.checker.search.report import ModelError, Report
 ONE_CORE = Options(workers=1)
 """Search options with one worker, because the other cores are busy with other scopes."""
 BOOKKEEPING = ("Frontend", "History.holes")
-"""The parts of the state that are not compared between the documented and repaired protocol.
+"""The classes and fields that are ignored when comparing documented and repaired protocol.
 
-They differ by design, so only their effects on the other parts are compared.
+They differ by design, so only their effects on the rest of the state are compared.
 """
 Moves = Sequence[tuple[str, End]]
 
 
 def compare_scope(pair: Pair, name: str, max_states: int) -> Result:
-    """Compare the two versions in every state of a scope that both reach in lockstep."""
+    """Compare the two versions in every state of a scope that both reach by the same steps."""
     pair.sources.ran.clear()
     old, new = (each.model(name) for each in pair)
     result = Result(probes=[*pair.sources.ran], gaps=[*unshared(pair, name, old, new)])
@@ -87,7 +87,7 @@ def why_stopped(report: Report) -> str:
 def unshared(pair: Pair, name: str, old: Model, new: Model) -> Iterator[Gap]:
     """Yield a "not compared" note for each way in which a scope's definition changed.
 
-    This covers its size limits, the parts of its state, its invariants, the findings that it
+    This covers its size limits, its state variables, its invariants, the findings that it
     tolerates, and its fairness assumptions.
     """
     if bounds := [key for key, said in new.bounds.items() if old.bounds.get(key) != said]:
@@ -121,9 +121,9 @@ class Scope:
     def differences(self, product: Product) -> Iterator[Difference | Gap]:
         """Yield one difference for each cause and kind of divergence between the versions.
 
-        If only the label of an outcome changed, that is a difference only when a function of the
-        reference returned another result. Otherwise it is yielded as a `Gap`, a note of something
-        not compared.
+        Sometimes only the label of an outcome changed. That counts as a difference only if a
+        function of the reference returned another result. Otherwise a "not compared" note (a `Gap`)
+        is yielded.
         """
         known: list[tuple[Kind, Cause]] = []
         groups: dict[Hashable, int] = {}
@@ -155,7 +155,7 @@ class Scope:
         return cause_of(self.pair, calls[0], calls[1], otherwise)
 
     def told(self, run: list[Both], parting: Parting, cause: Cause) -> Difference:
-        """Build the `Difference` for a divergence, with its run and a case for each version."""
+        """Build the report entry for a divergence, with its run and a case file per version."""
         moves = [[(each.step, each.ends[side]) for each in run] for side in (0, 1)]
         for own, end in zip(moves, parting.ends, strict=True):
             if parting.step and end and not end.has_raised:
@@ -197,9 +197,9 @@ def shown_along(stage: Stage, moves: Moves) -> list[Parts]:
 
 
 def steps_of(moves: Moves, shown: Sequence[Parts], apart: Sequence[str]) -> Iterator[WorldStep]:
-    """Yield a run as the steps of a case.
+    """Convert a run to the steps of a case file.
 
-    The last step also expects this version's value at each path where the two versions differ.
+    The last step also expects this version's value wherever the two versions differ.
     """
     for at, (step, end) in enumerate(moves, 1):
         before = {key: shown[at - 1].get(key) for key in shown[at]}

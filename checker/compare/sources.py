@@ -1,9 +1,9 @@
 """Finds the code that differs between two versions, and tracks whether it ran.
 
 Running both versions says nothing about code that never ran. So each changed statement and each
-changed branch of an expression gets a probe, an inserted call that reports when it runs. Each
-changed condition has to come out both true and false. Comments, docstrings and annotations do not
-count as changes.
+changed branch of an expression gets a probe, an inserted call that reports when it runs. A changed
+condition counts as covered only if it was both true and false. Comments, docstrings and annotations
+do not count as changes.
 """
 
 import ast
@@ -70,12 +70,12 @@ def files_of(root: Path) -> dict[str, bytes]:
 
 
 def is_docstring(node: ast.AST) -> bool:
-    """Whether a statement is a bare constant."""
+    """Return whether a statement is only a constant, such as a docstring."""
     return isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
 
 
 def bare(source: str, *, is_typed: bool) -> ast.Module:
-    """Parse a module, and remove its docstrings, and its annotations unless `is_typed`."""
+    """Parse a module and remove its docstrings; also its type annotations, unless `is_typed`."""
     tree = ast.parse(source)
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef):
@@ -151,10 +151,11 @@ CONDITIONAL: Mapping[type, tuple[str, ...]] = {
 
 
 def branches(node: ast.AST, context: str = "") -> Iterator[tuple[str, Branch]]:
-    """Yield each statement or conditionally evaluated subexpression under a node, with a key.
+    """Yield the pieces of code under a syntax node that may or may not run, each with a key.
 
-    The key consists of its code and the conditions that enclose it. Code with the same key in both
-    versions counts as unchanged.
+    These are statements, and subexpressions that are evaluated conditionally. The key consists of
+    the code and the conditions that enclose it. Code with the same key in both versions counts as
+    unchanged.
     """
     tests = (getattr(node, name, None) for name in ("test", "iter", "pattern", "guard", "type"))
     context += "".join(ast.dump(each) for each in tests if each is not None)
@@ -236,7 +237,7 @@ class Sources:
         self.roots = old, new
         before, after = ({}, {}) if old == new else map(files_of, self.roots)
         self.paths = sorted(each for each in before | after if before.get(each) != after.get(each))
-        """The files that differ."""
+        """The relative paths of the files that differ between the two versions."""
         self.probes: list[Probe] = []
         self.ran: set[int] = set()
         """The ids of the pieces of changed code that ran since this set was last cleared."""

@@ -1,8 +1,8 @@
 """Explains why a scope's number of states differs from the recorded one.
 
-It shows the first state that is new and the first that is no longer reached. Only numbers are
-recorded, so the old states are computed again from the commit with the recorded size, which is
-searched for in the checkout's git history.
+It shows the first state that is new, and the first that is no longer reached. Only counts are
+recorded, so the old states must be computed again. They come from a commit in the checkout's git
+history whose rules give the recorded size.
 """
 
 from collections.abc import Iterator
@@ -30,7 +30,7 @@ from malachi_model.checker.wording import counted
 from malachi_model.checker.world.kinds import Scope, Size
 
 MOST_STATES = 200_000
-"""The most states that a scope may have for its new and lost states to be shown.
+"""New and lost states are shown only for scopes with at most this many states.
 
 Both versions are searched in plain Python, which has to finish in seconds.
 """
@@ -50,7 +50,7 @@ class Reachable:
         self.states = [tuple(map(getitem, texts, row)) for row in run.rows]
 
     def beyond(self, other: "Reachable") -> tuple[int, Trace]:
-        """Return how many of these states `other` lacks, and the shortest run to one of them."""
+        """Count the states that `other` lacks; return the count and the shortest run to one."""
         known = set(other.states)
         own = [at for at, state in enumerate(self.states) if state not in known]
         rows = self.run.way_to(min(own, default=0))

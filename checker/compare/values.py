@@ -30,12 +30,15 @@ def shape_of(kind: type) -> tuple[str, ...]:
 
 
 def field_names(places: Iterable[Difference]) -> tuple[str, ...]:
-    """Return the distinct paths of some differences, without their keys and indices."""
+    """Return the distinct field paths at which values differ, without map keys and indices."""
     return tuple(sorted({re.sub(r"\[.*?\]", "", each.path) for each in places}))
 
 
 def narrowed(place: Difference) -> Places:
-    """Return the fields that differ if one value's class extends the other's; else the place."""
+    """Break a difference down into fields, if one value's class is a subclass of the other's.
+
+    Any other difference is returned unchanged.
+    """
     kinds: tuple[type, type] = type(place.before), type(place.after)
     old, new = ({each.__name__ for each in kind.__mro__} for kind in kinds)
     if not (old < new or new < old):
@@ -58,19 +61,20 @@ class Values:
         self, shared: Collection[tuple[str, ...]] = (), ignored: Collection[str] = ()
     ) -> None:
         self._ignored = ignored
-        """The classes and fields that are not compared, as in `History.holes`."""
+        """The names of the classes and fields that are not compared, such as `History.holes`."""
         self._shared = shared
         """The name and field names of each class that both versions have."""
         self.gaps: list[Gap] = []
         self._fields: dict[tuple[type, type], tuple[str, ...] | None] = {}
         self._known: dict[tuple[int, int], tuple[Places, object, object]] = {}
-        """A cache of results by the ids of both values, as values share most of their parts.
+        """A cache of comparison results, keyed by the `id()` of both values.
 
-        It keeps the values alive, so that their ids stay unique.
+        It helps because states share most of their objects. It keeps the values alive, so that no
+        `id()` is reused.
         """
 
     def places(self, old: object, new: object, path: str = "") -> Places:
-        """Return the differences between two values, each at the deepest path where it shows."""
+        """Return the differences between two values, each at the innermost field that differs."""
         if old is new or (type(old) in PLAIN and type(old) is type(new) and old == new):
             return ()
         key = id(old), id(new)

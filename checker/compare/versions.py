@@ -1,7 +1,7 @@
-"""Versions of the specification: commits, folders, and the working copy with a defect or remedy.
+"""Loads the versions to compare: commits, folders, or the working copy with a defect or remedy.
 
-Each is imported under a package name of its own, so that two run side by side in one process. They
-share `checker.search.model` with this program, whose search runs the models of both.
+Each version is imported under a package name of its own, so that two run side by side in one
+process. They share `checker.search.model` with this program, whose search runs the models of both.
 """
 
 import re
@@ -113,7 +113,7 @@ class Version:
         return path if path.startswith(FOLDERS) and "checker/compare/" not in path else None
 
     def failure(self, error: BaseException) -> str:
-        """Describe an exception, prefixed by the last line of this version in its traceback."""
+        """Describe an exception, with the file and line of this version where it arose."""
         frames = ((self.path_of(at.filename), at.lineno) for at in extract_tb(error.__traceback__))
         places = [f"{path}:{line}" for path, line in frames if path]
         said = raised(error).replace(self.package, PACKAGE).replace(f"{self.root}/", "")
@@ -134,7 +134,7 @@ class Version:
         return self.finding if self.is_remedied else self.defect
 
     def repaired(self, scope: str) -> str:
-        """Return the name of a scope with the repairs of this version."""
+        """Return the name of the variant of a scope that has this version's repairs."""
         if not self.repairs:
             return scope
         name: str = self["repaired_scope"](self["scope_named"](scope), self.repairs)[0]
@@ -171,9 +171,10 @@ class Version:
         return answered
 
     def world(self, scope: str) -> World | None:
-        """Return the `[world]` table by which a case selects this version's model of a scope.
+        """Return the `[world]` table that a case file needs to run a scope as this version does.
 
-        Returns None for a defect or a remedy outside its own scope, which no case can name.
+        Returns None for a defect or a remedy outside its own scope, because a case file cannot
+        express that.
         """
         pinned, scope = self.defect or self.finding, self.repaired(scope)
         if pinned is None:
@@ -286,10 +287,10 @@ def overlaid(version: Version, name: str) -> Version:
 
 
 def facing(version: Version, other: Version) -> Version:
-    """Return `version`, set up as the baseline for `other` if that has a remedy applied.
+    """Prepare `version` as the baseline for `other`, if `other` has a remedy applied.
 
-    Both then build their models from the remedy's finding, which may use its own mode of the
-    control plane. Otherwise `version` is returned unchanged.
+    Both then build their models as the remedy's finding does, which may select another mode.
+    Otherwise `version` is returned unchanged.
     """
     if not other.is_remedied or version.overlay is not None:
         return version
