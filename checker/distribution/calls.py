@@ -1,8 +1,8 @@
 """The process that runs one function call on a Dask worker, using the client's source code.
 
-It reads a pickled function and its argument from standard input. On standard output it writes
-pickles: every second a string, which is the progress or empty, and finally the outcome as bytes. If
-nobody reads them any more, the worker is gone, and the process ends.
+It reads a pickled function and its argument from standard input. Every second it writes a pickled
+progress string, possibly empty, to standard output. Finally it writes the outcome, as bytes. If
+nobody reads the output any more, the worker is gone, and the process ends.
 """
 
 import gc

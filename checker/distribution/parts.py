@@ -1,8 +1,9 @@
 """Splits an open search into parts for several machines, and merges the parts' reports.
 
-A hash of a run's first acts decides which part searches it; a run with fewer acts is in every part.
-The hash ignores the order of these acts, so that runs which reach the same state are mostly in one
-part. A state that several parts reach is searched by each of them.
+An open search tries every sequence of actions (acts) up to some length. A hash of a run's first
+acts decides which part searches it; a run with fewer acts is in every part. The hash ignores the
+order of these acts, so that runs which reach the same state are mostly in one part. A state that
+several parts reach is searched by each of them.
 """
 
 from collections import Counter
@@ -19,28 +20,31 @@ from malachi_model.checker.system.judging import JudgedRule
 from malachi_model.checker.system.open_search import OpenSpace
 
 MISSING = "a missing part"
-"""The reason given for an unfinished search if one of its parts sent no report."""
+"""The reason reported for a split search that is unfinished because a report is missing."""
 
 
 class Part(NamedTuple):
-    """One share of an open search that is split among machines by the runs' first acts."""
+    """One machine's share of a large search. The first actions of a run decide its share."""
 
     number: int
-    """The number of this part, counted from 1."""
+    """The number of this share of the search, counted from 1."""
     total: int
     acts: int
-    """How many acts at the start of a run decide which part searches that run."""
+    """How many actions at the start of a run decide which machine searches that run."""
 
     def __str__(self) -> str:
         return f"part {self.number} of {self.total}"
 
     def has(self, first_acts: tuple[str, ...]) -> bool:
-        """Return whether the runs that begin with these acts are in this part."""
+        """Return whether the runs that begin with these actions belong to this share."""
         digest = sha256("\n".join(first_acts).encode()).digest()
         return int.from_bytes(digest[:8]) % self.total == self.number - 1
 
     def narrow(self, model: Model) -> Model:
-        """Restrict a model that has not been searched yet to this part's runs, and return it."""
+        """Restrict a model to the runs of this share, and return it.
+
+        The model must not have been searched yet.
+        """
         rule = model.steps[0].rule
         assert isinstance(rule, JudgedRule), f"{model.name} is a model of the cluster"
         assert isinstance(rule.space, OpenSpace), f"{model.name} is an open search"
@@ -49,17 +53,17 @@ class Part(NamedTuple):
 
 
 def parts_of(acts: int, total: int) -> list[Part]:
-    """Split an open search of `acts` acts into `total` parts.
+    """Split a search over all sequences of `acts` actions into `total` shares.
 
-    All acts of a run but the last decide which part searches it.
+    All actions of a run but the last decide which share it belongs to.
     """
     return [Part(number, total, acts - 1) for number in range(1, total + 1)]
 
 
 def joined(reports: Sequence[Report], *, is_missing: bool) -> Report:
-    """Merge the reports of the parts of a search, none of which found a violation.
+    """Merge the reports of a search that was split among machines and found no violation.
 
-    Their counts are added up. With `is_missing` a part sent no report, and the result is
+    The counts are added up. `is_missing` says that some machine sent no report; the result is then
     unfinished.
     """
     stops = [MISSING] * is_missing + [each.stopped_by for each in reports if each.stopped_by]
@@ -98,10 +102,9 @@ def _joined_law(laws: Sequence[LawReport], *, is_whole: bool) -> LawReport:
 
 
 def first_broken(whole: Model, reports: Sequence[Report]) -> Report:
-    """Of the parts' reports, return the one with the counterexample an unsplit search finds.
+    """From a split search's reports, pick the counterexample that an unsplit search would find.
 
-    That is the shortest counterexample, and among equally short ones the first in the order of
-    steps and outcomes.
+    That is the shortest one. Ties are broken by the order of steps and outcomes.
     """
     traced = [(_moves_of(whole, each.trace), each.trace, each) for each in reports if each.trace]
     moves, trace, report = min(traced, key=lambda each: (len(each[0]), each[0]))
@@ -112,7 +115,7 @@ def first_broken(whole: Model, reports: Sequence[Report]) -> Report:
 
 
 def _moves_of(whole: Model, trace: Trace) -> list[tuple[int, int]]:
-    """Translate a trace from one part of a split search into moves of the unsplit model.
+    """Translate a trace from one share of a split search into moves of the whole model.
 
     Each move is a pair of a step's index and an outcome's index.
     """

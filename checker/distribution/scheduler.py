@@ -59,7 +59,7 @@ def packed_sources() -> bytes:
 
 @contextmanager
 def connected(address: str) -> Iterator["Scheduler"]:
-    """Connect to a scheduler that has a worker. Raises CommandError."""
+    """Connect to a Dask scheduler, and wait for a worker. Raises CommandError if that fails."""
     if not address.strip():  # Dask would start a cluster of its own
         raise CommandError("--scheduler is empty: give an address such as tcp://10.0.0.5:8786")
     if (edit := unused_edit()) is not None:
@@ -86,7 +86,7 @@ def connected(address: str) -> Iterator["Scheduler"]:
 
 @contextmanager
 def _quiet() -> Iterator[None]:
-    """Silence the logs and warnings of Dask: what goes wrong is reported in one line."""
+    """Silence the logs and warnings of Dask; this program reports errors itself, in one line."""
     before = logging.root.manager.disable
     logging.disable()
     try:
@@ -137,7 +137,7 @@ class Scheduler:
     def _refuse_other_pythons(self) -> None:
         """Raise CommandError if a machine of the cluster runs another minor version of Python.
 
-        It could not load the byte code of the module `worker`, which is sent to it.
+        Such a machine could not load the byte code of the module `worker`, which is sent to it.
         """
         versions, own = self._client.get_versions(), [*map(str, sys.version_info[:2])]
         for name, found in {"the scheduler": versions["scheduler"], **versions["workers"]}.items():

@@ -17,7 +17,7 @@ class Shard(NamedTuple):
         return f"shard {self.number}/{self.total}"
 
     def share(self, units: Sequence[Unit]) -> list[Unit]:
-        """Return this shard's share of the units of work, which are assigned round-robin."""
+        """Return the units of work that this process must do; they are assigned round-robin."""
         return list(units[self.number - 1 :: self.total])
 
     def as_json(self) -> dict[str, object]:
