@@ -121,5 +121,5 @@ def test_a_checkpoint_of_the_other_kind_of_search_is_refused(tmp_path: Path, fir
     (made,) = tmp_path.iterdir()
     shutil.copytree(made, tmp_path / ("painted" if was_reduced else "painted-up-to-symmetry"))
 
-    with pytest.raises(CheckpointError, match="from which this one cannot go on"):
+    with pytest.raises(CheckpointError, match="so this search cannot resume from it"):
         search(painted(6), options=replace(begun, symmetry=not was_reduced))

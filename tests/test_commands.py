@@ -447,7 +447,7 @@ def test_a_checkpoint_of_other_rules_is_one_line_and_no_internal_error(
     code = run(["check", SMALL, "--checkpoint", str(tmp_path), "--resume"])
 
     assert code == Exit.USAGE
-    assert "is of other rules than those of fencecore 2 1 1 now" in capsys.readouterr().err
+    assert "for other rules than fencecore 2 1 1 has now" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", sorted(COMMANDS))

@@ -199,7 +199,7 @@ def test_what_needs_the_value_is_refused_by_name(what: str, asked: object) -> No
 
 
 def test_a_comparison_outside_of_any_exploration_is_refused() -> None:
-    with pytest.raises(NotSymbolicError, match="where nobody explores"):
+    with pytest.raises(NotSymbolicError, match="outside symbolic execution"):
         bool(unknown("n") < 3)
 
 

@@ -279,10 +279,13 @@ def answering(answer: object, left: int) -> object:
 @pytest.mark.parametrize(
     ("answer", "text"),
     [
-        ([Outcome("two", (1, 2))], "step s answers 2 values for the 1 parts it writes"),
-        (None, "step s answers a NoneType, no list and no tuple"),
-        (iter(()), "step s answers a tuple_iterator, no list and no tuple"),
-        ([("bare", (1,))], r"step s answers \('bare', \(1,\)\), which is no Outcome"),
+        (
+            [Outcome("two", (1, 2))],
+            "step s returns 2 values for the 1 state variables that it writes",
+        ),
+        (None, "step s returns a NoneType, not a list or a tuple"),
+        (iter(()), "step s returns a tuple_iterator, not a list or a tuple"),
+        ([("bare", (1,))], r"step s returns \('bare', \(1,\)\), which is not an Outcome"),
     ],
     ids=["values", "none", "iterator", "tuple"],
 )
@@ -342,7 +345,7 @@ def test_a_judge_that_says_neither_yes_nor_no_is_told_by_name(who: str) -> None:
     model = replace(counters(), **judged(silent)[who])
 
     assert ("wrong shape", who) in complaints(model)
-    with pytest.raises(ModelError, match="answers None, neither True nor False"):
+    with pytest.raises(ModelError, match="returns None, not True or False"):
         search(model)
 
 

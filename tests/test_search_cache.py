@@ -85,7 +85,7 @@ def test_a_user_without_a_home_has_no_such_files(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(pwd, "getpwuid", unknown)
 
     assert read_file("code.json") is None
-    with pytest.raises(OSError, match=f"name a folder by {FOLDER_VARIABLE}"):
+    with pytest.raises(OSError, match=f"set {FOLDER_VARIABLE} to a cache folder"):
         write_file("code.json", "")
     with pytest.raises(OSError, match="no home folder is known"):
         cache_folder()

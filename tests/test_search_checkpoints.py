@@ -115,7 +115,7 @@ def test_twenty_kills_change_nothing(tmp_path: Path) -> None:
 def test_a_checkpoint_of_other_rules_is_refused_by_name(tmp_path: Path) -> None:
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
 
-    with pytest.raises(CheckpointError, match="is of other rules than those of counters now"):
+    with pytest.raises(CheckpointError, match="for other rules than counters has now"):
         search(counters(81), options=options(tmp_path, plain_states=50, resume=True))
 
 
@@ -125,7 +125,7 @@ def test_rules_that_answer_otherwise_are_refused_though_they_look_the_same(
     monkeypatch.setattr(fingerprints, "told_of", lambda *_, **__: "")
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
 
-    with pytest.raises(CheckpointError, match="is of other rules than those of counters now"):
+    with pytest.raises(CheckpointError, match="for other rules than counters has now"):
         search(counters(12), options=options(tmp_path, plain_states=50, resume=True))
 
 
@@ -222,7 +222,7 @@ def test_a_full_disk_is_a_clean_stop_from_which_the_search_goes_on(
 
     assert (stopped.verdict, stopped.stopped_by) == ("unfinished", "disk")
     (line,) = said
-    assert line.startswith(f"no room for rows in {tmp_path}: No space left on device; ")
+    assert line.startswith(f"no room for states in {tmp_path}: No space left on device; ")
     assert counts(last) == WHOLE
 
 
@@ -243,7 +243,7 @@ def test_a_disk_that_is_full_from_the_start_is_a_clean_stop_as_well(
 
     assert (stopped.verdict, stopped.stopped_by) == ("unfinished", "disk")
     (line,) = said
-    assert line.startswith(f"no room for rows in {tmp_path}: No space left on device; ")
+    assert line.startswith(f"no room for states in {tmp_path}: No space left on device; ")
 
 
 def test_an_interrupted_search_keeps_what_it_found(

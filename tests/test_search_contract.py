@@ -212,11 +212,15 @@ def uncompared(_left: int) -> list[Outcome]:
 
 
 RAW: dict[str, tuple[Model, str, str]] = {
-    "a bare value": (with_rule(bare), "step s", "answers an Outcome whose values are 5, no tuple"),
+    "a bare value": (
+        with_rule(bare),
+        "step s",
+        "returns an Outcome whose values are 5, not a tuple",
+    ),
     "a list": (
         with_rule(listed),
         "step s",
-        "answers an Outcome whose values are \\[5\\], no tuple",
+        "returns an Outcome whose values are \\[5\\], not a tuple",
     ),
     "a hash": (with_rule(unhashed), "(step )?s", "the value of left .*LookupError: no hash"),
     "an equality": (with_rule(uncompared), "(step )?s", "the value of left .*LookupError: no comp"),

@@ -137,7 +137,7 @@ def test_a_minimised_view_merges_what_only_silent_steps_tell_apart() -> None:
 
 
 def test_a_view_of_a_part_that_is_not_there_is_refused() -> None:
-    with pytest.raises(ModelError, match="its states show no part 'sender'"):
+    with pytest.raises(ModelError, match="its states have no part named 'sender'"):
         projected(reachable(relay()), ["sender"])
 
 

@@ -41,7 +41,7 @@ def test_a_guard_spares_rules_and_no_state(engine: str) -> None:
 def test_a_guard_that_shuts_out_an_outcome_is_refused(engine: str) -> None:
     options = Options(engine="plain" if engine == "plain" else "compiled", plain_states=2)
 
-    with pytest.raises(ModelError, match=r"the guard of step left up shuts out .*'2 goes up'"):
+    with pytest.raises(ModelError, match=r"the guard of step left up is false, but .*'2 goes up'"):
         search(guarded(TIGHT), options=options)
 
 

@@ -146,7 +146,7 @@ def list_rule(_left: int) -> list[Outcome]:
     ("step", "complaint"),
     [
         (Step("s", "r", ("left",), ("left",), broken_rule), "step s raises ZeroDivisionError: no"),
-        (Step("s", "r", ("left",), ("left",), short_rule), "answers 0 values for the 1 parts"),
+        (Step("s", "r", ("left",), ("left",), short_rule), "returns 0 values for the 1 state"),
         (Step("s", "r", ("left",), ("left",), list_rule), "s: the value of left cannot be hashed"),
         (Step("s", "r", ("middle",), (), never), "step s: the model has no part 'middle'"),
         (counters().steps[0], "two of its steps are called 'left up'"),
@@ -177,7 +177,7 @@ def test_a_trace_that_the_rules_do_not_confirm_is_an_internal_error() -> None:
 
     with pytest.raises(InternalError, match="step 1 of the trace, right up, cannot be"):
         replay(counters(), Trace(trace.initial, (forged, *trace.moves[1:]), trace.law), law)
-    with pytest.raises(InternalError, match="the trace ends where below_2 holds"):
+    with pytest.raises(InternalError, match="below_2 holds at the end of the trace"):
         replay(counters(), Trace(trace.initial, trace.moves[:1], trace.law), law)
     with pytest.raises(InternalError, match="does not begin in the initial state"):
         replay(counters(), Trace(first.parts, trace.moves[1:], trace.law), law)

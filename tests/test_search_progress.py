@@ -198,13 +198,13 @@ def test_a_lasso_that_the_rules_do_not_confirm_is_an_internal_error() -> None:
     early = replace(goal, reached=lambda receiver: receiver == "waits")
     never = replace(goal, owed=lambda _receiver: False)
 
-    with pytest.raises(InternalError, match="the cycle of the trace does not close"):
+    with pytest.raises(InternalError, match="the cycle of the trace does not return"):
         confirm_lasso(model, replace(trace, loop=1), goal)
-    with pytest.raises(InternalError, match="the cycle of the trace comes to the_letter_arrives"):
+    with pytest.raises(InternalError, match="should avoid the_letter_arrives, but reaches it"):
         confirm_lasso(model, trace, early)
-    with pytest.raises(InternalError, match="the_letter_arrives is not owed on the trace"):
+    with pytest.raises(InternalError, match="the_letter_arrives is not required on the trace"):
         confirm_lasso(model, trace, never)
-    with pytest.raises(InternalError, match="puts off the letter is posted"):
+    with pytest.raises(InternalError, match="never takes the letter is posted"):
         confirm_lasso(model, replace(trace, moves=(), loop=0), goal)
 
 
@@ -213,13 +213,13 @@ def test_a_way_that_the_rules_do_not_confirm_as_the_end_is_an_internal_error() -
     lost, stuck, rest = trace_of(box), trace_of(table), table.accepting
     assert rest is not None
 
-    with pytest.raises(InternalError, match="the_box_can_be_opened is reached after all"):
+    with pytest.raises(InternalError, match="the_box_can_be_opened can still be reached"):
         confirm_lost(box, replace(lost, moves=lost.moves[:1]), box.progress[0])
-    with pytest.raises(InternalError, match="the_box_can_be_opened is not owed"):
+    with pytest.raises(InternalError, match="the_box_can_be_opened is not required"):
         confirm_lost(box, lost, replace(box.progress[0], owed=lambda _lid: False))
-    with pytest.raises(InternalError, match="the trace ends where a step leads on"):
+    with pytest.raises(InternalError, match="a step is still possible"):
         confirm_dead_end(table, replace(stuck, moves=stuck.moves[:1]), rest)
-    with pytest.raises(InternalError, match="the trace ends where the world may rest"):
+    with pytest.raises(InternalError, match="a run may end in that state"):
         confirm_dead_end(table, stuck, replace(rest, accepts=lambda: True))
 
 

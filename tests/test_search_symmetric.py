@@ -195,7 +195,7 @@ def test_a_law_that_tells_colours_apart_breaks_on_a_renamed_state(engine: Engine
         (trio(initial={"a": 0, "b": 0, "c": 1}), "the symmetry b and c changes the initial state"),
         (
             trio(symmetries=(replace(exchange("a", "b"), parts={"a": "b"}),)),
-            "the symmetry a and b does not exchange parts and steps",
+            "the symmetry a and b is not a permutation of the state variables and steps",
         ),
         (
             trio(symmetries=(replace(exchange("a", "b"), steps={}),)),
@@ -204,19 +204,19 @@ def test_a_law_that_tells_colours_apart_breaks_on_a_renamed_state(engine: Engine
         (counters(), "counters declares no symmetries"),
         (
             trio(symmetries=(replace(exchange("a", "b"), renamed=later),)),
-            "the symmetry a and b does not hold: made again and again, or among others",
+            "the symmetry a and b does not hold: when repeated or combined with others",
         ),
         (
             trio(symmetries=(Symmetry("only values", {}, {}, turned_about),)),
-            "the symmetry only values does not hold: made again and again",
+            "the symmetry only values does not hold: when repeated or combined",
         ),
         (
             painted(symmetries=(replace(colours("red", "blue"), names={"red": "blue"}),)),
-            "the symmetry red and blue does not exchange names",
+            "the symmetry red and blue is not a permutation of its names",
         ),
         (
             painted(symmetries=(replace(colours("red", "blue"), names={}),)),
-            "the symmetry red and blue does not hold: made again and again",
+            "the symmetry red and blue does not hold: when repeated or combined",
         ),
         (
             painted(steps=(dipped("a", "red", "blue"),)),
@@ -234,7 +234,7 @@ def test_progress_goals_and_dead_ends_are_not_judged_up_to_symmetry() -> None:
     rest = Accepting("T-4", "Rest.", ("a",), bool)
 
     for model in (trio(progress=(goal,)), trio(accepting=rest)):
-        with pytest.raises(ModelError, match="are not judged up to symmetry"):
+        with pytest.raises(ModelError, match="cannot be checked with symmetry reduction"):
             search(model, options=REDUCED)
 
 

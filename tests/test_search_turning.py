@@ -194,7 +194,7 @@ def test_a_checkpoint_of_other_symmetries_is_refused(tmp_path: Path) -> None:
     search(line(3), max_states=4, options=keeping)
 
     fewer = line(3, symmetries=line(3).symmetries[:1])
-    with pytest.raises(CheckpointError, match="is of other rules than those of line now"):
+    with pytest.raises(CheckpointError, match="for other rules than line has now"):
         search(fewer, options=keeping)
 
 

@@ -188,7 +188,7 @@ def test_a_batch_that_would_be_cut_in_two_is_refused() -> None:
 
         assert cut_between_batches(store.cut, log, Offset(5)).end == 5
         assert cut_between_batches(store.cut, log, Offset(0)).end == 0
-        with pytest.raises(NotSymbolicError, match="cut in two at 3"):
+        with pytest.raises(NotSymbolicError, match="cannot be split at 3"):
             cut_between_batches(store.cut, log, Offset(3))
 
 
@@ -232,7 +232,7 @@ def test_what_needs_the_value_of_an_unknown_integer_is_refused() -> None:
         "counting", ONE_SEGMENT, exchanged(REFERENCE, {"adopt_answer": called_alone(counting)})
     )
 
-    with pytest.raises(NotSymbolicError, match="was asked for"):
+    with pytest.raises(NotSymbolicError, match="but the code needs"):
         search_all_integers(model)
 
 

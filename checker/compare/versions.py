@@ -243,7 +243,9 @@ def git(*arguments: str) -> subprocess.CompletedProcess[bytes]:
     try:
         return subprocess.run(command, capture_output=True, check=False)  # noqa: S603 - no shell
     except OSError as error:
-        raise CommandError(f"git cannot be run ({error.strerror}): compare folders") from None
+        raise CommandError(
+            f"git cannot be run ({error.strerror}): compare folders instead"
+        ) from None
 
 
 def root_of(name: str | None, stack: ExitStack) -> Path | None:
@@ -265,7 +267,7 @@ def root_of(name: str | None, stack: ExitStack) -> Path | None:
         done = git("archive", "--format=zip", "-0", commit.stdout.decode().strip(), *FOLDERS)
     if done.returncode:
         said = done.stderr.decode(errors="replace").partition("\n")[0]
-        raise CommandError(f"{name!r} is no checkout, and git cannot read it as a commit: {said}")
+        raise CommandError(f"{name!r} is neither a checkout nor a commit that git can read: {said}")
     folder = Path(stack.enter_context(TemporaryDirectory(prefix="malachi-compare-"))).resolve()
     ZipFile(BytesIO(done.stdout)).extractall(folder)
     return folder

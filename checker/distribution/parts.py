@@ -126,7 +126,9 @@ def _moves_of(whole: Model, trace: Trace) -> list[tuple[int, int]]:
         outcomes = run_rule(step, [state[name] for name in step.reads])
         labels = [each.label for each in outcomes]
         if move.label not in labels:
-            raise InternalError(f"{whole.name}: a part makes a step that it lacks: {move.label}")
+            raise InternalError(
+                f"{whole.name}: a worker reported a step that the whole model lacks: {move.label}"
+            )
         number = labels.index(move.label)
         found.append((places[move.step], number))
         state = {**state, **dict(zip(step.writes, outcomes[number].values, strict=True))}

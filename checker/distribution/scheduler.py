@@ -143,7 +143,7 @@ class Scheduler:
         for name, found in {"the scheduler": versions["scheduler"], **versions["workers"]}.items():
             if (other := found["host"]["python"].split(".")[:2]) != own:
                 said = f"{name} runs Python {'.'.join(other)}, and this command {'.'.join(own)}"
-                raise CommandError(f"{said}: Dask needs the same everywhere")
+                raise CommandError(f"{said}: Dask needs the same version on all machines")
 
     def _hear(self, event: tuple[float, str]) -> None:
         self._progress = event[1]

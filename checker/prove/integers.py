@@ -80,7 +80,9 @@ class Spelling:
 
     def quotient(self, number: "Number", _divisor: int) -> "Number":
         """Raise NotSymbolicError: no division is expected while values are only compared."""
-        raise NotSymbolicError(f"{number} is to be divided where values are only compared")
+        raise NotSymbolicError(
+            f"the symbolic integer {number} cannot be divided during a comparison"
+        )
 
 
 DECIDERS: list[Decider] = []
@@ -130,7 +132,7 @@ class Number:
 
     def __mul__(self, other: object) -> int:
         if type(other) is not int:
-            raise NotSymbolicError(f"the product of {self} and {other} is no sum of unknowns")
+            raise NotSymbolicError(f"the product of {self} and {other} is not linear")
         return _times(self, other)
 
     __rmul__ = __mul__
@@ -192,7 +194,7 @@ class Number:
     __pow__ = __rpow__ = __divmod__ = __rdivmod__ = _refuse_ratio
 
     def _refuse(self, what: str) -> NoReturn:
-        raise NotSymbolicError(f"{self} is unknown, and {what} was asked for")
+        raise NotSymbolicError(f"{self} is a symbolic integer, but the code needs {what}")
 
 
 def unknown(name: str) -> int:
@@ -257,7 +259,7 @@ def _ask(number: int, kind: Kind) -> bool:
 
 def _decider() -> Decider:
     if not DECIDERS:
-        raise NotSymbolicError("an unknown integer was compared where nobody explores paths")
+        raise NotSymbolicError("a symbolic integer was compared outside symbolic execution")
     return DECIDERS[-1]
 
 

@@ -91,7 +91,7 @@ class Given(Draw):
         """Return the given integer with this name, or 0."""
         value = self.values.get(name, 0)
         if at_least is not None and value < at_least:
-            raise ExcludedError(f"{name} is {value}, and at least {at_least}")
+            raise ExcludedError(f"{name} is {value}, but must be at least {at_least}")
         return value
 
     def pick(self, name: str, options: Sequence[Value]) -> Value:

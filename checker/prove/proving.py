@@ -522,4 +522,4 @@ def again(stage: Obligation, refuted: Refuted, law: str) -> Taken:
         for taken in stage(draw):
             if not all(claim.holds() for claim in taken.claims if claim.law == law):
                 return taken
-    raise AssertionError(f"{law} holds of the integers with which it was refuted")
+    raise AssertionError(f"{law} holds when its counterexample is replayed on concrete integers")

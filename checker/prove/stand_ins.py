@@ -105,7 +105,7 @@ class LazyMap(Generic[Key, Value]):
         return self._map() == theirs
 
     def __hash__(self) -> int:
-        raise TypeError("what is drawn late has no hash")
+        raise TypeError("a lazy symbolic value cannot be hashed")
 
 
 def late(name: str, key: Key, make: Callable[[Draw], Value | None]) -> Map[Key, Value]:
@@ -168,7 +168,7 @@ class LazyRoll(Roll):
         return all(getattr(self, each.name) == getattr(other, each.name) for each in fields(Roll))
 
     def __hash__(self) -> int:
-        raise TypeError("what is drawn late has no hash")
+        raise TypeError("a lazy symbolic value cannot be hashed")
 
 
 def owed(roll: Roll, name: str, make: Callable[[Draw], Millis | None]) -> Roll:
@@ -267,7 +267,7 @@ class LazySeen:
         return where(self.front) is where(other.front)
 
     def __hash__(self) -> int:
-        raise TypeError("what is drawn late has no hash")
+        raise TypeError("a lazy symbolic value cannot be hashed")
 
 
 MEASURED = (

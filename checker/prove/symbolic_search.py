@@ -372,7 +372,9 @@ def _move(search: Search, before: int, after: int) -> Choice:
             change = tables.Change(search.tables.step_writes[entry.step], ids)
             if tables.changed(row, change) == search.rows[after]:
                 return entry.step, number
-    raise InternalError(f"{search.tables.model.name}: no step leads along the way to {after}")
+    raise InternalError(
+        f"{search.tables.model.name}: no step leads to state {after} from its parent"
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -401,7 +403,9 @@ def search_all_integers(
     bytes; if it is exceeded, the search ends unfinished.
     """
     if model.progress or model.accepting is not None:
-        raise ModelError(f"{model.name} is judged on what it comes to, and not with any integers")
+        raise ModelError(
+            f"{model.name} has progress goals or dead ends, which a symbolic search cannot check"
+        )
     world = world_of(model)
     regions = Regions(world.unknowns.domain())
     limits = limits or Limits()

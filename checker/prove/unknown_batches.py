@@ -252,7 +252,9 @@ def cut_between_batches(cut: Cut, log: Log, edge: Offset) -> Log:
         if isinstance(record, Run) and record.offset is not None:
             behind = record.offset + record.count
             if record.offset < edge < behind:
-                raise NotSymbolicError(f"the records up to {behind} are cut in two at {edge}")
+                raise NotSymbolicError(
+                    f"a symbolic batch ending at {behind} cannot be split at {edge}"
+                )
     return cut(log, edge)
 
 

@@ -35,7 +35,7 @@ def cache_folder() -> Path:
         return (Path(base) if base else Path.home() / ".cache") / "malachi-model"
     except RuntimeError as error:
         raise FileNotFoundError(
-            f"no home folder is known: name a folder by {FOLDER_VARIABLE}"
+            f"no home folder is known: set {FOLDER_VARIABLE} to a cache folder"
         ) from error
 
 

@@ -266,18 +266,19 @@ def read_state(folder: Path, model: Model, *, is_reduced: bool) -> State | None:
         raise CheckpointError(f"{folder / STATE} cannot be read: {error}") from error
     if not isinstance(given, dict) or given.get("version") != VERSION:
         raise CheckpointError(
-            f"{folder} was written by another version of the checker; remove it to begin anew"
+            f"{folder} was written by another version of the checker; remove it to start again"
         )
     if given.get("rules") != rules_hash(model):
         raise CheckpointError(
-            f"{folder} is of other rules than those of {model.name} now; remove it to begin anew"
+            f"{folder} is a checkpoint for other rules than {model.name} has now;"
+            " remove it to start again"
         )
     if given.pop("sum", None) != sum_of(given):
         raise _damaged(folder / STATE)
     if given["is_reduced"] != is_reduced:
         raise CheckpointError(
-            f"{folder} is of a search {'up to symmetry' if not is_reduced else 'of all states'},"
-            " from which this one cannot go on; remove it to begin anew"
+            f"{folder} was written {'without' if is_reduced else 'with'} symmetry reduction,"
+            " so this search cannot resume from it; remove it to start again"
         )
     layout = Layout(**{name: _tupled(value) for name, value in given.pop("layout").items()})
     return State(layout=layout, **{name: _tupled(value) for name, value in given.items()})
@@ -308,7 +309,7 @@ def _read(path: Path, size: int, check: int) -> bytes:
 
 
 def _damaged(path: Path) -> CheckpointError:
-    return CheckpointError(f"{path} is damaged; remove the folder to begin anew")
+    return CheckpointError(f"{path} is damaged; remove the folder to start again")
 
 
 def _tupled(value: Any) -> Any:  # noqa: ANN401 - what JSON holds

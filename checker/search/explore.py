@@ -95,7 +95,7 @@ def search(
     """
     limits = Limits(max_states, max_seconds, progress)
     if options.symmetry and options.reduction:
-        raise ModelError(f"{model.name}: search up to symmetry or with reduction, not both")
+        raise ModelError(f"{model.name}: the options symmetry and reduction cannot be combined")
     if options.reduction and options.warn is not None:
         options.warn(f"{model.name}: there is no partial order reduction: all states are searched")
     with collector_paused():
@@ -172,8 +172,8 @@ def _state(model: Model, options: Options) -> State | None:
 
 def _refusal(model: Model, options: Options) -> str:
     return (
-        f"{_folder(model, options)} is of other rules than those of {model.name} now; "
-        "remove it to begin anew"
+        f"{_folder(model, options)} is a checkpoint for other rules than {model.name} has now; "
+        "remove it to start again"
     )
 
 

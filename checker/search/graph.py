@@ -221,7 +221,7 @@ def projected(graph: Graph, parts: Sequence[str], *, is_minimised: bool = False)
     """
     for name in parts:
         if any(name not in node.parts for node in graph.nodes):
-            raise ModelError(f"{graph.name}: its states show no part {name!r}")
+            raise ModelError(f"{graph.name}: its states have no part named {name!r}")
     seen = [tuple(node.parts[name] for name in parts) for node in graph.nodes]
     arrows = [Arrow(edge.source, edge.target, edge.label) for edge in graph.edges]
     merged = classes(seen, arrows) if is_minimised else _first_places(seen)

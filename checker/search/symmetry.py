@@ -124,7 +124,9 @@ def group_of(model: Model, declared: Sequence[Declared]) -> Group:
                 made_of.append((number, place))
             products[-1].append(found[both])
             if len(found) > MOST_EXCHANGES:
-                raise ModelError(f"{model.name}: its symmetries make more than {MOST_EXCHANGES}")
+                raise ModelError(
+                    f"{model.name}: its symmetries generate over {MOST_EXCHANGES} permutations"
+                )
     return Group(
         tuple(Exchange(parts, steps) for parts, steps, _ in waiting),
         tuple(made_of),
@@ -296,9 +298,9 @@ class ClosedTables(Tables):
 
 def _unruly(symmetry: Symmetry, part: str) -> ModelError:
     return ModelError(
-        f"the symmetry {symmetry.name} does not hold: made again and again, or among others, it"
-        f" renames values of {part} otherwise than its exchange of parts, steps and names lets"
-        " expect"
+        f"the symmetry {symmetry.name} does not hold: when repeated or combined with others, it"
+        f" renames values of {part} in a way that contradicts its permutation of variables, steps"
+        " and names"
     )
 
 
@@ -309,9 +311,11 @@ def _declared(tables: Tables, symmetry: Symmetry, names: Sequence[str]) -> Decla
     part_names = [symmetry.parts.get(name, name) for name in tables.names]
     step_names = [symmetry.steps.get(step.name, step.name) for step in model.steps]
     if sorted(part_names) != sorted(tables.names) or sorted(step_names) != sorted(steps):
-        raise ModelError(f"the symmetry {symmetry.name} does not exchange parts and steps")
+        raise ModelError(
+            f"the symmetry {symmetry.name} is not a permutation of the state variables and steps"
+        )
     if set(symmetry.names) != set(symmetry.names.values()):
-        raise ModelError(f"the symmetry {symmetry.name} does not exchange names")
+        raise ModelError(f"the symmetry {symmetry.name} is not a permutation of its names")
     exchange = Exchange(tables.positions_of(part_names), tuple(steps[name] for name in step_names))
     for step, other in enumerate(exchange.steps):
         if any(
@@ -413,8 +417,8 @@ class Symmetric(Search):
             raise ModelError(f"{model.name} declares no symmetries; search it without them")
         if model.progress or model.accepting is not None:
             raise ModelError(
-                f"{model.name}: progress goals and dead ends are not judged up to symmetry;"
-                " search without it"
+                f"{model.name}: progress goals and dead ends cannot be checked with symmetry"
+                " reduction; search without it"
             )
         self.closed = ClosedTables(model)
         self._images = JudgesOfImages(self.closed)

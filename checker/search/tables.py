@@ -544,20 +544,20 @@ def run_rule(step: Step, arguments: Sequence[Hashable]) -> Sequence[Outcome]:
         raise blamed(f"step {step.name}", error) from error
     if not isinstance(outcomes, (list, tuple)):
         raise ModelError(
-            f"step {step.name} answers a {type(outcomes).__name__}, no list and no tuple"
+            f"step {step.name} returns a {type(outcomes).__name__}, not a list or a tuple"
         )
     for outcome in outcomes:
         if not isinstance(outcome, Outcome):
-            raise ModelError(f"step {step.name} answers {outcome!r}, which is no Outcome")
+            raise ModelError(f"step {step.name} returns {outcome!r}, which is not an Outcome")
         values: object = outcome.values
         if not isinstance(values, tuple):
             raise ModelError(
-                f"step {step.name} answers an Outcome whose values are {values!r}, no tuple"
+                f"step {step.name} returns an Outcome whose values are {values!r}, not a tuple"
             )
         if len(outcome.values) != len(step.writes):
             raise ModelError(
-                f"step {step.name} answers {len(outcome.values)} values"
-                f" for the {len(step.writes)} parts it writes"
+                f"step {step.name} returns {len(outcome.values)} values"
+                f" for the {len(step.writes)} state variables that it writes"
             )
     return outcomes
 
@@ -581,13 +581,13 @@ def judges_step(law: StepLaw, step: Step) -> bool:
 def truth(who: str, answer: object) -> bool:
     """Return a predicate's result. Raises ModelError if it is not a bool."""
     if not isinstance(answer, bool):
-        raise ModelError(f"{who} answers {answer!r}, neither True nor False")
+        raise ModelError(f"{who} returns {answer!r}, not True or False")
     return answer
 
 
 def shut_out(name: str, outcomes: Sequence[Outcome]) -> str:
     """Return the error message for a guard that disables a step whose rule has outcomes."""
-    return f"the guard of step {name} shuts out what its rule answers: {labels(outcomes)}"
+    return f"the guard of step {name} is false, but its rule has outcomes: {labels(outcomes)}"
 
 
 def _guard_of(step: Step) -> Known | None:

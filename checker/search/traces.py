@@ -73,7 +73,9 @@ def replay(model: Model, trace: Trace, broken: Law | StepLaw) -> None:
     last = trace.moves[-1].step if trace.moves else None
     step = next((step for step in model.steps if step.name == last), None)
     if _holds_at_the_end(broken, trace, step, states[-2 if trace.moves else -1]):
-        raise InternalError(f"{model.name}: the trace ends where {broken.name} holds")
+        raise InternalError(
+            f"{model.name}: {broken.name} holds at the end of the trace, but should be broken"
+        )
 
 
 def confirm_moves(model: Model, trace: Trace) -> list[Parts]:
@@ -90,7 +92,9 @@ def confirm_moves(model: Model, trace: Trace) -> list[Parts]:
             if outcome.label == move.label
         ]
         if dict(move.parts) not in answers:
-            raise InternalError(f"{model.name}: step {number} of the trace, {move.step}, cannot be")
+            raise InternalError(
+                f"{model.name}: step {number} of the trace, {move.step}, cannot be replayed"
+            )
         states.append(move.parts)
     return states
 
@@ -112,7 +116,9 @@ def first_move(tables: Tables, before: Row, after: Row) -> tuple[int, int]:
     for move, row in moves_from(tables, before):
         if row == after:
             return move
-    raise InternalError(f"{tables.model.name}: no step leads along the trace")
+    raise InternalError(
+        f"{tables.model.name}: no step leads from one state of the trace to the next"
+    )
 
 
 def moves_from(tables: Tables, before: Row) -> Iterator[tuple[tuple[int, int], Row]]:
@@ -171,7 +177,9 @@ def first_trace(tables: Tables, marks: Marks) -> Trace:
     """Return the shortest counterexample. Ties are broken by the order of the steps."""
     for way in _ways(tables, marks, (tables.initial,)):
         return trace_along(tables, way.rows, way.law, way.last)
-    raise InternalError(f"{tables.model.name}: an invariant is broken, but no way leads there")
+    raise InternalError(
+        f"{tables.model.name}: an invariant is broken, but no path to the violation was found"
+    )
 
 
 def _ways(tables: Tables, marks: Marks, rows: tuple[Row, ...]) -> Iterator[Way]:
@@ -213,9 +221,13 @@ def confirm_dead_end(model: Model, trace: Trace, accepting: Accepting) -> None:
     """Raise InternalError unless the trace ends in a non-accepting state with no way out."""
     end = confirm_moves(model, trace)[-1]
     if any(can_change(step, end) for step in model.steps):
-        raise InternalError(f"{model.name}: the trace ends where a step leads on")
+        raise InternalError(
+            f"{model.name}: the trace does not end in a dead end: a step is still possible"
+        )
     if call("the accepting states", accepting.accepts, *(end[name] for name in accepting.reads)):
-        raise InternalError(f"{model.name}: the trace ends where the world may rest")
+        raise InternalError(
+            f"{model.name}: the trace does not end in a dead end: a run may end in that state"
+        )
 
 
 def confirm_lost(model: Model, trace: Trace, goal: ProgressGoal) -> None:
@@ -226,11 +238,15 @@ def confirm_lost(model: Model, trace: Trace, goal: ProgressGoal) -> None:
     """
     end = confirm_moves(model, trace)[-1]
     if not _is_owed(goal, end):
-        raise InternalError(f"{model.name}: the trace ends where {goal.name} is not owed")
+        raise InternalError(
+            f"{model.name}: the goal {goal.name} is not required at the end of the trace"
+        )
     known, queue = {tuple(end.values())}, [end]
     for state in queue:
         if _is_reached(goal, state):
-            raise InternalError(f"{model.name}: {goal.name} is reached after all")
+            raise InternalError(
+                f"{model.name}: the goal {goal.name} can still be reached from the end of the trace"
+            )
         for after in _following(model, state):
             values = tuple(after.values())
             if values not in known and len(known) < STATES_LOOKED_AT:
@@ -244,14 +260,18 @@ def confirm_lasso(model: Model, trace: Trace, goal: ProgressGoal) -> None:
     loop = len(trace.moves) if trace.loop is None else trace.loop
     cycle = states[loop:]
     if dict(cycle[0]) != dict(cycle[-1]):
-        raise InternalError(f"{model.name}: the cycle of the trace does not close")
+        raise InternalError(
+            f"{model.name}: the cycle of the trace does not return to its first state"
+        )
     if any(_is_reached(goal, state) for state in cycle):
-        raise InternalError(f"{model.name}: the cycle of the trace comes to {goal.name}")
+        raise InternalError(
+            f"{model.name}: the cycle of the trace should avoid {goal.name}, but reaches it"
+        )
     first = loop
     while first and not _is_reached(goal, states[first - 1]):
         first -= 1
     if not any(_is_owed(goal, state) for state in states[first:]):
-        raise InternalError(f"{model.name}: {goal.name} is not owed on the trace")
+        raise InternalError(f"{model.name}: the goal {goal.name} is not required on the trace")
     taken = {
         move.step
         for move, before in zip(trace.moves[loop:], cycle, strict=False)
@@ -260,7 +280,9 @@ def confirm_lasso(model: Model, trace: Trace, goal: ProgressGoal) -> None:
     for step in model.steps:
         is_fair = step.name in model.fair or step.rule_name in model.fair
         if is_fair and step.name not in taken and all(can_change(step, at) for at in cycle):
-            raise InternalError(f"{model.name}: the cycle of the trace puts off {step.name}")
+            raise InternalError(
+                f"{model.name}: the cycle of the trace is unfair: it never takes {step.name}"
+            )
 
 
 def can_change(step: Step, state: Parts) -> bool:

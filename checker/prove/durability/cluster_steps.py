@@ -229,7 +229,7 @@ def move_lands(scene: Scene, *, is_active: bool) -> None:
     """
     log, replicas = TheLog(scene), scene.brokers("command.replica")
     if is_active != (log.segment is not None and log.segment.length is None):
-        raise ExcludedError("the other step has this case")
+        raise ExcludedError("the step for the other kind of segment (active or sealed) covers this")
     command = SetSegmentReplicas(log.target, replicas)
     if scene.counts_moves:
         named = scene.brokers("command.expected"), any_integer("command.moves")

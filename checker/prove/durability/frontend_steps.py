@@ -315,10 +315,10 @@ def plan_is_sent(scene: Scene, kinds: tuple[type, ...]) -> None:
     view = scene.view("view")
     caller, listed = Caller(scene, view), [*metadata_of(view, TOPIC).segments.items()]
     if not listed:
-        raise ExcludedError("a plan is about a listed segment")
+        raise ExcludedError("the view lists no segment for the coordinator to plan for")
     segment_id, segment = scene.pick("it is about", *listed)
     if SealSegment in kinds and segment.length is not None:
-        raise ExcludedError("a seal is planned for an active segment")
+        raise ExcludedError("the segment is sealed already, so no seal is planned for it")
     move = SetSegmentReplicas(segment_id, scene.brokers("move.replica"))
     plan = tuple(each for each in (any_seal(segment_id), move) if type(each) in kinds)
     for command in plan:

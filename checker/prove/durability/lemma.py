@@ -80,7 +80,9 @@ class MaybeForgotten(LazyMap[RangeId, Any]):
         def make(draw: Draw) -> object:
             is_kept = draw.pick(name, (True, False))
             if is_kept and RANGE not in source:
-                raise ExcludedError("the other way has no entry either")
+                raise ExcludedError(
+                    "the map is empty; the path that drops its entry covers this case"
+                )
             return source[RANGE] if is_kept else None
 
         super().__init__(name, RANGE, make)

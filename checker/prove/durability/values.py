@@ -47,7 +47,7 @@ def number_of(broker: object) -> int:
         return broker.number
     if isinstance(broker, str) and re.fullmatch(r"b\d+", broker):
         return int(broker[1:])
-    raise ValueError(f"{broker!r} is none of the brokers")
+    raise ValueError(f"{broker!r} is not the name of a broker, such as b2")
 
 
 def numbers_of(brokers: Iterable[Broker]) -> tuple[int, ...]:

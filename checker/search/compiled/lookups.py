@@ -313,7 +313,7 @@ class Lookups:
         self._append(array("Q", made))
         self._count += count
         if start > k.START_MASK - k.COUNT_MASK or max(most) > k.COUNT_MASK:
-            raise ModelError("the steps of the model have more outcomes than a table can hold")
+            raise ModelError("the steps of the model have more outcomes than the cache can hold")
         slots, base = self._slots.view, self._slots.address - words * WORD
         for slot, information in zip(flat[1::stride], entries, strict=True):
             slots[(slot - base) // WORD] = information
@@ -489,7 +489,7 @@ class Grouped(Lookups):
                 self._outcomes.ensure(self._outcomes.words + 1)
         self._outcome_count = view[k.MADE_COUNT]
         if max(self._most.view) > k.COUNT_MASK or self._outcome_count > k.START_MASK - k.COUNT_MASK:
-            raise ModelError("the steps of the model have more outcomes than a table can hold")
+            raise ModelError("the steps of the model have more outcomes than the cache can hold")
 
     def move(self, machine: Machine, layout: Layout, context: Block) -> None:
         """Convert this table, and the table of single steps, to a new bit layout of states."""

@@ -102,7 +102,7 @@ def compiled(words: int) -> bytes:
     left = address_space_left()
     if left < COMPILER_BYTES:
         raise TooLittleToCompileError(
-            f"ulimit -v leaves {max(0, left) >> 20:,} MB, and to compile the search takes"
+            f"ulimit -v leaves {max(0, left) >> 20:,} MB, but compiling the search needs"
             f" {COMPILER_BYTES >> 20:,} MB"
         )
     kernels = kernels_for(words)

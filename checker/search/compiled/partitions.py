@@ -207,7 +207,7 @@ class Partition:
     def _grow(self, machine: Machine) -> None:
         """Double the size of the hash index, and rebuild it from the stored states."""
         if self._bits == MOST_BITS:
-            raise MemoryError(f"a search holds about {PARTITIONS * self.count:,} states at most")
+            raise MemoryError(f"a search can store only about {PARTITIONS * self.count:,} states")
         view = self._context.view
         self._seen.ensure(2 * self.growth // WORD)
         self._seen.clear(self.growth // WORD)
@@ -315,7 +315,7 @@ class Stop(NamedTuple):
 
 def no_room(folder: Path | None, error: OSError) -> str:
     """Return the error message for a disk that has no room for more visited states."""
-    return f"no room for rows in {folder}: {error.strerror or error}; --spill names another folder"
+    return f"no room for states in {folder}: {error.strerror or error}; use --spill OTHER_FOLDER"
 
 
 class Budget:

@@ -202,7 +202,7 @@ class Compiled:
         """Stop the search as unfinished, and report that memory or disk space ran out."""
         if isinstance(error, MemoryError):
             self.stopped_by = "memory"
-            self._say(f"no memory for more rows: {str(error) or 'the system grants none'}")
+            self._say(f"no memory for more states: {str(error) or 'the system grants none'}")
         else:
             self.stopped_by = "disk"
             self._say(no_room(self._budget.folder, error))
@@ -241,7 +241,9 @@ class Compiled:
         self._budget.let_go(self.partitions)
         margin = sum(lookups.most)
         if margin > self._room:
-            raise ModelError(f"{self.tables.model.name}: a state may have {margin} outcomes")
+            raise ModelError(
+                f"{self.tables.model.name}: too many successors of one state ({margin})"
+            )
         lasts = tuple(min(first + most, end) for first, end in zip(firsts, ends, strict=True))
         for number, each in enumerate(self.buffers):
             view = each.context.view
@@ -315,7 +317,7 @@ class Compiled:
             try:
                 self._keep()
             except OSError as error:
-                self._say(f"the last checkpoint stands, a new one cannot be written: {error}")
+                self._say(f"a new checkpoint cannot be written; the last one stays valid: {error}")
         self.bounds.append(self._to)
         return False
 
