@@ -1,7 +1,7 @@
 """Chooses the clause that a failed call breaks, using the state before the call.
 
-`outcomes.py` suggests a clause from the field that differs. Most calls have a clause for each of
-several cases, though, and the state before the call says which case applies.
+`outcomes.py` suggests a clause from the field that differs. But most calls have several cases, each
+with its own clause, and the state before the call shows which case applies.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -146,7 +146,8 @@ def _of_stale_heads(it: Breach) -> Clauses:
 def _of_a_replay(it: Breach) -> Clauses:
     """Yield RFR-9 if the broker stopped replaying its journal at the first refused command.
 
-    That is assumed if its view has exactly the segments that it had before that command.
+    We assume that it stopped if its view lists exactly the segments that existed before that
+    command.
     """
     view = it.before.view
     for command in it.args["commands"] if it.place.startswith("state.view") else ():

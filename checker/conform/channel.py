@@ -1,4 +1,7 @@
-"""The interface and the errors of a channel, over which harness and adapter take strict turns."""
+"""The interface and the errors of a channel, the connection to an adapter.
+
+The harness and the adapter alternate: each sends one message and waits for the other's.
+"""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -21,7 +24,7 @@ class Due:
     def __init__(self, message: Message, look_ahead: Callable[[], object] = lambda: None) -> None:
         self.message = message
         self.look_ahead = look_ahead
-        """Precomputes what will be needed next, while the harness waits for the adapter."""
+        """A function that prepares later checks while the harness waits for the adapter."""
 
     def line(self) -> bytes:
         """The message as the harness would encode it."""
@@ -29,12 +32,15 @@ class Due:
 
 
 DueFun = Callable[[], Due | None]
-"""A function that returns the next expected message; it is called while the adapter works."""
+"""A function that returns the message that the adapter should send next.
+
+The harness calls it while it waits for the adapter.
+"""
 Fault = Literal["error/exit", "error/timeout", "error/protocol"]
 
 
 class ChannelError(Exception):
-    """Raised when communication with the adapter breaks down; the message says what it did."""
+    """Raised when an adapter exits, times out or sends an invalid message."""
 
     def __init__(self, outcome: Fault, text: str) -> None:
         super().__init__(text)
@@ -42,12 +48,12 @@ class ChannelError(Exception):
 
 
 class Channel(Protocol):
-    """A connection to an adapter, on which the two sides take strict turns."""
+    """A connection to an adapter. The two sides alternate, with one message each."""
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Send a message, answer the adapter's effects, and return the message that ends the turn.
+        """Send a message, answer the adapter's requests, and return its final reply.
 
         If the adapter sends exactly the expected message, that same object is returned, so the
         caller need not decode it.
@@ -64,9 +70,9 @@ class Adapter(Protocol):
     """The interface of an adapter that is written in Python."""
 
     def handle(self, message: Message, effect: AnswerFun) -> Message | None:
-        """Handle a message and return the reply, or None for `bye`.
+        """Handle a message from the harness and return the reply, or None for `bye`.
 
-        Effects are requested by calling `effect`.
+        To send a command, append, read or look up a policy, the adapter calls `effect`.
         """
 
 
@@ -80,7 +86,7 @@ class InProcess:
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Pass a message to the adapter; an exception from it is treated as its exit."""
+        """Pass a message to the adapter. If it raises, report that the adapter exited."""
         asked = 0
 
         def ask(effect: Message) -> Message:
@@ -119,7 +125,10 @@ def recognised(message: Message, due: DueFun | None) -> Message:
 
 
 def too_many(asked: int, is_call: bool) -> str:
-    """Return the error text for an adapter that requests too many effects, or one between calls."""
+    """Return the error message for an adapter that sent requests it may not send.
+
+    It sent either too many requests in one call, or a request between two calls.
+    """
     if is_call:
         return f"asked for {asked:,} effects in one call"
     return "asked for an effect outside a call"
@@ -139,7 +148,7 @@ class Recorder:
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Perform one exchange and record its messages."""
+        """Send a message through the wrapped channel, and record it and all that follow."""
         self.lines.append((">", message))
         kept = None if answer is None else partial(self._answered, answer)
         received = self.channel.exchange(message, kept, due)

@@ -22,7 +22,10 @@ from malachi_model.spec.maps import Map
 
 
 class Shown(Due):
-    """An expected message that contains a frontend's state: a snapshot, or a reply with a state."""
+    """An expected message from the adapter that contains a frontend's state.
+
+    It is either a snapshot or a reply that includes the state.
+    """
 
     def __init__(
         self, before: Message, name: str, front: Frontend, look_ahead: Callable[[], object]
@@ -31,13 +34,16 @@ class Shown(Due):
         self._before, self._name, self._front = before, name, front
 
     def line(self) -> bytes:
-        """The message as the harness would encode it, reusing parts that were encoded before."""
+        """Encode the message as a JSON line, using the cached encoding of the state."""
         before, text = text_of(self._before)[:-1], written_text(self._front)
         return b'%b,"%b":%b}\n' % (before, self._name.encode(), text)
 
 
 class StateComparison:
-    """Compares states, ignoring the parts that the adapter declares it cannot report."""
+    """Compares a broker's reported state with the reference's state.
+
+    It ignores the fields that the adapter says it cannot report.
+    """
 
     def __init__(self, capabilities: Capabilities) -> None:
         opaque = set(capabilities.opaque)
@@ -60,13 +66,13 @@ class StateComparison:
         return None if self._opaque else Shown(before, name, front, look_ahead)
 
     def fitting(self, fronts: Sequence[Frontend], term: Term) -> tuple[tuple[Frontend, ...], State]:
-        """Return the frontends that match a reported state, and that state decoded."""
+        """Return those of `fronts` that match a reported state, and the decoded state."""
         observed = self.read(term)
         found = tuple(front for front in fronts if self.shown(front) == observed)
         return found, observed
 
     def shown(self, front: Frontend) -> State:
-        """Return a frontend's state with the parts that are not compared masked out."""
+        """Return a frontend's state without the fields that the adapter cannot report."""
         return self._masked(state_of(front))
 
     def settled(self, operation: Operation) -> Operation:
@@ -82,7 +88,7 @@ class StateComparison:
         return self._view(reply) if isinstance(reply, Metadata) else reply
 
     def read(self, term: Term) -> State:
-        """Decode a reported state and mask the parts that are not compared.
+        """Decode a reported state, without the fields that the adapter cannot report.
 
         Raises MalformedError.
         """

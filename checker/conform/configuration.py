@@ -190,9 +190,9 @@ def read(path: Path) -> dict[str, Any]:
 
 
 def is_one_item(option: str, value: object) -> bool:
-    """Return whether a string was given where a list with that one string is meant.
+    """Return whether a setting's value is one string that should be read as a list of one.
 
-    False for a command with a space in it, which may be meant as several arguments.
+    A command that contains a space is not read so, because it may mean several arguments.
     """
     return isinstance(value, str) and not (option == "argv" and " " in value)
 

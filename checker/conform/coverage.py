@@ -24,7 +24,7 @@ WIDTH = 95
 
 @dataclass(frozen=True, slots=True)
 class Coverage:
-    """The coverage of one kind of item, such as clauses or functions."""
+    """Which items of one kind (such as clauses) exist, and which of them the scenarios test."""
 
     kind: str
     wanted: tuple[str, ...]
@@ -32,7 +32,7 @@ class Coverage:
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """The items that are not covered, in the order of the document."""
+        """The items that no scenario covers, in the order in which `wanted` lists them."""
         return tuple(each for each in self.wanted if each not in self.found)
 
     def lines(self) -> Iterator[str]:
@@ -78,7 +78,10 @@ def tags_of(name: str) -> tuple[str, ...]:
 
 
 def answers(messages: Iterable[Message]) -> Iterator[str]:
-    """Yield the error names in replies, and the kind and tag of each answer to an effect."""
+    """Yield a name for each error in a reply, and for each kind of answer to an adapter.
+
+    Examples are `no_such_topic` and `read eof`.
+    """
     kind = ""
     for message in messages:
         match message:

@@ -16,7 +16,7 @@ from malachi_model.spec.replies import Created, Ok, Unexpected
 
 DEFENSIVE = "defensive"
 CREATING = frozenset({"create_topic", "split_range", "merge_ranges"})
-"""The calls whose command, if it succeeds, is answered with the ids of new ranges."""
+"""The calls whose command creates ranges, so that a successful reply holds their ids."""
 
 
 def tamed(scenario: Scenario) -> Scenario:

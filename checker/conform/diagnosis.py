@@ -20,7 +20,10 @@ from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.steps import Call, Step
 
 MOST = 40
-"""The most failure causes that are diagnosed; a broker with more has no single defect."""
+"""The maximum number of failure causes for which a common defect is searched.
+
+If a broker fails in more ways, one defect is unlikely to explain them.
+"""
 
 
 Runs = Mapping[CauseKey, tuple[Scenario, tuple[Step, ...]]]
@@ -78,7 +81,7 @@ class Caught:
     calls: int
     """The number of calls made until the defect was detected."""
     shrunk: int = 0
-    """The number of calls in the shrunk run, from which no step can be removed."""
+    """The number of calls that remain after all unnecessary steps are removed."""
 
 
 def caught(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Caught | None:

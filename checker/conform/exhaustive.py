@@ -5,10 +5,10 @@ one frontend, in one state, with its arguments and the answers that it got. The 
 once for each combination of values that it reads, so the record covers everything that a frontend
 of the scope can do.
 
-An adapter that can load states is put into each start state; if it can fork (copy a broker), only
-once per state. Any other adapter is driven there from `open` by the shortest sequence of
-transitions, each answered as in the scope. Transitions that cannot be played are counted by reason,
-and never skipped silently.
+If the adapter can load states, each start state is loaded into it. If it can also fork (copy a
+broker), each state is loaded only once. Any other adapter is led to the start state by the shortest
+sequence of calls after `open`. Transitions that cannot be played are counted by reason, and never
+skipped silently.
 """
 
 import hashlib
@@ -65,7 +65,10 @@ class Heard:
 
 @dataclass(frozen=True, slots=True)
 class Transition:
-    """One call of a frontend in one state, with one set of answers to its effects."""
+    """One recorded call of a frontend: its state before and after, and its arguments.
+
+    It also holds the answers that the control plane and the stores gave during the call.
+    """
 
     op: str
     before: Frontend
@@ -94,18 +97,18 @@ def digest(text: str) -> str:
 
 
 def coming(held: View, command: Command, after: View) -> Coming:
-    """Classify how a command changed a view: kept, command applied, or replaced entirely."""
+    """Return how a command changed a view: not at all, by being applied, or by a new view."""
     if after == held:
         return "keep"
     return "apply" if vnodes.command(held, command, NOW)[0] == after else Installed(after)
 
 
 UNLEARNT = frozenset({"open", "journal"})
-"""Calls that only initialise a frontend; transitions start from the state after them."""
+"""The calls that only initialise a frontend. They are not recorded as test cases."""
 
 
 def transition_of(event: Event) -> Transition:
-    """Convert the event of a call to a `Transition`: its states, arguments and answers."""
+    """Convert a call that the search observed into a `Transition` that can be replayed."""
     heard = tuple(
         Heard(answer[1], coming(asked[0], asked[1], answer[0]))
         for kind, asked, answer in event.effects
@@ -131,7 +134,7 @@ class Learnt:
     scope: str
     transitions: tuple[Transition, ...]
     hash: str
-    """A hash that identifies this set of transitions."""
+    """A hash of all recorded calls, which identifies this set of test cases."""
     policies: Map[PolicyName, TopicPolicy] = Map()
     """The scope's topic policies, by name."""
 
@@ -155,7 +158,7 @@ def learnt(scope: str) -> Learnt:
 
 
 EDGES = "edges"
-"""The pseudo-scope name that selects the boundary cases in `edges.jsonl`."""
+"""The name that selects the boundary cases in `edges.jsonl` instead of a scope."""
 
 
 def term_of(one: Transition) -> dict[str, Any]:
@@ -182,22 +185,22 @@ def read(line: str) -> Transition:
 
 @cache
 def learnt_edges() -> Learnt:
-    """Return the boundary cases in `edges.jsonl` as if they were a scope's transitions."""
+    """Read the boundary cases in `edges.jsonl`, in the same form as a scope's calls."""
     text = files("malachi_model.checker.conform").joinpath("edges.jsonl").read_text("utf-8")
     digest = hashlib.sha256(text.encode()).hexdigest()[:12]
     return Learnt(EDGES, tuple(map(read, text.splitlines())), digest)
 
 
 SOURCES = (*LEARNT, EDGES)
-"""The sources of transitions: the scopes, and the boundary cases."""
+"""The names that `--exhaustive` accepts: the scopes, and `edges` for boundary cases."""
 BROKER, BASE = "f1", "base"
 LACKS = "the adapter does not have"
-"""The prefix of the reason given for a transition that needs a call the adapter lacks."""
+"""The words that begin the message for a test that needs a call that the adapter lacks."""
 
 
 @dataclass(frozen=True, slots=True)
 class LeftOut:
-    """A transition that cannot be tested with an adapter, and the reason."""
+    """A call recorded in a scope that cannot be tested on this adapter, and the reason."""
 
     transition: Transition
     reason: str
@@ -212,7 +215,10 @@ class LeftOut:
 
 @dataclass(frozen=True, slots=True)
 class Exhaustive:
-    """The scenarios that test a scope's transitions on an adapter, and the transitions left out."""
+    """The scenarios that test an adapter on every call recorded in a scope.
+
+    It also lists the calls that cannot be tested.
+    """
 
     scope: str
     hash: str
@@ -227,7 +233,7 @@ class Exhaustive:
 
     @property
     def reasons(self) -> Mapping[str, int]:
-        """The number of transitions left out, by reason."""
+        """For each reason, the number of recorded calls that cannot be tested because of it."""
         return dict(sorted(Counter(each.reason for each in self.left_out).items()))
 
     @property
@@ -326,7 +332,10 @@ def unreachable(one: Transition, can: Capabilities, ways: Ways) -> str:
 
 
 def way(one: Transition, ways: Ways) -> tuple[Transition, ...]:
-    """Return the transitions that lead to a transition's start state, if any are known."""
+    """Return the calls that lead from `open` to the state in which the call `one` starts.
+
+    The result is empty if no such calls are known.
+    """
     return ways.get(one.before, ())
 
 
@@ -339,7 +348,7 @@ def views_of(several: Iterable[Transition]) -> Iterator[View]:
 
 
 def ops_of(one: Transition) -> set[str]:
-    """Return the calls that an adapter needs for a transition and for its start state."""
+    """Return the names of the calls that an adapter must support to replay a transition."""
     front = one.before
     behind = {
         "journal": front.journal is not None,
@@ -351,9 +360,10 @@ def ops_of(one: Transition) -> set[str]:
 def scenarios_of(
     name: str, world: World, several: list[Transition], can: Capabilities, ways: Ways
 ) -> Iterator[Scenario]:
-    """Yield the scenarios that test the transitions out of one state.
+    """Yield the scenarios that test all calls that start in the same frontend state.
 
-    An adapter that can load states gets one for all of them, any other gets one per transition.
+    If the adapter can load states, one scenario tests all these calls. Otherwise each call gets its
+    own scenario.
     """
     about = f"what a frontend may do in one state of a scope: {len(several)} calls"
     if can.load:
@@ -386,7 +396,7 @@ def loaded(several: list[Transition], can: Capabilities) -> Iterator[Step]:
 
 
 def called(one: Transition) -> Call:
-    """Convert a transition to a call whose effects are answered as they were in the scope."""
+    """Convert a recorded call into a scenario step that gets the same answers as recorded."""
     commands = (
         Fault("command", at, heard.reply, view=heard.view) for at, heard in enumerate(one.heard)
     )

@@ -1,8 +1,8 @@
 """Defective brokers: the reference with one seeded defect, or with a bug seen in production.
 
-The defects are those seeded in the model. A defect in a function that the harness calls replaces
-that function. A defect of the control plane, a store or a caller is imitated by changing how the
-broker handles their answers.
+They use the same defects as the model. If a defect is in a function that the harness calls, it
+replaces that function. If it is in the control plane, a store or a caller, the broker imitates it
+by handling their answers differently.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -42,7 +42,7 @@ from malachi_model.spec.truth import edge_of
 from malachi_model.spec.vocabulary import Count, Dispatch, Offset, Page, RangeId
 
 Taking = Callable[[Function, Effects], Effects]
-"""A function that wraps a call's effects (commands, appends, reads) so that a defect applies."""
+"""A function that adds a defect to the way a call sends commands, appends or reads."""
 BOTH = ("record_fence", "record_seal")
 PRODUCES = ("produce", "produce_plan")
 HEALS = ("apply_heal", "apply_heal_reply")
@@ -54,13 +54,16 @@ MADE_IN: Mapping[str, tuple[str, ...]] = {
     "is_awaiting_fence": ("awaiting_fence", "range_awaiting_fence"),
     "D55": ("read",),
 }
-"""The calls that contain a defect, keyed by the name of the defect or of its function.
+"""For a defect, or for the function that it replaces, the broker calls that it affects.
 
-By default a defect is in the call that has the function's name.
+A defect that is not listed affects the call that has the same name as its function.
 """
 
 OF_CALLERS = frozenset({"is_due"})
-"""Functions of a frontend's callers that a defect may replace, but that no tested call runs."""
+"""Functions that a defect may replace, but that only a frontend's callers run.
+
+The conformance tests never reach them.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,9 +76,9 @@ class FaultyBroker:
     calls: Mapping[str, Run]
     """The defective implementations, by the name of the call that each replaces."""
     hole: str = ""
-    """The name of a finding, if this broker's only defect is that it leaves its hole open.
+    """The name of a finding, if this broker only lacks the fix for that finding.
 
-    Such a broker does not fail a run.
+    Such a broker follows the documented protocol, so it passes every scenario.
     """
     sentence: str = ""
     """A description of the defect."""
@@ -86,7 +89,7 @@ class FaultyBroker:
         return OPERATIONS[next(iter(self.calls))].profile
 
     def operations(self) -> Mapping[str, Operation]:
-        """All operations of the broker, with the defective ones substituted."""
+        """Return the broker's calls by name, with the defective ones replacing the correct."""
         wrong = {
             name: replace(OPERATIONS[name], run=run, grouped=None)
             for name, run in self.calls.items()
@@ -104,12 +107,12 @@ class FaultyBroker:
 
 
 def believing(fault: Function, effects: Effects) -> Effects:
-    """Wrap a call's effects so that a defect alters the control plane's replies to commands."""
+    """Wrap `effects` so that a defect changes the control plane's replies to commands."""
     return Passing(effects, command=partial(fault, effects.command))
 
 
 def keeping(fault: Function, effects: Effects) -> Effects:
-    """Wrap a call's effects so that a defect chooses the view that is kept after a command."""
+    """Wrap `effects` so that a defect decides which view the frontend has after a command."""
 
     def command(view: View, request: Command) -> tuple[View, CommandReply]:
         newest, reply = effects.command(view, request)
@@ -119,7 +122,7 @@ def keeping(fault: Function, effects: Effects) -> Effects:
 
 
 def hearing(fault: Function, effects: Effects) -> Effects:
-    """Wrap a call's effects so that a defect alters how a store's reply to a batch is read."""
+    """Wrap `effects` so that a defect can turn a successful append into a failure."""
 
     def replicate(dispatch: Dispatch) -> ReplicateReply:
         reply = effects.replicate(dispatch)
@@ -136,9 +139,9 @@ TAKEN: Mapping[str, Taking] = {
     "bring": keeping,
     "adopt_answer": hearing,
 }
-"""For each rule that handles an answer from outside, the wrapper that applies a defect in it.
+"""For each function that handles an outside answer, the wrapper that puts a defect in it.
 
-The answers are those of the control plane and the stores.
+Outside answers come from the control plane and from the stores.
 """
 
 
@@ -153,7 +156,7 @@ def giving_up(fault: Function, front: Frontend, args: Arguments, effects: Effect
 
 
 def ending(fault: Function, front: Frontend, args: Arguments, effects: Effects) -> Answered:
-    """Seal each due segment at the end that the defect computes, and send no fence."""
+    """Seal each segment that must be rolled, without a fence; the defect guesses its end."""
     for roll in rolling.due_rolls(front):
         end, size = fault(None, front, roll)
         front, _ = rolling.record_seal(front, roll, end, size, args["now"], effects.command)
@@ -178,9 +181,9 @@ PLAYED: Mapping[str, tuple[str, Callable[..., Answered]]] = {
     "end_without_fence": ("fences_to_send", ending),
     "replay_journal": ("replay_journal", replaying),
 }
-"""The defects that need their own wrapper, each with the call in which it runs.
+"""For some defective functions, the broker call and the special wrapper that run them.
 
-They are in a function that is not named like that call, or that needs more arguments.
+They need a wrapper because the function is not named like the call, or takes more arguments.
 """
 
 
@@ -206,7 +209,10 @@ def runs_of(name: str) -> Iterator[tuple[str, Run]]:
 def taking(
     take: Taking, fault: Function, run: Run, front: Frontend, args: Arguments, effects: Effects
 ) -> Answered:
-    """Run a call with a defect applied to its commands, appends or reads by the wrapper `take`."""
+    """Run a call whose commands, appends or reads go through a defect.
+
+    `take` wraps `effects` with the defective function `fault`.
+    """
     return run(front, args, take(fault, effects))
 
 
@@ -214,7 +220,7 @@ def taking(
 
 
 def stuck_before_empty(call: Run) -> Run:
-    """[RDG-5] Make a read look only at the next segment after a gap, even if that is empty."""
+    """[RDG-5] Add a bug to a read: in a gap, it gets stuck if the next segment is empty."""
 
     def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         at = place_of(front, args)
@@ -228,7 +234,7 @@ def stuck_before_empty(call: Run) -> Run:
 
 
 def place_of(front: Frontend, args: Arguments) -> tuple[RangeId, Offset] | None:
-    """Return the source range and the offset at which a read starts, or None."""
+    """Return the range (maybe an ancestor) and the offset at which a read starts, or None."""
     if "offset" in args:
         return args["range"], args["offset"]
     sources, at = reading.sources_of(front, args["range"]), reading.place_of(args["cursor"])
@@ -307,7 +313,10 @@ PLAYED_AS = {
     "D08": "D121",
     "D46b": "roll_forgotten_with_its_fence",
 }
-"""Defects of callers, each mapped to the defect that has the same effect inside a broker's call."""
+"""Maps a defect in a frontend's caller to an equivalent defect inside the frontend.
+
+The conformance tests can only observe the second kind.
+"""
 
 
 def seeded(name: str) -> FaultyBroker:

@@ -65,9 +65,9 @@ def fetch_vnode(_: object, newest: View, held: View, request: Command, _reply: o
 
 
 def keep_every_view(op: str, inner: Function, front: Frontend, *given: Any) -> object:  # noqa: ANN401
-    """[REP-1] Make a call, and keep the view that each of its commands brought back.
+    """[REP-1] Make a call, and keep the view updates from all commands that it sent.
 
-    The views are kept even if the call fails.
+    The updates are kept even if the call fails.
     """
     call, came = CALLS[op], list[tuple[View, Command]]()
     at = len(call.arguments) + [kind for _, kind in call.reached].index("command")
@@ -103,7 +103,7 @@ def put_cache_keeping(
 ) -> object:
     """[REP-2] Install a view read from the control plane, except for the given topics.
 
-    For these the frontend keeps its own copies, which have a higher log index.
+    For these topics the frontend keeps its own metadata, because that is newer.
     """
     for topic in topics:
         view = repairs.with_topic(view, front.view, topic)
@@ -113,7 +113,10 @@ def put_cache_keeping(
 def replay_with(
     names: Collection[str], _replay: object, front: Frontend, commands: Iterable[Command]
 ) -> Frontend:
-    """[RFR-8] Replay commands on a frontend's view, with the named control-plane repairs."""
+    """[RFR-8] Apply commands to a frontend's view as a repaired control plane would.
+
+    `names` lists the repairs that the control plane has.
+    """
     view = front.view
     for command in commands:
         raised = never_back(view, command) if isinstance(command, CommitOffset) else command
@@ -194,7 +197,10 @@ def sending_the_true_view(
 
 
 def passing_nothing(inner: Function, front: Frontend, *given: object) -> object:
-    """[REP-4] Produce as a broker without REP-5, which forgets that a segment refused a batch."""
+    """[REP-4] Produce without using the knowledge of which segments have refused a batch.
+
+    This is how a broker behaves that has the repair REP-4 but not REP-5.
+    """
     after, reply = inner(replace(front, closed=Map()), *given)
     return replace(after, closed=front.closed), reply
 
@@ -202,7 +208,7 @@ def passing_nothing(inner: Function, front: Frontend, *given: object) -> object:
 def _in_range(
     produce: Function, front: Frontend, range_id: RangeId, given: tuple[Any, ...], *funs: Function
 ) -> tuple[Frontend, Any]:
-    """Produce the records of one range, from the state that `_before_opening` prepares.
+    """Produce the records of one range, after `_before_opening` has set its next offset.
 
     The call may see an altered view, but its commands are sent with the frontend's real view.
     """
@@ -222,10 +228,10 @@ def _in_range(
 
 
 def _before_opening(front: Frontend, range_id: RangeId) -> Frontend:
-    """Return the frontend, prepared to open a range's next segment where the last one ends.
+    """Set a range's next offset to the end of its last closed segment; return the frontend.
 
-    The last segment is one that is sealed or that refused a batch. A frontend that can still append
-    to a segment keeps its next offset.
+    A segment counts as closed if it is sealed or has refused a batch. A frontend that can still
+    append to a segment keeps its next offset.
     """
     head, closed = front.heads.get(range_id), front.closed.get(range_id)
     if head is not None and not rolling.is_sealed(front, head.id):
@@ -252,7 +258,10 @@ def _before_opening(front: Frontend, range_id: RangeId) -> Frontend:
 
 
 def marks_follow_counters(op: str, inner: Function, front: Frontend, *given: object) -> object:
-    """Make a call, then cap each range's acknowledged end (`durable`) at its next offset."""
+    """Make a call, then lower each range's acknowledged end to at most its next offset.
+
+    The acknowledged end is the frontend's field `durable`.
+    """
     after, reply = CALLS[op].sort(front, inner(front, *given))
     if any(mark > after.offsets.get(each, 0) for each, mark in after.durable.items()):
         marks = {e: min(mark, after.offsets.get(e, Offset(0))) for e, mark in after.durable.items()}
@@ -261,7 +270,7 @@ def marks_follow_counters(op: str, inner: Function, front: Frontend, *given: obj
 
 
 def lowest_horizon(front: Frontend, range_id: RangeId) -> int:
-    """Return the offset up to which a frontend must at least serve reads of a range.
+    """Return the offset below which a frontend must let consumers read a range.
 
     It is the end of all records that are sealed or were acknowledged through this frontend.
     """
@@ -277,10 +286,10 @@ def read_to_own_horizon(
     range_id: RangeId,
     *given: Any,  # noqa: ANN401
 ) -> object:
-    """[REP-6] Read a range, stopping `above` offsets after the end of what is known to be safe.
+    """[REP-6] Read a range, but only up to the offset `lowest_horizon` plus `above`.
 
-    That end is `lowest_horizon`: it covers the records that are sealed or were acknowledged through
-    this frontend.
+    `lowest_horizon` is the end of the records that are sealed or were acknowledged through this
+    frontend.
     """
     end = Offset(lowest_horizon(front, range_id) + above)
 

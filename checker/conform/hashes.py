@@ -38,7 +38,10 @@ PLACES = {
     PLACEMENT: re.compile(r"\b(primary|replica_set)\b"),
     POSITION: re.compile(r"\b(range_id|placements|records)\b|^effect$"),
 }
-"""For each use of the hash (placement, key position), a pattern for the fields it decides."""
+"""For each kind of wrong hash, a pattern that matches the fields that it makes wrong.
+
+A broker uses the hash to place replicas and to find the range of a key.
+"""
 
 
 def explains(mistake: Mistake, finding: Finding) -> bool:
@@ -48,10 +51,10 @@ def explains(mistake: Mistake, finding: Finding) -> bool:
 
 
 def foreign_hashes(bench: Bench, results: Sequence[Result], level: Level) -> Iterator[Mistake]:
-    """Yield a defect for each use of the hash in which the broker differs from `phash2`.
+    """Yield a defect if the broker places replicas, or hashes keys, unlike `phash2`.
 
-    The uses are placement and key position. One is reported only if it explains a failure in
-    `results`, and the broker also fails a short run that tests nothing else.
+    Each of the two is reported only if it explains a failure in `results`, and the broker also
+    fails a short run that tests nothing else.
     """
     findings = [failure.finding for each in results for failure in each.failures]
     for mistake, steps in ((PLACEMENT, _placing()), (POSITION, _hashing())):

@@ -1,8 +1,8 @@
-"""The list of known failures, each with its reason and the last day on which it is tolerated.
+"""Reads, applies and writes the user's list of known failures.
 
-An entry covers one failure cause in the non-random scenarios that it lists, and in every random
-run. The list is strict both ways: a known failure that does not occur fails the run, as an unknown
-one does.
+Each entry has a reason and an expiry date. It tolerates one failure cause in the scenarios that it
+lists, and in every random scenario. A run fails if a failure is not listed, and also if a listed
+failure does not occur.
 """
 
 from collections import Counter
@@ -22,11 +22,11 @@ from malachi_model.checker.wording import counted
 
 FIELDS = ("id", "signature", "reason", "issue", "until")
 OF_CAUSE = ("clause", "rule")
-"""The extra fields with which a known failure names a cause, not just one scenario."""
+"""The optional keys that make an entry cover a kind of failure, not just one scenario."""
 ALSO = "also"
-"""The key in a known failure that lists other failure causes of the same defect.
+"""The key under which a known failure lists further failures that have the same defect.
 
-Each has its own scenario, and shares the entry's reason, issue and expiry date.
+Each of these has its own scenario, and shares the entry's reason, issue and expiry date.
 """
 OF_ALSO = (*FIELDS[:2], *OF_CAUSE)
 SCENARIOS = "scenarios"
@@ -68,12 +68,12 @@ class Known:
 
     @property
     def key(self) -> str | CauseKey:
-        """The failure cause that this known failure covers, or else its scenario's id."""
+        """The key under which this entry is looked up: its failure cause or its scenario id."""
         return CauseKey(self.clause, self.signature, self.rule) if self.rule else self.id
 
 
 KnownFailures = Mapping[str | CauseKey, Known]
-"""The known failures, keyed by the cause or the scenario id that each covers."""
+"""The known failures, keyed by failure cause or by scenario id."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class Weighed:
 
 
 def key_of(finding: Finding) -> CauseKey:
-    """Return the key under which the list of known failures holds a mismatch's cause."""
+    """Return the key with which a mismatch is looked up in the list of known failures."""
     return finding.key
 
 
@@ -171,8 +171,8 @@ def loose_lines(entries: Iterable[Known]) -> Iterator[str]:
 def entry_for(finding: Finding, known: KnownFailures) -> Known | None:
     """Return the known failure that has the same cause as a mismatch, or None.
 
-    An entry without `scenarios` also matches by the more general clause that the differing field
-    suggests.
+    An entry without `scenarios` also matches if it names the general clause for the wrong field
+    instead of the specific clause.
     """
     if finding.key in known:
         return known[finding.key]
@@ -181,12 +181,15 @@ def entry_for(finding: Finding, known: KnownFailures) -> Known | None:
 
 
 def listed(entries: Iterable[Known]) -> KnownFailures:
-    """Index known failures by the failure cause or the scenario id that each covers."""
+    """Return the known failures as a dict, keyed by failure cause or by scenario id."""
     return {each.key: each for each in entries}
 
 
 def weigh(result: Result, known: KnownFailures, today: date) -> Weighed:
-    """Compare a result with the known failures; an entry for its scenario takes precedence."""
+    """Check whether a scenario's result is what the list of known failures expects.
+
+    An entry that is keyed by this scenario's id takes precedence over entries for failure causes.
+    """
     entry = known.get(result.scenario.id)
     if entry is None:
         return weigh_causes(result, known, today)
@@ -243,12 +246,12 @@ class Mistake:
     text: str
     """A one-sentence description of the defect."""
     clause: str = ""
-    """The clause that the defect breaks, if that differs from the one that its failures name."""
+    """The clause to report for this defect; if empty, the clause of its failures is used."""
     cure: str = ""
 
 
 Mistakes = Mapping[CauseKey, Mistake]
-"""For each failure cause, the defect that explains it along with other causes."""
+"""Maps failure causes to defects. Each of these defects explains several failures."""
 
 
 DAYS = 90
@@ -260,9 +263,10 @@ UNSAID = "to be explained"
 def known_failures_of(
     results: Sequence[Weighed], mistakes: Mistakes, before: Iterable[Known], today: date
 ) -> str:
-    """Return the failures of a run as a list of known failures in TOML, with placeholders.
+    """Return the TOML text of a list of known failures that tolerates this run's failures.
 
-    An earlier list's entries are kept for the same causes, and for scenarios that were not played.
+    New entries get a placeholder as their reason. Entries of the earlier list `before` are kept if
+    their failure occurred again, or if their scenarios were not played.
     """
     lists = listed(before)
     played = {each.result.scenario.id for each in results}
@@ -303,7 +307,7 @@ def entry_of(
 
 
 def unplayed(entry: Known, played: AbstractSet[str]) -> Known | None:
-    """Return a known failure reduced to its scenarios that were not played; None if all were."""
+    """Remove the played scenarios from a known failure; return None if none remain."""
     if entry.scenarios is None:
         return None if entry.id in played else entry
     names = entry.scenarios - played

@@ -25,7 +25,7 @@ from malachi_model.spec.vocabulary import (
 Timed = tuple[Command, Millis | None]
 """A command with the clock time at which it is applied."""
 KEPT = 4096
-"""The number of views whose commands are cached."""
+"""The maximum number of views for which `log_of` caches its result."""
 
 
 @lru_cache(KEPT)
@@ -36,9 +36,10 @@ def log_of(view: View) -> LoggedView | None:
 
 
 def commands_to(found: Metadata) -> Iterator[Timed]:
-    """Yield the commands that rebuild the metadata.
+    """Yield the commands that rebuild this metadata on an empty control plane.
 
-    They create each topic with its ranges and segments, and then set topic-wide state.
+    They create each topic with its ranges and segments. Then they add commits, seal topics and
+    begin migrations.
     """
     for name, topic in sorted(found.topics.items()):
         yield commands.CreateTopic(name, topic.keyspace_size.bit_length() - 1), None

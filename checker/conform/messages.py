@@ -37,14 +37,14 @@ SCHEMA = "malachi-model/protocol/1"
 Message = dict[str, Term]
 
 IMPLEMENTATION = 1_000
-"""The maximum length at which the name of an adapter's implementation is reported."""
+"""The maximum length of the name that an adapter gives itself; a longer name is cut."""
 
 Level = Literal["L0", "L1", "L2", "L3"]
 LEVELS: tuple[Level, ...] = get_args(Level)
 Choice = Literal["oracle", "phash2"]
 
 OPAQUE = frozenset({*PARTS, "opened_at", "migrating"})
-"""The parts of the state that an adapter may declare it cannot report."""
+"""The fields of a frontend's state that an adapter may leave out, if it declares that."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,10 @@ class Capabilities:
     defensive: bool = True
     """Whether the adapter is also tested with inputs that no real caller or control plane sends."""
     unseen: frozenset[str] = frozenset()
-    """The repairs that cannot be observed, as the adapter only imitates the code they change."""
+    """The repairs that cannot be tested, because the adapter does not run the real code.
+
+    For example, the adapter may contain its own imitation of the code that a repair changes.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,7 +289,7 @@ FETCHED = option(view)
 
 
 def is_fetch(message: Message) -> bool:
-    """Return whether a message asks for a topic as the control plane's log has it.
+    """Return whether a message asks for a topic's current metadata from the control plane.
 
     Raises MalformedError.
     """

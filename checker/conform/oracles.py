@@ -18,7 +18,11 @@ from malachi_model.reference.vnodes import single
 from malachi_model.spec.vocabulary import Broker, Position, SegmentId
 
 Question = tuple[bytes | None, int] | SegmentId
-"""A question to the implementation: a key's position, or a segment's ranking of brokers."""
+"""Something that the adapter is asked to compute with its own hash.
+
+A key and a keyspace size ask for the key's position. A segment id asks for the order of preference
+of the brokers.
+"""
 Ask = Callable[[Question], Any]
 """A function that asks the implementation for a key's position or a ranking of brokers.
 
@@ -27,9 +31,9 @@ A ranking begins with the preferred broker.
 
 
 class UnaskedError(Exception):
-    """Raised when the reference needs a key position or broker ranking that is not yet known.
+    """Raised when the reference needs a hash result that the adapter has not given yet.
 
-    These come from the implementation, which was never asked for this one.
+    A hash result is a key's position, or the order of brokers for a segment.
     """
 
 
@@ -42,9 +46,9 @@ class Oracles:
 
     def __init__(self, universe: tuple[Broker, ...] = ()) -> None:
         self.universe = universe
-        """All brokers of the run."""
+        """All storage brokers on which this run may place a segment."""
         self.ask: Ask | None = None
-        """The function that asks the implementation; None while it is busy with something else."""
+        """The function that asks the adapter for a hash result; None while it is busy."""
         self._known: dict[Question, Any] = {}
         """The implementation's answers so far: a key's position, or each broker's rank."""
         self._asked: set[Question] = set()
@@ -54,14 +58,14 @@ class Oracles:
         self._ways: Memoized[tuple[Way, tuple[Question, ...]]] = Memoized(self._way)
 
     def begin(self) -> None:
-        """Start a new run, in which each key position and broker ranking is requested anew."""
+        """Start a new run: each hash result is requested from the adapter again."""
         self._asked.clear()
 
     def foresee(self, asked: Asked, front: Frontend, world: World) -> Way:
-        """Run a call on the reference, with the implementation's key positions and rankings.
+        """Run a call on the reference, using the adapter's hash results instead of `phash2`.
 
-        If the implementation cannot be asked now, its answers from earlier runs are used. Raises
-        UnaskedError.
+        If the adapter cannot be asked now, its answers from earlier runs are used. Raises
+        UnaskedError if there is none.
         """
         found, needed = self._ways(*asked, front, world)
         if self.ask is not None and any(self._is_news(question) for question in needed):
@@ -91,7 +95,7 @@ class Oracles:
         return self._known[question]
 
     def _is_news(self, question: Question) -> bool:
-        """Ask the implementation a question once per run; return whether the answer is new."""
+        """Ask the adapter for a hash result once per run; return whether it has changed."""
         if self.ask is None or question in self._asked:
             return False
         answer = self.ask(question)
@@ -109,9 +113,10 @@ BLANK = state.BLANK
 
 
 def blank_frontend(capabilities: Capabilities, oracles: Oracles) -> Frontend:
-    """Return an unopened frontend that asks the implementation for key positions and rankings.
+    """Return a reference frontend, not yet opened, that uses the adapter's hash results.
 
-    It asks only for those that the adapter declares as `oracle`.
+    It does so for key positions and for the order of brokers, if the adapter declares them as
+    `oracle`.
     """
     options = Options(())
     if capabilities.position == "oracle":

@@ -1,4 +1,4 @@
-"""Describes a mismatch: the first message that is not allowed, the allowed ones, and the clause."""
+"""Describes a mismatch: what the adapter sent, what was allowed, and the broken clause."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -34,9 +34,9 @@ Outcome = Literal[
 ]
 OUTCOMES: tuple[Outcome, ...] = get_args(Outcome)
 PLACES = 12
-"""The maximum number of differences that are listed individually."""
+"""How many differing fields a report of a mismatch lists at most."""
 ALLOWED = 6
-"""The maximum number of allowed messages that are printed in full."""
+"""How many of the allowed messages a report of a mismatch prints at most."""
 WIDTH = 400
 REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
     "read_consume": {"records": "RDG-14", "cursor": "RDG-11", "skips": "RDG-20"},
@@ -46,7 +46,7 @@ REPLY_PARTS: Mapping[str, Mapping[str, str]] = {
 
 
 class Cause(NamedTuple):
-    """What failures from the same defect have in common, with ids and numbers removed."""
+    """The description by which similar failures are grouped; it has no ids and no numbers."""
 
     clause: str
     call: str
@@ -86,20 +86,23 @@ class Finding:
     messages: int = 0
     """The number of messages exchanged up to the mismatch."""
     clause_of_place: str = ""
-    """The general clause for this call and field, if `clause` holds a more specific one."""
+    """The clause that was first chosen from the call and the wrong field alone.
+
+    It is set only if `clause` was then replaced by a more specific clause.
+    """
     replies: Mapping[int, object] = field(default_factory=dict, compare=False)
     """The replies of the run's calls up to the mismatch, by the index of their steps."""
     near: frozenset[CauseKey] = field(default=frozenset(), compare=False)
-    """The failure causes seen in the same call and field while the run was being shrunk."""
+    """The causes of similar failures (same call and field) that shrinking came across."""
 
     @property
     def key(self) -> CauseKey:
-        """The key under which the list of known failures holds this mismatch's cause."""
+        """The key with which this mismatch is looked up in the list of known failures."""
         return CauseKey(self.clause, self.signature, self.cause.rule)
 
     @property
     def key_by_place(self) -> CauseKey:
-        """The key of this mismatch's cause, using the general clause for its call and field.
+        """The same as `key`, but with the general clause for the call and the wrong field.
 
         Known failures that list no `scenarios` may use this key.
         """
@@ -112,7 +115,7 @@ class Finding:
 
     @property
     def signature(self) -> str:
-        """A string that identifies equal mismatches: outcome, call and field, without ids."""
+        """The outcome, call and wrong field as one string, equal for similar mismatches."""
         return " ".join(part for part in (self.outcome, self.op, place_of(self.places)) if part)
 
     @property
@@ -153,7 +156,10 @@ class Finding:
 
 
 def kind_of(value: object, other: object) -> str:
-    """Describe the kind of a value without its content; for two numbers, which is higher."""
+    """Describe a value in general words: its error name, its type, or `a higher number`.
+
+    A number is described relative to `other`.
+    """
     if isinstance(value, Refusal):
         return value.name
     if isinstance(value, Enum | bool):
@@ -231,7 +237,7 @@ def sufferings() -> Mapping[str, str]:
 
 OPENED = "PLC-2"
 PARTS = {"heads": "segments", "sequences": "segment_seq", "view": "metadata"}
-"""The names that recordings use for the parts of a state, where they differ."""
+"""Maps fields of a frontend's state to their names in recordings, where those differ."""
 
 
 def clause_of_call(op: str) -> str:
@@ -287,7 +293,7 @@ def clause_of_effect(op: str, allowed: object, path: str) -> str:
 
 
 def clause_of_state(op: str, path: str, mode: Mode) -> str:
-    """Return the id of the clause that a wrong part of the state violates."""
+    """Return the id of the clause that is broken if the state's field at `path` is wrong."""
     part = path.removeprefix("state.").partition(".")[0].partition("[")[0]
     part = PARTS.get(part, part)
     of_part = VIEWS[mode] if part == "metadata" else STATE.get(part, clause_of_call(op))
@@ -307,5 +313,5 @@ def unobserved_clauses() -> Mapping[str, str]:
 
 
 def entries() -> Mapping[str, list[dict[str, str]]]:
-    """Return the file that lists the unobservable clauses and the unreachable replies."""
+    """Read `unobserved.toml`: the clauses and replies that these tests cannot check."""
     return shipped_toml("malachi_model.checker.conform", FILE)

@@ -38,7 +38,7 @@ from malachi_model.spec.vocabulary import (
 Naming = Callable[[Iterable[Record]], str]
 """A function that formats records for a report."""
 SHORT = 12
-"""The longest key or value that is printed, in bytes; of a longer one only the length is."""
+"""The longest key or value that is printed, in bytes. A longer one is shown by its length."""
 RANGE = re.compile(r"RangeId\(topic=([^,()]*), seq=(\d+)\)")
 SEGMENT = re.compile(r"SegmentId\(range_id=([^,()]*), seq=(\d+)\)")
 
@@ -70,7 +70,7 @@ def in_words(one: object) -> str:
 
 
 def compact(one: object) -> str | None:
-    """Format an effect, a record or a reply that holds records; return None for other values."""
+    """Format a record, a batch, a command or a read's reply; return None for other values."""
     match one:
         case Record():
             return keyed([one])
@@ -136,7 +136,7 @@ def reply_in_words(reply: Any, naming: Naming) -> str | None:  # noqa: ANN401 # 
 
 
 def act_in_words(one: object) -> str:
-    """Describe an effect or a reply as an action of the broker, such as `send seal_segment`."""
+    """Describe what a broker did in a few words, such as `send seal_segment` or `answer`."""
     match one:
         case CommandEffect(command):
             return f"send {command.tag}"

@@ -53,7 +53,7 @@ class Probe:
     repair: str
     scenario: Scenario
     hole: str = ""
-    """The hole that this probe tests; set only if its repair has several probes."""
+    """The hole that this scenario tests; set only if several scenarios test the repair."""
 
 
 def _call(op: str, *faults: Fault, **args: object) -> Call:
@@ -109,9 +109,10 @@ def _probe(repair: str, *steps: Step, mode: Mode = "raft", hole: str = "") -> Pr
 
 
 def _of_the_plane() -> Iterator[Probe]:
-    """Yield the scenarios that detect repairs of how control-plane commands are applied.
+    """Yield the scenarios that detect repairs to the control plane's command handling.
 
-    In the mode `memory` the broker applies commands itself, so these repairs show in it.
+    In the mode `memory` the broker applies commands itself, so its view shows whether it has these
+    repairs.
     """
     again = (commands.DeleteTopic(TOPIC), commands.CreateTopic(TOPIC, 2))
     expire = _call("delete_segment", segment=FIRST)
@@ -183,7 +184,7 @@ class Probed:
 
     @property
     def repairs(self) -> frozenset[str]:
-        """The repairs that the broker followed in at least one probe scenario."""
+        """The repairs that the broker showed in at least one of the scenarios that test them."""
         found = {each.repair for each in probes() if self.of(each) == "repaired"}
         # A broker that replays nothing and fetches nothing just forgets its own commands.
         return frozenset(found if FETCH in found else found - {"no-replay"})

@@ -42,7 +42,7 @@ class Streams:
         self._write_to = write_to
         self._limits = limits
         self._ended = ended
-        """Returns how the other process ended; None while it runs or if there is no process."""
+        """A function that describes how the adapter's process ended, or returns None."""
         self._errors_from = errors_from
         self._buffer = bytearray()
         self._errors = bytearray()
@@ -209,9 +209,9 @@ def left(deadline: float) -> float:
 
 
 def understood(line: bytes, due: Due) -> Message:
-    """Parse a line, and return the expected message object itself if the two are equal.
+    """Parse a line; if it equals the expected message, return that very object.
 
-    Python treats 1 as equal to True, so a line with booleans is only ever compared as text.
+    This is skipped for a line with booleans, because Python treats 1 as equal to True.
     """
     message = parsed(line)
     is_flagged = b"true" in line or b"false" in line
@@ -232,7 +232,7 @@ FAREWELL_MS = 500
 
 
 class StartError(Exception):
-    """Raised when the adapter cannot be started or reached; this says nothing about its broker."""
+    """Raised when the adapter cannot be started or reached, so nothing could be tested."""
 
     def __init__(self, text: str, complaints: bytes = b"") -> None:
         super().__init__(text, complaints)
@@ -298,7 +298,7 @@ def put_an_end_to(child: Child, wait_ms: int = FAREWELL_MS) -> None:
 
 
 class Program:
-    """A channel to an adapter that is a child process, the peer of a socket, or both."""
+    """A channel to an adapter that runs as a child process, over a socket, or both."""
 
     def __init__(
         self, streams: Streams, files: Sequence[IO[bytes] | socket.socket], child: Child | None
@@ -312,7 +312,7 @@ class Program:
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None
     ) -> Message:
-        """Perform one exchange; after a channel error, `close` no longer sends `bye`."""
+        """Send a message and return the reply. After an error, `close` skips the `bye`."""
         try:
             return self._streams.exchange(message, answer, due)
         except ChannelError:
@@ -354,7 +354,7 @@ HOST, PORT, TOKEN = "MALACHI_CONFORM_HOST", "MALACHI_CONFORM_PORT", "MALACHI_CON
 
 
 class Socket(Program):
-    """A channel over a socket; the peer's first reply must show that it is an adapter."""
+    """A channel to an adapter over TCP. It checks that the first reply is from an adapter."""
 
     def __init__(
         self,
@@ -369,7 +369,7 @@ class Socket(Program):
         super().__init__(Streams(number, number, limits), (connection,), child)
         self._token = token
         self._address = address
-        """The peer's address, kept until the peer has proved to be an adapter."""
+        """The address that we connected to, for error messages; empty after a valid reply."""
 
     def exchange(
         self, message: Message, answer: AnswerFun | None = None, due: DueFun | None = None

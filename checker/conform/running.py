@@ -32,9 +32,12 @@ LOWER: dict[Outcome, Level] = {"fail/state": "L2", "fail/effect": "L1", "fail/re
 WALK = "walk-"
 """The prefix of the names of random walks, the scenarios that are generated from a seed."""
 BEHIND = 20
-"""The most times that a random scenario is replayed without a failing step, to find more."""
+"""How often at most a failing random scenario is replayed to find further failures.
+
+Each replay leaves out the step that failed before.
+"""
 REASON_BYTES = 500
-"""The longest line of an adapter's standard error that becomes a part of a message."""
+"""The longest line of an adapter's standard error that is quoted in an error message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +73,7 @@ class Result:
     seconds: float = field(default=0.0, compare=False)
     """The time taken in seconds, including the runs for shrinking."""
     behind: tuple[Failure, ...] = ()
-    """Further failures of a random walk, one per cause, found by removing the failing steps."""
+    """Further failures of a random scenario, found after removing the steps that failed."""
 
     @property
     def failures(self) -> tuple[Failure, ...]:
@@ -99,9 +102,9 @@ class Bench:
     keep_lines: bool = False
     restarts: int = 0
     fatal: set[str] = field(default_factory=set)
-    """The failures that stopped the adapter in both runs of a scenario, by their signatures.
+    """The signatures of the failures that broke the connection in both runs of a scenario.
 
-    They are reproducible, and need not be confirmed again.
+    They are known to be reproducible, so later scenarios are not run twice to confirm them.
     """
     found: Probed | None = None
     """The results of the scenarios that detect the broker's repairs; None until they are played."""
@@ -120,11 +123,14 @@ class Bench:
         return self._greeted()[1]
 
     def channel(self) -> Channel:
-        """Return the channel to the adapter. Raises as `welcome` does."""
+        """Return the channel to the adapter, starting it if necessary (see `welcome`)."""
         return self._greeted()[0]
 
     def probe(self, level: Level) -> Probed:
-        """Find out which repairs the broker has, once. Later runs allow them."""
+        """Find out which repairs the broker has, and cache the result.
+
+        Later scenarios accept the behaviour of these repairs.
+        """
 
         def play(scenario: Scenario, repairs: Repairs) -> Finding | None:
             return self.play(scenario, scenario.steps, max(level, "L1"), repairs).finding
@@ -134,7 +140,7 @@ class Bench:
         return self.found
 
     def repairs(self, demanded: frozenset[str]) -> Repairs:
-        """Return the repairs to judge the broker with: the detected and the demanded ones."""
+        """Return the repairs that the broker was seen to have, and those that it must have."""
         return repairs_of(self.found.repairs if self.found else frozenset(), demanded)
 
     def play(
@@ -205,7 +211,10 @@ class Bench:
 
 
 repairs_of = cache(Repairs)
-"""Builds `Repairs` with caching, so that predictions cached for equal repairs are reused."""
+"""Creates a `Repairs` object, and returns the same object for equal arguments.
+
+The cache of the reference's results is keyed by identity, so it needs that.
+"""
 
 
 def obstacle(welcome: Welcome, probe: Probe) -> Seen | None:
@@ -281,8 +290,8 @@ class Trial:
     def _first(self) -> Played:
         """Play the scenario, and play it again if its failure may be due to a repair.
 
-        At the broker's first failure, probe scenarios find out which repairs it has. If it has any,
-        the second run allows them.
+        At the broker's first failure, a few short scenarios find out which repairs it has. If it
+        has any, the second run accepts their behaviour.
         """
         first = self._play(self.scenario.steps)
         is_wrong = first.finding is not None and first.finding.outcome in LOWER
@@ -291,7 +300,7 @@ class Trial:
         return first
 
     def _blamed(self, finding: Finding, steps: tuple[Step, ...]) -> Finding:
-        """Return the mismatch, blamed on a demanded repair if the call only lacks that repair."""
+        """Return the mismatch, with a repair's clause if the call only lacks a required repair."""
 
         def passes(repairs: Repairs) -> bool:
             until = steps[: finding.step + 1]
@@ -322,7 +331,7 @@ class Trial:
         )
 
     def _ended(self, played: Played, finding: Finding, note: str = "") -> Result:
-        """Return the result of a run that ended the adapter, cut at that step and not shrunk."""
+        """Return the result of a run that stopped the adapter, with its steps up to there."""
         steps = self.scenario.steps[: finding.step + 1]
         return self._result(played, finding.outcome, finding=finding, steps=steps, note=note)
 
@@ -356,9 +365,9 @@ class Trial:
         return small, frozenset(near)
 
     def _found_behind(self, first: Finding) -> Iterator[Failure]:
-        """Yield the further failures of a random walk when its failing steps are removed.
+        """Yield further failures of a random scenario, found by removing the failing steps.
 
-        Otherwise a broker's first defect would hide all others in most random walks.
+        Otherwise a broker's first defect would hide all others in most random scenarios.
         """
         if not self.scenario.id.startswith(WALK):
             return
@@ -384,7 +393,7 @@ class Trial:
             steps = without(steps, found)
 
     def _passed_level(self, outcome: Outcome) -> Level | None:
-        """Return the highest lower level at which the scenario passes, or None."""
+        """Return the highest conformance level that a failed scenario still passes, or None."""
         while outcome in LOWER:
             level = LOWER[outcome]
             if level == "L0":
@@ -412,7 +421,7 @@ def without(
 
 
 def signature(played: Played) -> str:
-    """Return the signature of a run's mismatch, or an empty string if it has none."""
+    """Return the outcome, call and wrong field of a run's mismatch; empty if it passed."""
     return "" if played.finding is None else played.finding.signature
 
 
@@ -423,9 +432,9 @@ def made_small(
     level: Level,
     near: set[CauseKey] | None = None,
 ) -> tuple[Step, ...]:
-    """Return the smallest run with the same failure.
+    """Shrink a failing scenario, and return the fewest steps found that fail the same way.
 
-    The causes of all tried runs that fail in the same call and field are added to `near`.
+    If a shorter run fails in the same call and field, its failure cause is added to `near`.
     """
 
     def fails(steps: tuple[Step, ...]) -> bool:
@@ -450,9 +459,10 @@ def lacking(welcome: Welcome, scenario: Scenario) -> str:
 
 
 def is_out_of_reach(welcome: Welcome, scenario: Scenario) -> bool:
-    """Return whether a scenario routes topics to vnodes by a hash that the adapter lacks.
+    """Return whether a scenario assigns topics to vnodes by a hash that the adapter lacks.
 
-    An adapter with its own hash is not asked where topics live, so it always has one vnode.
+    An adapter with its own hash is never asked for a topic's vnode, so it can only be tested with
+    one vnode.
     """
     given = (each.args.get("view") for each in scenario.steps if isinstance(each, Call))
     views = (scenario.world.authority, *(each for each in given if isinstance(each, View)))

@@ -56,12 +56,13 @@ class Scenario:
     demanded: frozenset[str] = frozenset()
     """The repairs that a broker must follow in this scenario."""
     may_be_tamed: bool = False
-    """Whether inputs that no real caller produces are removed for an adapter that opts out.
+    """Whether impossible inputs may be removed from this scenario before it is played.
 
-    An adapter opts out with the capability `defensive`.
+    These are inputs that no real caller produces. They are removed if the adapter sets its
+    capability `defensive` to false.
     """
     is_tamed: bool = False
-    """Whether inputs that no real caller or control plane produces were removed from it."""
+    """Whether the inputs that no real caller or control plane produces have been removed."""
 
     @property
     def ops(self) -> frozenset[str]:
@@ -75,12 +76,12 @@ class Scenario:
 
     @property
     def called_profiles(self) -> frozenset[Profile]:
-        """The profiles of the calls that the scenario makes."""
+        """The profiles (groups of calls) to which the scenario's calls belong."""
         return frozenset(OPERATIONS[op].profile for op in self.ops)
 
     @property
     def spoken_for(self) -> tuple[Profile, ...]:
-        """The profiles (groups of calls) towards whose conformance level this scenario counts.
+        """The profiles (groups of calls) under which this scenario's result is reported.
 
         It counts for `core` and `plan` only if it tests no other profile, because every scenario
         opens a broker and writes to it.
@@ -183,7 +184,10 @@ def shipped_named(name: str) -> Scenario:
 
 
 def profiles_of(name: str) -> tuple[Profile, ...]:
-    """Return the profiles that a scenario's name begins with: one, or none for a mixed one."""
+    """Return the profile (group of calls) with which a scenario's name begins, in a tuple.
+
+    The tuple is empty for a scenario that mixes profiles.
+    """
     return tuple(one for one in PROFILES if name.startswith(f"{one}-"))
 
 
@@ -264,7 +268,7 @@ def written(step: Step) -> Iterator[CallStep]:
 
 
 def around(call: str, /, **args: object) -> CallStep:
-    """Return the case step for an action of someone other than the broker."""
+    """Return the step of a case file in which another party, not the tested broker, acts."""
     return CallStep("f1", call, written_args(call, args))
 
 
@@ -279,7 +283,10 @@ def called(step: Call) -> CallStep:
 
 
 def installed(view: ViewOf) -> dict[str, Term]:
-    """Return how a case file writes the view that a call installs: by its unreadable vnodes."""
+    """Return the arguments that describe the view of a `put_cache` call in a case file.
+
+    They list only the vnodes that could not be read. Raises UnwritableError for an older view.
+    """
     if view.remembered is not None:
         raise UnwritableError("an older read is installed by refresh alone")
     return {"blank": list(view.blank)} if view.blank else {}

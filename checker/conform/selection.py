@@ -21,7 +21,7 @@ from malachi_model.checker.protocol.terms import MalformedError
 
 WALK = re.compile(r"walk-([a-z]+)-([0-9]{1,9})")
 FOUNDATION: frozenset[Profile] = frozenset({"core", "plan"})
-"""The profiles (groups of calls) whose calls every scenario may make."""
+"""The profiles (groups of calls) that every scenario may use, whichever are selected."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,7 +32,7 @@ class Settings:
     rerun: Rerun
     """The `conform run` command line that plays one of the scenarios again."""
     config: Path | None = None
-    """The configuration file that applies."""
+    """The configuration file from which the settings were read, or None."""
     profiles: tuple[str, ...] = ()
     only: tuple[str, ...] = ()
     files: tuple[Path, ...] = ()
@@ -52,7 +52,7 @@ class Settings:
 
     @property
     def demanded(self) -> frozenset[str]:
-        """The repairs that the user required, without those that lie outside a frontend."""
+        """The repairs that the user required and that change a frontend."""
         return OF_FRONTENDS.intersection(self.repairs)
 
     def available(self) -> list[Scenario]:
@@ -82,7 +82,10 @@ class Settings:
         return (*(f"--scenarios {each}" for each in empty), *(f"--only {each}" for each in unused))
 
     def chosen(self, scenarios: Iterable[Scenario]) -> list[Scenario]:
-        """Return the selected scenarios. One without calls is kept, so that it is reported."""
+        """Return the scenarios that the settings select.
+
+        A scenario without any call is kept, so that the report can point it out.
+        """
         wanted, is_defensive = frozenset(profiles_named(self.profiles)), DEFENSIVE in self.profiles
         has_others = {*self.profiles} != {DEFENSIVE}
 
@@ -132,9 +135,10 @@ def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> N
 
 
 def may_draw(only: Sequence[str]) -> bool:
-    """Return whether an `--only` pattern could match a random scenario not named in full.
+    """Return whether the `--only` patterns need the random scenarios to be generated.
 
-    If not, no random scenarios need to be generated; that is slow, and there may be many.
+    Generating them is slow. It is skipped if each pattern either cannot match a random scenario or
+    is the exact name of one.
     """
     return not only or any(
         not WALK.fullmatch(pattern) and may_begin(pattern, "walk-") for pattern in only
@@ -161,7 +165,7 @@ def is_wanted(name: str, only: Sequence[str]) -> bool:
 
 
 def walk_named(name: str) -> Scenario | None:
-    """Generate the random walk with this name; return None if it is not a walk's name."""
+    """Generate the random scenario with this name, such as `walk-core-3`, or return None."""
     found = WALK.fullmatch(name)
     kinds: tuple[WalkKind, ...] = (*PROFILES, "mixed")
     kind = next((one for one in kinds if found and one == found[1]), None)

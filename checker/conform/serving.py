@@ -66,7 +66,7 @@ class CrashError(Exception):
 
 
 class Remote(Environment):
-    """The environment of one call, which requests each effect from the harness."""
+    """The control plane and stores as seen by one call: each request goes to the harness."""
 
     def __init__(self, number: Term, now: Millis, ask: AnswerFun, repairs: Collection[str]) -> None:
         super().__init__(ELSEWHERE, (), now)
@@ -76,7 +76,7 @@ class Remote(Environment):
         self._count = 0
 
     def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
-        """Request an effect from the harness and return its answer."""
+        """Send one request (such as a command or a read) to the harness; return the answer."""
         answer: Any = ANSWERS[kind].decode(
             self._asked(kind, EFFECTS[kind].encode(effect)), "answer"
         )
@@ -109,7 +109,7 @@ class Remote(Environment):
         return decided(self._repairs, partial(vnodes.submit, now=self.now), view, command)[0]
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
-        """Look up a policy."""
+        """Ask the harness for the topic policy with this name; None if there is none."""
         answer = self.settled("policy", PolicyEffect(name), self.world.authority).answer
         assert answer is None or isinstance(answer, TopicPolicy)
         return answer

@@ -52,7 +52,11 @@ def greet(channel: Channel, limits: Limits) -> Welcome:
 
 
 class Session:
-    """One run against an adapter: tracks the frontends' possible states and their environment."""
+    """One run of a scenario against an adapter.
+
+    It simulates the control plane and the stores, and tracks the states in which each tested broker
+    may be.
+    """
 
     def __init__(
         self,
@@ -76,7 +80,7 @@ class Session:
         self._planned: dict[str, frozenset[RangeId]] = {}
         """For each broker, the ranges whose next offset it knows only from `produce_plan`."""
         self.holes: dict[str, bool] = {}
-        """For each finding that the run has touched, whether the broker has closed its hole."""
+        """For each finding that this run has tested, whether the broker has closed its hole."""
         self._knowledge = knowledge or OracleAnswers(welcome.capabilities)
         self._oracles, self._blank, self._foresee = self._knowledge.of(())
         self._showing = StateComparison(welcome.capabilities)
@@ -109,7 +113,7 @@ class Session:
         return tuple(each.front for each in self._branches.get(broker, ()))
 
     def _ready(self) -> Finding | None:
-        """Reset the adapter, and return a mismatch if it had sent any leftover output."""
+        """Reset the adapter; return a mismatch if it answers anything other than `ready`."""
         try:
             received = self._channel.exchange(messages.reset(self._next()))
             self._expect(received, "ready")
@@ -203,9 +207,10 @@ class Session:
         return with_clause(found, branches[0].front, ours, *turn.replies)
 
     def _tell_holes(self, broker: str) -> None:
-        """Record each hole that is closed in all of a broker's possible states, or open in all.
+        """Record in `holes` each hole on which all of a broker's possible states agree.
 
-        These holes are then cleared from the individual states.
+        They agree if the hole is closed in all of them, or open in all. The states then stop
+        tracking it.
         """
         branches = self._branches.get(broker, ())
         if not any(each.holes for each in branches):
@@ -216,7 +221,7 @@ class Session:
         self._branches[broker] = tuple(Branch(each.front, each.holes - agreed) for each in branches)
 
     def _turn(self, asked: Asked, branches: tuple[Branch, ...], broker: str) -> Turn:
-        """Prepare the `Turn` that checks one call against its allowed behaviours.
+        """Return an object that checks one call's messages against what the reference allows.
 
         The adapter is first asked for the key positions and broker rankings that the reference
         needs.
@@ -290,7 +295,7 @@ class Session:
         encoded(asked.operation, step.args)
 
     def _answer_of_oracle(self, question: Question) -> Position | tuple[Broker, ...]:
-        """Ask the adapter for the position of a key, or its broker ranking for a segment."""
+        """Ask the adapter for a key's position, or for its order of brokers for a segment."""
         if isinstance(question, SegmentId):
             universe = self._oracles.universe
             args = {"segment": SEGMENT.encode(question), "brokers": BROKERS.encode(universe)}
@@ -360,7 +365,7 @@ def with_plane(begun: World, repairs: Repairs) -> World:
 
 
 def asked_of(step: Call, operation: Operation, args: Arguments) -> Asked:
-    """Combine a call step with the operation and the arguments that the reference gets."""
+    """Bundle what the reference needs to run a call: operation, arguments, faults and time."""
     return Asked(operation, args, step.faults, step.now)
 
 
@@ -375,7 +380,7 @@ def broken_off(error: ChannelError | MalformedError, op: str = "") -> Finding:
 
 
 def universe_of(steps: Sequence[Step]) -> tuple[Broker, ...]:
-    """Return, sorted, every broker on which these steps may place a segment."""
+    """Return the sorted names of all brokers on which these steps may place a segment."""
     found: set[Broker] = set()
     for step in steps:
         if isinstance(step, Load):

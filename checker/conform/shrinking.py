@@ -20,7 +20,10 @@ TRIALS = 2_000
 
 
 class Shrinker(Generic[Item]):
-    """Shrinks a failing run within a budget of trials. No run is tried twice."""
+    """Makes a failing run shorter and simpler by trying a limited number of candidates.
+
+    No candidate is tried twice.
+    """
 
     def __init__(
         self,
@@ -31,7 +34,10 @@ class Shrinker(Generic[Item]):
         self._fails = fails
         self.left = trials
         self._tried: dict[tuple[int, ...], tuple[tuple[Item, ...], bool]] = {}
-        """The result of each run tried, keyed by the `id`s of its steps, which it keeps alive."""
+        """The result of each candidate run, keyed by the `id`s of its steps.
+
+        The steps are stored too, so that Python cannot reuse their ids.
+        """
         of: Any = simpler or forms
         self._forms: Memoized[tuple[Item, ...]] = Memoized(lambda step: tuple(of(step)))
         """The simpler forms of each step, cached so that a repeated trial is recognised."""
@@ -56,7 +62,7 @@ class Shrinker(Generic[Item]):
         return steps
 
     def _fewer(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
-        """Remove blocks of steps, long ones first, then single steps until none can go."""
+        """Remove steps while the run still fails: long blocks first, then single steps."""
         size = len(steps)
         while size >= 1:
             start, went = len(steps) - size, False
@@ -70,7 +76,7 @@ class Shrinker(Generic[Item]):
         return steps
 
     def _simpler(self, steps: tuple[Item, ...]) -> tuple[Item, ...]:
-        """Replace each step by its first simpler form that still fails, repeatedly."""
+        """Simplify each step as far as possible while the run still fails."""
         for at in range(len(steps)):
             trying = True
             while trying:

@@ -11,7 +11,7 @@ CONFIG = "malachi-conform.toml"
 ELIXIR = ("elixir", "--erl", "-noinput", "-pa", "_build/dev/lib/*/ebin", "adapter.exs")
 """The command that starts the Elixir adapter in a checkout compiled by its build tool."""
 FIRST = 'profiles = ["core"]\nlevel = "L1"\nwalks = 0\n'
-"""The initial settings for an adapter whose calls are filled in one by one."""
+"""The initial settings for a new adapter that implements only the first few calls."""
 FULL = "# FILL IN, where it is another: the place of the compiled modules, after -pa.\nwalks = 3\n"
 SLOW = "start_ms = 120_000\n"
 """A longer start timeout for adapters that are compiled at startup, which can be slow."""

@@ -1,4 +1,7 @@
-"""The observable state of a frontend: everything but its options, with its vnodes merged."""
+"""The state of a frontend as adapters report it, and its JSON encoding.
+
+It has all fields except the options. The metadata of all vnodes is merged into one.
+"""
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
@@ -18,7 +21,7 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Fencing, Head, Offset, RangeId, Roll, Sequence
 
 BLANK = Frontend(Options(()), vnodes.single())
-"""The frontend that represents a broker before it is opened."""
+"""An empty frontend, used as the state of a broker before its `open` call."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +57,7 @@ def state_of(front: Frontend) -> State:
 
 
 PARTS: Mapping[str, Codec[Any]] = MappingProxyType(parts_of(State))
-"""Each part of a state with its codec."""
+"""Maps each field of a frontend's state to the codec that converts it to and from JSON."""
 state: Codec[State] = record_of(State, **PARTS)
 
 options: Codec[Options] = record_codec(Options, *OPTIONS)
@@ -62,14 +65,14 @@ BOOK.update({"State": state.schema, "Options": options.schema})
 
 
 class StateReader:
-    """Decodes the states that one adapter reports, and reuses recently decoded parts."""
+    """Decodes the states that one adapter reports. An unchanged field is not decoded again."""
 
     def __init__(self, opaque: Collection[str] = ()) -> None:
         self.names = tuple(name for name in PARTS if name not in opaque)
         self._last: dict[str, tuple[bytes, object]] = {}
 
     def read(self, term: Term, path: str = "state") -> dict[str, object]:
-        """Decode every part of a reported state, except those the adapter says it cannot report."""
+        """Decode the fields of a reported state, except those that the adapter cannot report."""
         found = fields(term, path)
         missing = [name for name in self.names if name not in found]
         if missing or found.keys() - PARTS.keys():
@@ -90,16 +93,16 @@ class StateReader:
 ONCE: Mapping[str, Codec[Any]] = MappingProxyType(
     {name: replace(codec, encode=once(codec.encode)) for name, codec in PARTS.items()}
 )
-"""The codecs of `PARTS` with caching: an unchanged part is encoded only once."""
+"""The codec of each field of a state, with a cache: an unchanged value is encoded once."""
 _write = fields_writer({name: codec for name, codec in ONCE.items() if name != "view"}, "it.{}")
 TEXTS = tuple((name, once(text_of)) for name in PARTS)
 SHAPE = b"{%b}" % b",".join(b'"%b":%%b' % name.encode() for name in PARTS)
-"""The JSON template of a state, with a placeholder for each part."""
+"""The JSON template of a frontend's state, with a placeholder for each field's value."""
 
 
 @once
 def written(front: Frontend) -> dict[str, Term]:
-    """Encode the state of a frontend as a JSON term."""
+    """Encode the state of a frontend as a dict of JSON values."""
     found = _write(front)
     found["view"] = ONCE["view"].encode(merged(front.view))
     return found

@@ -84,7 +84,7 @@ class WorldOfRun:
         self._remembered: dict[str, Views] = {}
 
     def take(self, step: Step) -> None:
-        """Apply a step that is not a broker's call to the environment."""
+        """Apply a step in which another party acts on the control plane or on a store."""
         if isinstance(step, OuterEvent) and step.call == "snapshot":
             self._remembered[step.args["name"]] = shown_by(self.world)
         else:
@@ -93,7 +93,10 @@ class WorldOfRun:
     def arguments(
         self, args: Mapping[str, Any], *, is_logged: bool
     ) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-        """Resolve a call's arguments; return them for the adapter and for the reference."""
+        """Return a call's arguments twice: as sent to the adapter, and for the reference.
+
+        Placeholders for views are replaced by real views.
+        """
         views = [self._views(each) for each in args.values() if isinstance(each, ViewOf)]
         if views:
             return filled(args, is_logged, *views)

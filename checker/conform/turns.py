@@ -59,7 +59,11 @@ from malachi_model.spec.freedoms import READS, is_documented
 from malachi_model.spec.replies import Failed, ReadReply, Refusal
 
 LastFun = Callable[[Message, Frontend, World], Due | None]
-"""Builds the expected last message from a reply and the resulting state; None if unpredictable."""
+"""A function that builds the message with which the adapter should end a call.
+
+It takes the expected reply and the resulting state. It returns None if the message cannot be
+predicted.
+"""
 OVER = Failed("the run is over")
 """The error with which every request of the adapter is answered after the first mismatch."""
 
@@ -73,7 +77,10 @@ class Ended(NamedTuple):
 
 
 class Turn:
-    """Tracks the allowed behaviours of one call that match the messages observed so far."""
+    """Checks the messages of one call as they arrive from the adapter.
+
+    It keeps those allowed behaviours of the call that match all messages so far.
+    """
 
     def __init__(
         self,
@@ -102,22 +109,25 @@ class Turn:
         self._seen: list[Effect] = []
         self._script = Script(asked.faults)
         self._due: tuple[Message, object] | None = None
-        """The expected message, and the decoded effect or reply that it holds."""
+        """The message that the adapter should send next, and its decoded content."""
         self._is_loose = False
         """Whether the adapter's commands, appends and reads are answered without a check.
 
-        That is so below the conformance level L2, or if the specification leaves them open.
+        They are not checked below the conformance level L2, or where the specification allows any.
         """
         self._heard: list[Heard] = []
         """The replies that stores gave to this call's reads."""
         self._is_typed = is_documented(asked.operation.name, asked.args)
-        """Whether the arguments have their documented types, so that the specification applies."""
+        """Whether the arguments have their documented types; if not, any reply is allowed."""
         self.finding: Finding | None = None
         self.replies: tuple[object, ...] = ()
-        """The broker's decoded reply, in a tuple; empty after a crash or an earlier mismatch."""
+        """A tuple of the broker's decoded reply; empty after a crash or an earlier mismatch."""
 
     def due(self) -> Due | None:
-        """Return the next message of the first allowed behaviour that still matches, or None."""
+        """Return the message that the adapter will most likely send next, or None.
+
+        It is taken from the first allowed behaviour that matches the messages so far.
+        """
         if self.finding is not None:
             return None
         one, at = self._alive[0], len(self._seen)
@@ -132,7 +142,7 @@ class Turn:
         return last
 
     def _read_effect(self, message: Message) -> tuple[Kind, Effect]:
-        """Validate an effect message and return its kind and its request."""
+        """Validate an adapter's request, such as a read; return its kind and its content."""
         if self._due is not None and message is self._due[0]:
             asked: Any = self._due[1]
             return KINDS[type(asked)], asked
@@ -149,7 +159,7 @@ class Turn:
         return found
 
     def answer(self, message: Message) -> Message:
-        """Return the answer to an effect message, whether or not the effect is allowed."""
+        """Answer an adapter's request, such as a read, even if the request is not allowed."""
         if is_fetch(message):
             return fetched(message, self._world, is_logged=self._is_logged)
         kind, asked = self._read_effect(message)
@@ -177,9 +187,9 @@ class Turn:
         return exchange.answer
 
     def _unfit(self, kind: Kind, effect: Effect) -> Answer:
-        """Answer an effect that no allowed behaviour has next, and record a mismatch.
+        """Answer a request that the adapter may not send now, and record a mismatch.
 
-        No mismatch is recorded below level L2, or if the specification leaves this effect open.
+        No mismatch is recorded below level L2, or if the specification leaves this request open.
         """
         if self._level in {"L0", "L1"} or self._is_free(effect):
             self._is_loose = True
@@ -194,7 +204,10 @@ class Turn:
         return self._answer_to(kind, effect)
 
     def _is_free(self, effect: Effect) -> bool:
-        """Return whether the specification leaves an effect open, so only the result is checked."""
+        """Return whether the broker may send this request although the reference does not.
+
+        Then only the result of the call is checked.
+        """
         if not self._is_typed:
             return True
         op, args = self._asked.operation.name, self._asked.args
@@ -203,13 +216,16 @@ class Turn:
         )
 
     def _hear(self, effect: Effect, answer: Answer, fault: Fault | None) -> None:
-        """Record a store's reply if the effect is a read."""
+        """If the adapter's request is a read, remember it together with the store's reply."""
         if isinstance(effect, ReadEffect):
             assert isinstance(answer, ReadReply)
             self._heard.append(Heard(effect, answer, fault is None))
 
     def _fits(self, effect: Effect) -> bool:
-        """Keep only the allowed behaviours with this effect next; return whether there are any."""
+        """Return whether the specification allows the adapter to send this request next.
+
+        If so, drop the allowed behaviours that send something else.
+        """
         at = len(self._seen)
         found = [each for each in self._alive if is_next(each, at, effect)]
         if not found and self._others is not None:
@@ -220,9 +236,9 @@ class Turn:
         return bool(found)
 
     def _open_others(self) -> None:
-        """Also allow the behaviours that handle the call's ranges in another order.
+        """Also allow the call to handle its ranges in another order than the reference.
 
-        Only those that match the effects observed so far are added.
+        Only orders that match the adapter's requests so far are added.
         """
         if self._others is None:
             return
@@ -235,7 +251,10 @@ class Turn:
         self._others = None
 
     def end(self, message: Message) -> Ended:
-        """Check the message that ends the call; return the states left, or record a mismatch."""
+        """Check the message that ends the call, and return the broker's possible states.
+
+        If the message is not allowed, the mismatch is recorded in `finding`.
+        """
         is_due = self._due is not None and message is self._due[0]
         if is_due and self._due is not None:
             self.replies = (self._due[1],)
@@ -252,7 +271,7 @@ class Turn:
         return Ended(tuple(map(Branch._make, found.items())), self._world)
 
     def _read_end(self, message: Message) -> None:
-        """Decode and check a final message that is not literally the expected one."""
+        """Decode and check a reply or a crash that differs from the predicted message."""
         kind = type_of(message)
         if kind not in {"reply", "crash"}:
             raise MalformedError(f"said {kind[:60]} where a reply is due")
@@ -271,14 +290,17 @@ class Turn:
                 self._replied(*self.replies)
 
     def _crashed(self, message: Message) -> None:
-        """Check a crash. A crash about an argument is how some languages refuse that argument."""
+        """Record a mismatch for a crash, unless the crash is an allowed way to refuse.
+
+        Some languages raise an exception for an invalid argument instead of returning an error.
+        """
         kind, said = text(message["kind"], "kind"), text(message["message"], "message")
         if (kind == "argument" and self._keep(INVALID_ARGUMENT)) or self._accept_undocumented():
             return
         self._refuse("fail/crash", None, f"crashed ({kind[:60]}): {said[:200]}")
 
     def _replied(self, observed: object) -> None:
-        """Record a mismatch unless the reply fits an allowed behaviour that still matches."""
+        """Record a mismatch unless this reply is allowed after the call's earlier messages."""
         if self._keep(observed):
             return
         self._open_others()
@@ -290,7 +312,7 @@ class Turn:
             self._refuse("fail/effect", observed, "answers before it asked for what is due")
 
     def _keep(self, observed: object) -> bool:
-        """Keep only the allowed behaviours with this reply; return whether there are any."""
+        """Return whether this reply is allowed; if so, drop the behaviours with another reply."""
         is_any = self._are_effects_free()
         found = [
             each
@@ -327,12 +349,12 @@ class Turn:
         return True
 
     def _are_effects_free(self) -> bool:
-        """Return whether a reply is accepted regardless of the effects requested before it."""
+        """Return whether only the reply is checked, not the commands and reads before it."""
         is_reader = self._asked.operation.name in READS.calls
         return self._is_loose or is_reader or self._level in {"L0", "L1"}
 
     def _is_finished(self) -> bool:
-        """Return whether the call may reply now, without requesting any further effect."""
+        """Return whether the call may reply now, with no further command, append or read."""
         return self._are_effects_free() or any(
             len(each.exchanges) == len(self._seen) for each in self._alive
         )
@@ -372,11 +394,11 @@ class Turn:
 def orders(
     asked: Asked, fronts: tuple[Frontend, ...], ways: list[Way], world: World, repairs: Repairs
 ) -> Iterator[Way] | None:
-    """Return the allowed behaviours that handle a call's ranges in another order.
+    """Return the allowed behaviours of a call that handles its ranges in another order.
 
-    Return None for a call in which order plays no role. If the call handled all its ranges, they
-    are computed lazily, because all key positions and broker rankings are known. For a call that
-    ends early they are computed now, while the adapter can still be asked for those.
+    Return None if the order does not matter for this call. The result is usually computed lazily.
+    But a call that was refused may not have needed all key positions and broker rankings, so its
+    result is computed now, while the adapter can still be asked for them.
     """
     if asked.operation.grouped is None:
         return None
@@ -397,7 +419,7 @@ def same_id(message: Message, number: int) -> None:
 
 
 def is_next(one: Way, at: int, effect: Effect) -> bool:
-    """Return whether the allowed behaviour `one` of a call has this effect at index `at`."""
+    """Return whether `effect` is request number `at` (from 0) of the predicted call `one`."""
     if at >= len(one.exchanges):
         return False
     asked = one.exchanges[at].effect
@@ -405,5 +427,5 @@ def is_next(one: Way, at: int, effect: Effect) -> bool:
 
 
 def due(one: Way, at: int) -> object:
-    """Return what an allowed behaviour of a call sends at index `at`: an effect, or its reply."""
+    """Return request number `at` (from 0) of a predicted call; after the last, its reply."""
     return one.exchanges[at].effect if at < len(one.exchanges) else one.reply

@@ -35,15 +35,15 @@ AT_EDGE, PAST_CLOSED = "open-at-edge", "pass-closed"
 OF_FRONTENDS = frozenset(name for name, each in REPAIRS.items() if CALLS.keys() & each.changes)
 """The repairs that change a call of a frontend."""
 MOST = 64
-"""The most variants that are tried for one call.
+"""The maximum number of alternatives that are tried for one read or one refresh.
 
-They are the offsets at which a read may stop, or the sets of topics that a refresh may keep.
+A read may stop at different offsets, and a refresh may keep different sets of topics.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Repairs:
-    """The repairs with which a broker is judged."""
+    """The repairs that a tested broker may have, and those that it must have."""
 
     allowed: frozenset[str] = frozenset()
     """The repairs that the broker was seen to have. A call may follow each of them or not."""
@@ -70,7 +70,7 @@ class Repairs:
         return self.every & OF_PLANE
 
     def waiving(self, names: Collection[str]) -> "Repairs":
-        """Return these repairs with the named ones only allowed, no longer demanded."""
+        """Return a copy in which the named repairs are optional instead of required."""
         return Repairs(self.every, self.demanded.difference(names))
 
 
@@ -78,10 +78,10 @@ NONE = Repairs()
 
 
 def blamed(repairs: Repairs, op: str, passes: Callable[[Repairs], bool]) -> Repair | None:
-    """Return the demanded repair whose absence makes a call fail, or None.
+    """Return the required repair that a failing call lacks, or None.
 
-    `passes` replays the call with other repairs demanded. If the call also fails without any
-    demand, no repair is to blame.
+    `passes` replays the call with another set of required repairs. The result is None if the call
+    fails even when no repair is required.
     """
     names = [each for each in REPAIRS if each in repairs.demanded and _changes(each, op)]
     if not names or not passes(repairs.waiving(names)):
@@ -97,7 +97,7 @@ def _changes(name: str, op: str) -> bool:
 
 
 class Variant(NamedTuple):
-    """One way in which a broker with repairs may execute a call: the wrappers around that call."""
+    """One allowed implementation of a call with repairs, given as wrappers around the call."""
 
     changes: tuple[Function, ...] = ()
     """The functions that are wrapped around the call, innermost first."""
@@ -138,7 +138,10 @@ def variants(
 
 @cache
 def _variants(op: str, repairs: Repairs) -> tuple[Variant, ...]:
-    """Return the ways to execute a call with all repairs, all but one, or only those demanded."""
+    """Return the allowed implementations of a call for a broker with these repairs.
+
+    The call may have all the repairs, all but one optional repair, or only the required ones.
+    """
     optional = [each for each in REPAIRS if each in repairs.optional and _changes(each, op)]
     if op not in {*READS, "seed_unrecovered_range"} and HORIZON in optional:
         optional.remove(HORIZON)  # there it only keeps its marks

@@ -64,7 +64,10 @@ POLICY_NAMES = (PolicyName("racks"), PolicyName("plain"), PolicyName("unknown"))
 
 
 class Walker:
-    """Generates one random walk: holds the reference's frontends, the environment and the steps."""
+    """Generates one random scenario, and runs each new step on the reference.
+
+    The next step is chosen from the state that results.
+    """
 
     def __init__(self, chance: Random, begun: World) -> None:
         self.chance = chance
@@ -81,7 +84,7 @@ class Walker:
 
     @property
     def now(self) -> Millis:
-        """The current time on the walk's clock."""
+        """The simulated time, in milliseconds."""
         return Millis(self.clock)
 
     def rarely(self) -> bool:
@@ -106,7 +109,7 @@ class Walker:
         return self._fronts[broker]
 
     def take(self, step: Step) -> None:
-        """Execute a step on the reference, and append it to the walk."""
+        """Execute a step on the reference, and append it to the random scenario."""
         self.steps.append(step)
         if not isinstance(step, Call):
             self._outside.take(step)
@@ -140,7 +143,7 @@ class Walker:
         return self.chance.choice(found) if found else other
 
     def range_id(self, broker: str) -> RangeId:
-        """Draw a range id: usually a known one, occasionally an arbitrary one."""
+        """Pick a random range id, usually one that the broker's view lists."""
         if self.rarely():
             return RangeId(self.topic(), Sequence(self.chance.randrange(9)))
         return self.one(self.listed(broker).ranges, RangeId(TOPICS[0], Sequence(0)))
@@ -157,7 +160,7 @@ class Walker:
         return self.one(active, RangeId(TOPICS[0], Sequence(0)))
 
     def segment_id(self, broker: str | None = None) -> SegmentId:
-        """Draw a segment id: usually a listed or cached one, occasionally an arbitrary one."""
+        """Pick a random segment id, usually one that is listed in a view or cached as a head."""
         if self.rarely():
             root = RangeId(self.topic(), Sequence(0))
             return SegmentId(root, Sequence(self.chance.randrange(5)))
@@ -167,7 +170,7 @@ class Walker:
         return self.one(known, SegmentId(RangeId(TOPICS[0], Sequence(0)), Sequence(0)))
 
     def head_id(self, broker: str) -> SegmentId:
-        """Draw a segment id, usually of one that the broker appends to or awaits a fence for."""
+        """Pick a random segment id, usually one that the broker appends to or is fencing."""
         front = self._fronts[broker]
         known = {head.id for head in front.heads.values()}
         known |= {fencing.segment_id for fencing in front.fencing.values()}
@@ -191,7 +194,7 @@ class Walker:
         return self.chance.choices(TOPICS, (5, 1))[0]
 
     def offset(self) -> Offset:
-        """Draw a small offset."""
+        """Pick a random offset from 0 to 7."""
         return Offset(self.chance.randrange(8))
 
     def records(self) -> tuple[Record, ...]:
@@ -210,7 +213,7 @@ class Walker:
         return Map({one: Map({"rack": self.chance.choice(RACKS)}) for one in self.some_brokers()})
 
     def options(self) -> dict[str, Any]:
-        """Draw the arguments with which a broker is opened."""
+        """Pick random arguments for the call `open`."""
         return {
             "brokers": self.some_brokers(),
             "replication_factor": self.chance.choice((1, 2, 3)),
@@ -223,9 +226,9 @@ class Walker:
         }
 
     def roll(self, broker: str) -> Roll:
-        """Draw a roll (a request to fence a segment), usually one that the broker owes.
+        """Pick a random roll (a request to close a segment), usually a pending one.
 
-        Otherwise it is for the segment that the broker appends to, or for any other.
+        Otherwise the roll is for the segment that the broker appends to, or for any other segment.
         """
         front = self._fronts[broker]
         owed = rolling.due_rolls(front)
@@ -238,7 +241,7 @@ class Walker:
         return Roll(segment_id.range_id, segment_id, BROKERS[0], self.offset())
 
     def command(self) -> Command:
-        """Draw a command that another party sends about the listed ranges and segments."""
+        """Pick a random command that another party could send to the control plane."""
         segment_id, range_id = self.segment_id(), self.active_range(self.brokers[0])
         listed = self.listed().segments.get(segment_id)
         start = Offset(0) if listed is None else listed.start_offset
@@ -271,12 +274,12 @@ class Walker:
         return commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now)
 
     def positions(self, broker: str) -> Map[RangeId, CommittedPosition]:
-        """Draw the positions that a consumer group commits."""
+        """Pick random positions, in one or two ranges, for a consumer group to commit."""
         ranges = {self.range_id(broker) for _ in range(self.chance.choice((1, 2)))}
         return Map({one: self.position(one) for one in sorted(ranges)})
 
     def position(self, range_id: RangeId) -> CommittedPosition:
-        """Draw a consumer's cursor: the end of its last page, the start, or any position."""
+        """Pick a random cursor for a consumer: where it last stopped, the start, or anywhere."""
         last = self.cursors.get(range_id)
         if last is not None and last != DONE and self.evenly():
             found: CommittedPosition = last
@@ -286,7 +289,7 @@ class Walker:
         return Cursor(self.chance.randrange(3), self.offset())
 
     def segments(self, broker: str) -> tuple[tuple[SegmentId, Segment], ...]:
-        """Draw one or two listed segments, as a sweep of the control plane would report them."""
+        """Pick one or two random segments with their ids, as the argument of `request_rolls`."""
         known = self.listed(self.chance.choice((None, broker))).segments
         ids = sorted(known)
         chosen = sorted(self.chance.sample(ids, min(len(ids), self.chance.choice((1, 2)))))
@@ -295,11 +298,11 @@ class Walker:
 
 Drawn = dict[str, Any]
 Draw = Callable[[Walker, str], Any]
-"""A function that draws one argument, or all arguments of a call, for the named broker."""
+"""A function that picks random arguments for a call of the named broker: one, or all."""
 
 
 def some_brokers(walker: Walker, _broker: str) -> tuple[Broker, ...]:
-    """Draw some brokers, occasionally none."""
+    """Pick a random list of one to three storage brokers; occasionally an empty list."""
     return () if walker.rarely() else walker.some_brokers()
 
 
@@ -332,7 +335,7 @@ ARGUMENTS: Mapping[str, Draw] = {
     "topic": lambda walker, _: walker.topic(),
     "view": lambda _walker, _: ViewOf(),
 }
-"""The function that draws each argument that does not depend on other arguments."""
+"""Maps the name of an argument to the function that picks a random value for it."""
 
 
 def a_new_topic(walker: Walker, _broker: str) -> Drawn:
@@ -342,7 +345,7 @@ def a_new_topic(walker: Walker, _broker: str) -> Drawn:
 
 
 def a_binding(walker: Walker, _broker: str) -> Drawn:
-    """Draw a topic and the name of a policy, which may be None."""
+    """Pick a random topic and policy name (or None) for `bind_topic_policy`."""
     return {"topic": walker.topic(), "policy": walker.chance.choice((None, "", *POLICY_NAMES))}
 
 
@@ -359,26 +362,29 @@ def an_answer(walker: Walker, broker: str) -> Drawn:
 
 
 def a_refusal(walker: Walker, broker: str) -> Drawn:
-    """Draw a segment whose store refused a batch, and the segment's end offset."""
+    """Pick random arguments for `forget_sealed`: a segment, its range and its end offset."""
     segment_id = walker.head_id(broker)
     return {"range": segment_id.range_id, "segment": segment_id, "end_offset": walker.offset()}
 
 
 def a_wait(walker: Walker, broker: str) -> Drawn:
-    """Draw a range, a segment and a time window, to ask whether a fence is awaited."""
+    """Pick random arguments for `awaiting_fence`: a range, a segment and a time window."""
     segment_id = walker.head_id(broker)
     found = {"range": segment_id.range_id, "segment": segment_id}
     return {**found, "now": walker.now, "window": some_time(walker)}
 
 
 def a_wait_of_a_topic(walker: Walker, _broker: str) -> Drawn:
-    """Draw a topic and a time window, to ask whether a fence is awaited."""
+    """Pick random arguments for `range_awaiting_fence`: a topic and a time window."""
     window = some_time(walker)
     return {"topic": walker.topic(), "now": walker.now, "window": window}
 
 
 def a_fence_answered(walker: Walker, broker: str) -> Drawn:
-    """Draw a roll and the reply to its fence; usually the store is really fenced first."""
+    """Pick a random roll and an answer to its fence, for `record_fence` or `record_seal`.
+
+    Usually this also adds a step that really fences the segment.
+    """
     roll = walker.roll(broker)
     if walker.mostly():
         walker.take(
@@ -399,7 +405,7 @@ def a_read_view(walker: Walker, _broker: str) -> Drawn:
 
 
 def a_journal(walker: Walker, _broker: str) -> Drawn:
-    """Draw commands to replay: usually the journal taken last, else another party's commands."""
+    """Pick commands for `replay_journal`: usually the last journal, else random commands."""
     taken, walker.taken = walker.taken, ()
     if taken and walker.mostly():
         return {"commands": taken}
@@ -407,21 +413,21 @@ def a_journal(walker: Walker, _broker: str) -> Drawn:
 
 
 def a_recovery(walker: Walker, broker: str) -> Drawn:
-    """Draw a range with its recovered next offset and minimum segment sequence."""
+    """Pick random arguments for `seed_range_state`: a range, an offset and a sequence."""
     sequence = Sequence(walker.chance.randrange(4))
     range_id = walker.range_id(broker)
     return {"range": range_id, "next_offset": walker.offset(), "min_seq": sequence}
 
 
 def a_page(walker: Walker, broker: str) -> Drawn:
-    """Draw a range, a consumer's cursor and a page size."""
+    """Pick random arguments for `read_consume`: a range, a cursor and a page size."""
     range_id = walker.range_id(broker)
     cursor = walker.position(range_id)
     return {"range": range_id, "cursor": cursor, "max": ARGUMENTS["max"](walker, broker)}
 
 
 def a_history_page(walker: Walker, broker: str) -> Drawn:
-    """Draw the arguments for a page of history; occasionally the cursor is `DONE`."""
+    """Pick random arguments for `stream_history`; occasionally the cursor is `DONE`."""
     drawn = a_page(walker, broker)
     return drawn | {"cursor": DONE} if walker.rarely() else drawn
 
@@ -447,11 +453,14 @@ DRAWN: Mapping[str, Draw] = {
     "read_consume": a_page,
     "stream_history": a_history_page,
 }
-"""The function that draws all arguments of a call, where they cannot be drawn one by one."""
+"""Maps a call to a function that picks all its random arguments together.
+
+The arguments of other calls are picked one by one.
+"""
 
 
 def drawn(walker: Walker, broker: str, op: str) -> Drawn:
-    """Draw the arguments of a call."""
+    """Pick random arguments for the call `op` of a broker."""
     if op in DRAWN:
         found: Drawn = DRAWN[op](walker, broker)
         return found
@@ -473,9 +482,9 @@ OFTEN_MADE: Mapping[int, str] = {
         "forget_fence journal unrecovered read_history"
     ),
 }
-"""The calls that are drawn more or less often than usual, keyed by their weight.
+"""Maps a weight to the calls that random scenarios choose with that weight.
 
-Every other call is drawn twice as often as the rarest.
+Every call that is not listed has the weight 2.
 """
 WEIGHTS: Mapping[str, int] = dict.fromkeys((op for op in OPERATIONS if op != "open"), 2) | {
     op: weight for weight, ops in OFTEN_MADE.items() for op in ops.split()
@@ -528,7 +537,10 @@ def walks(
 
 
 def walked(walker: Walker, kind: WalkKind, length: int) -> tuple[Step, ...]:
-    """Generate a walk's steps: fill the control plane, open one or two brokers, act at random."""
+    """Generate the steps of a random scenario.
+
+    They may first fill the control plane. Then they open one or two brokers and make random calls.
+    """
     chance, steps = walker.chance, walker.steps
     ops = [op for op in WEIGHTS if OPERATIONS[op].profile in profiles_of(kind)]
     weights = [WEIGHTS[op] * (3 if OPERATIONS[op].profile == kind else 1) for op in ops]
@@ -687,7 +699,10 @@ FAULTS: Mapping[Kind, Callable[[Walker, int], Fault]] = {
     "read": read_fault,
 }
 OFTEN: Mapping[Kind, int] = {"command": 1, "replicate": 2, "read": 1}
-"""The weight of each kind of effect when a fault is drawn. Policy lookups never get a fault."""
+"""How often faults hit commands, appends and reads, relative to each other.
+
+Policy lookups never get a fault.
+"""
 
 
 def around(walker: Walker) -> None:

@@ -1,8 +1,8 @@
-"""Computes every allowed behaviour (`Way`) of a call: the documented one and its alternatives.
+"""Computes everything that a broker is allowed to do in one call; each option is a `Way`.
 
-A call is first run on the reference, in the current environment. Its sequence of effects and its
-reply are what a broker may do. The alternatives are other orders of ranges, the remedies of
-findings, and what `spec.freedoms` leaves open.
+The call is first run on the reference. The commands, appends and reads that it sends, and its
+reply, are one allowed behaviour. A broker may also handle ranges in another order, apply the remedy
+of a finding, or use a choice that `spec.freedoms` leaves open.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -47,7 +47,7 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Count, Millis, Offset, RangeId, SegmentId, State
 
 ORDERS = 120
-"""The maximum number of orders of ranges that are tried: all permutations of five."""
+"""How many orders of a call's ranges are tried at most; 120 covers five ranges."""
 
 
 Holes = frozenset[tuple[str, bool]]
@@ -65,7 +65,7 @@ class Brought(NamedTuple):
 
 
 class Way(NamedTuple):
-    """One allowed behaviour of a call: its effects, its reply and the resulting frontend."""
+    """One allowed behaviour of a call: the requests it sends, its reply and the new state."""
 
     exchanges: tuple[Exchange, ...]
     reply: object
@@ -76,7 +76,7 @@ class Way(NamedTuple):
 
 
 class Ahead(Environment):
-    """The simulated control plane and stores against which the reference predicts a call."""
+    """The simulated control plane and stores that the reference uses to predict a call."""
 
     brought: tuple[Brought, ...] = ()
 
@@ -130,7 +130,10 @@ def foreseen(asked: Asked, front: Frontend, world: World) -> Way:
 def other_ways(
     asked: Asked, front: Frontend, world: World, repairs: Repairs = NONE
 ) -> Iterator[Way]:
-    """Yield the behaviours that handle a produce's ranges or a heal's segments in another order."""
+    """Yield the allowed behaviours of a call that handles its items in another order.
+
+    The items are the ranges of a produce, or the segments of a heal.
+    """
     grouped = asked.operation.grouped
     if grouped is None:
         return
@@ -173,7 +176,7 @@ Function = Callable[..., Any]
 
 @dataclass(frozen=True, slots=True)
 class Remedied:
-    """A variant of a call, as made by a broker that implements the remedy of some findings."""
+    """A version of a call that includes the remedy for one or more findings."""
 
     findings: tuple[str, ...]
     """The names of the findings that this remedy removes; one remedy may remove several."""
@@ -199,7 +202,10 @@ class Remedied:
 
 @cache
 def remedied() -> Mapping[str, tuple[Remedied, ...]]:
-    """Map each call to its versions with a remedy that a frontend alone can implement."""
+    """Map each call to its versions that include a remedy.
+
+    Only remedies that need no change outside the frontend are used.
+    """
     found: dict[tuple[str, Function], Remedied] = {}
     for finding in FINDINGS:
         for rule, call in calls_of(finding):
@@ -260,17 +266,17 @@ def bringing(operation: Operation, bring: Function) -> Run:
 
 
 Reads = Sequence[ReadEffect]
-"""The reads that a call was seen to make."""
+"""The read requests that the tested broker sent to stores during one call."""
 Foresee = Callable[[Asked, Frontend, World], Way]
 """A function that predicts the behaviour of a call, given the frontend and the environment."""
 
 
 class Branch(NamedTuple):
-    """One state in which a broker may be."""
+    """One state in which the tested broker may be, given its behaviour so far."""
 
     front: Frontend
     holes: Holes = frozenset()
-    """The holes that the broker has closed or left open, if it is really in this state."""
+    """The findings tested on the way to this state, each with whether its hole is closed."""
 
 
 def ways(
@@ -306,8 +312,8 @@ def allowed_calls(
 ) -> Iterator[Operation]:
     """Yield every implementation of a call that a broker with these repairs may have.
 
-    First come those with repairs alone. Then each is combined with each remedy, and with each
-    choice that the specification leaves open.
+    The implementations that only have repairs come first. Then each is combined with each remedy,
+    and with each choice that the specification leaves open.
     """
     op = asked.operation.name
     several = tuple(variants(op, repairs, front, asked.args, world, reads))
@@ -323,8 +329,8 @@ def allowed_calls(
 def documented_ways(asked: Asked, branch: Branch, world: World, foresee: Foresee) -> Iterator[Way]:
     """Yield the allowed behaviours of a call for a broker without repairs.
 
-    The documented behaviour comes first, then each different one that a remedy or an open choice
-    allows.
+    The documented behaviour comes first. The others come from remedies, and from choices that the
+    specification leaves open.
     """
     documented = foresee(asked, branch.front, world)
     found: list[tuple[Remedied, Way]] = []
@@ -353,15 +359,18 @@ def alternatives(op: str, front: Frontend) -> tuple[Remedied, ...]:
 
 @cache
 def free(op: str, chosen: tuple[Function, ...]) -> Remedied:
-    """Return the call `op` as implemented under other permitted readings of Malachi's document."""
+    """Return a version of the call `op` that makes other choices than the reference.
+
+    `chosen` holds the choices, which Malachi's document leaves open.
+    """
     return Remedied((), operation_with(op, together(chosen)))
 
 
 def is_telling(exchange: Exchange) -> bool:
-    """Return whether a command could show a remedy that changes how views are updated.
+    """Return whether a remedy for view updates could change the result of this command.
 
-    That is so if the command was refused, or is a split or merge that the frontend applies to its
-    own view.
+    It could if the command was refused, or is a split or merge that the frontend applies to its own
+    view.
     """
     effect, answer = exchange.effect, exchange.answer
     if not isinstance(effect, CommandEffect) or not isinstance(answer, CommandAnswer):
@@ -426,7 +435,7 @@ class Heard(NamedTuple):
 
 
 class Informed(Ahead):
-    """An environment that repeats the injected store replies that a broker got for its reads.
+    """Simulated stores that repeat the injected faults that the tested broker's reads got.
 
     Any other read returns what the store holds.
     """
@@ -437,7 +446,7 @@ class Informed(Ahead):
         super().__init__(world, (), asked.now)
         self._heard = heard
         self._knows = knows
-        """The frontend whose known end offset limits reads of an active segment, or None."""
+        """If set, reads of an active segment stop at the end that this frontend knows."""
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
@@ -457,7 +466,7 @@ class Informed(Ahead):
 
 
 def known_of(front: Frontend, segment_id: SegmentId, answer: ReadReply) -> ReadReply:
-    """Cut a store's reply for an active segment at the end that the frontend knows."""
+    """Drop the records of an active segment that lie past the end that the frontend knows."""
     range_id = segment_id.range_id
     segment = metadata_of(front.view, range_id.topic).segments[segment_id]
     if not isinstance(answer, Records) or segment.state is not State.ACTIVE:
@@ -469,9 +478,9 @@ def known_of(front: Frontend, segment_id: SegmentId, answer: ReadReply) -> ReadR
 def informed_ways(
     asked: Asked, fronts: list[Frontend], world: World, heard: list[Heard], repairs: Repairs
 ) -> list[Way]:
-    """Return the behaviours allowed to a reader that got these store replies.
+    """Return the allowed results of a read call, given what the stores answered to it.
 
-    It may return the correct page, or the error of a store.
+    The call may return the correct page, or the error of a store.
     """
     found = []
     for front in fronts:

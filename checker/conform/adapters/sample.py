@@ -143,9 +143,9 @@ WRITERS: Mapping[type, Callable[[Any], str]] = {
 
 
 class Effects:
-    """Lets one call ask the harness for effects: commands, appends, reads and policy lookups.
+    """Lets one call ask the harness to send a command, append, read or look up a policy.
 
-    It also holds the time of that call.
+    These requests are called effects. The object also holds the time of the call.
     """
 
     def __init__(self, call: object, now: int) -> None:
@@ -212,7 +212,7 @@ def answered(
 ) -> Message:
     """Execute a call and return the message that answers it.
 
-    An exception becomes a crash message, of the kind `argument` if it is a ValueError.
+    A ValueError becomes a crash message of the kind `argument`.
     """
     number, name = message["id"], message["broker"]
     effects = Effects(number, message["now"])
@@ -530,7 +530,10 @@ def size_of(record: Message) -> int:
 
 
 def tallied(broker: Broker, range_id: Any, records: list[Message]) -> Broker:  # noqa: ANN401 # an id
-    """Add a batch's bytes to the size of the range's open segment; owe a roll if it is full."""
+    """Add a batch's bytes to the size of the range's open segment.
+
+    If the segment is now full, note that it must be rolled.
+    """
     head = broker.heads[range_id]
     total = head["bytes"] + sum(size_of(record) for record in records)
     counted = broker._replace(heads={**broker.heads, range_id: {**head, "bytes": total}})
@@ -541,7 +544,7 @@ def tallied(broker: Broker, range_id: Any, records: list[Message]) -> Broker:  #
 
 
 def roll_of(range_id: Any, segment_id: Any, held: Message) -> Message:  # noqa: ANN401 # ids
-    """Build the roll request for a segment, with no fence sent yet."""
+    """Build a roll (a request to close a segment) whose fence has not been sent yet."""
     return {
         "range_id": range_id,
         "segment_id": segment_id,
@@ -552,12 +555,12 @@ def roll_of(range_id: Any, segment_id: Any, held: Message) -> Message:  # noqa: 
 
 
 def records_out(records: list[Message]) -> list[Message]:
-    """Prepare records for encoding."""
+    """Return the records with their optional fields, key and offset, wrapped for encoding."""
     return [optional_out(each, "key", "offset") for each in records]
 
 
 def roll_out(roll: Message) -> Message:
-    """Prepare a roll for encoding."""
+    """Return a roll with its optional field `fence_sent_at` wrapped for encoding."""
     return optional_out(roll, "fence_sent_at")
 
 
@@ -588,7 +591,7 @@ def produce(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, An
 
 
 def produce_plan(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Reserve offsets for the records of each range: for all ranges, or for none."""
+    """Reserve offsets for the records in each range. If one range fails, reserve nothing."""
     groups = routed(broker, args)
     if isinstance(groups, Tag):
         return broker, groups
@@ -634,16 +637,16 @@ def sat_down(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker
 
 
 def without(entries: Message, key: Any, field: str, segment_id: Any) -> Message:  # noqa: ANN401
-    """Return a dict by range without `key`, if the value there names this segment in `field`."""
+    """Return the dict without `key`, if that entry's `field` holds this segment id."""
     if key not in entries or entries[key][field] != segment_id:
         return entries
     return {one: each for one, each in entries.items() if one != key}
 
 
 def seated(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker:  # noqa: ANN401
-    """Return the broker moved past a sealed segment, with the range's next offset at `end`.
+    """Return the broker after a segment is sealed: the range's next offset is now `end`.
 
-    The broker no longer appends to that segment, and no longer owes its roll.
+    The broker no longer appends to that segment, and no longer has to roll it.
     """
     return broker._replace(
         heads=without(broker.heads, range_id, "id", segment_id),
@@ -653,7 +656,7 @@ def seated(broker: Broker, range_id: Any, segment_id: Any, end: int) -> Broker: 
 
 
 def cleared(broker: Broker, roll: Message) -> Broker:
-    """Return the broker with a roll no longer owed and its fence no longer awaited."""
+    """Return the broker after it drops a pending roll and stops waiting for its fence."""
     range_id, segment_id = roll["range_id"], roll["segment_id"]
     return broker._replace(
         rolling=without(broker.rolling, range_id, "segment_id", segment_id),
@@ -662,7 +665,10 @@ def cleared(broker: Broker, roll: Message) -> Broker:
 
 
 def record_seal(broker: Broker, args: Message, effects: Effects) -> tuple[Broker, Any]:
-    """Record the end and size that fencing a segment returned, completely or not at all."""
+    """Seal a segment in the control plane, with the end and size that its fence returned.
+
+    If that fails, the broker stays unchanged.
+    """
     roll = args["roll"]
     range_id, segment_id = roll["range_id"], roll["segment_id"]
     listed = broker.view["segments"].get(segment_id)
@@ -699,7 +705,7 @@ def record_fence(broker: Broker, args: Message, effects: Effects) -> tuple[Broke
 
 
 def fences_to_send(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Return the owed rolls whose fence is due now, and mark these fences as sent."""
+    """Return the pending rolls whose fence must be sent now, and mark these as sent."""
     now, sent = args["now"], []
     for _, roll in sorted(broker.rolling.items()):
         before = roll["fence_sent_at"]
@@ -712,7 +718,7 @@ def fences_to_send(broker: Broker, args: Message, _effects: Effects) -> tuple[Br
 
 
 def request_rolls(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Mark a roll as owed for each active segment that the caller found too old."""
+    """Add a pending roll for each active segment that the caller found too old."""
     for segment_id, segment in args["segments"]:
         range_id = segment["range_id"]
         if (
@@ -744,7 +750,7 @@ def active_roll(broker: Broker, args: Message, _effects: Effects) -> tuple[Broke
 
 
 def is_awaited(broker: Broker, range_id: Any, args: Message) -> bool:  # noqa: ANN401 # an id
-    """Return whether the fence of a range was sent within the window and is still awaited."""
+    """Return whether the broker awaits a range's fence, sent less than `window` ms ago."""
     mark = broker.fencing.get(range_id)
     return mark is not None and args["now"] - mark["sent_at"] < args["window"]
 
@@ -843,7 +849,10 @@ ONCE: dict[tuple[int, Writer], tuple[Any, Written]] = {}
 
 
 def once(part: Any, out: Writer) -> Written:  # noqa: ANN401 # any part of a state
-    """Encode a part of the state, cached by identity because parts are never mutated."""
+    """Encode one field of the state, and reuse the result for the same object.
+
+    That is safe because the fields are never mutated.
+    """
     found = ONCE.get((id(part), out))
     if found is None:
         if len(ONCE) >= KEPT:
@@ -853,12 +862,12 @@ def once(part: Any, out: Writer) -> Written:  # noqa: ANN401 # any part of a sta
 
 
 def topics_out(topics: Message) -> Table:
-    """Prepare topics for encoding."""
+    """Wrap a view's topics so that `write` encodes them as a map."""
     return Table({name: {**each, "policy": maybe(each["policy"])} for name, each in topics.items()})
 
 
 def segments_out(segments: Message) -> Table:
-    """Prepare segments for encoding."""
+    """Wrap a view's segments so that `write` encodes them as a map."""
     return Table({one: optional_out(each, *OPTIONAL) for one, each in segments.items()})
 
 
@@ -871,17 +880,17 @@ def optional_out(record: Message, *names: str) -> Message:
 
 
 def committed_out(committed: Message) -> Table:
-    """Prepare committed positions for encoding."""
+    """Wrap the consumers' committed positions so that `write` encodes them as maps."""
     return Table({key: Table(each) for key, each in committed.items()})
 
 
 def rolling_out(rolling: Message) -> Table:
-    """Prepare owed rolls for encoding."""
+    """Wrap the broker's pending rolls so that `write` encodes them as a map."""
     return Table({one: roll_out(each) for one, each in rolling.items()})
 
 
 def view_out(view: Message) -> Message:
-    """Prepare a view for encoding."""
+    """Return a view as a dict of encoded tables, ready to be sent to the harness."""
     return {
         "topics": once(view["topics"], topics_out),
         "ranges": once(view["ranges"], Table),
@@ -892,7 +901,7 @@ def view_out(view: Message) -> Message:
 
 
 def shown(broker: Broker) -> Message:
-    """Prepare the whole state of a broker for encoding."""
+    """Return a broker's whole state in the form that is sent to the harness."""
     return {
         "offsets": once(broker.offsets, Table),
         "heads": once(broker.heads, Table),
@@ -919,7 +928,7 @@ def active_ids(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker
 
 
 def owed(broker: Broker, _args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Return the rolls that the broker owes."""
+    """Return the broker's pending rolls: the segments that it still has to close."""
     return broker, [roll_out(roll) for _, roll in sorted(broker.rolling.items())]
 
 
@@ -931,7 +940,7 @@ def forget_fence(broker: Broker, args: Message, _effects: Effects) -> tuple[Brok
 
 
 def forget_sealed(broker: Broker, args: Message, _effects: Effects) -> tuple[Broker, Any]:
-    """Move past a segment that someone else has sealed."""
+    """Stop using a segment that someone else has sealed, and continue at its end."""
     return sat_down(broker, args["range"], args["segment"], args["end_offset"]), OK
 
 

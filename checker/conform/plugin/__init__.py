@@ -10,7 +10,7 @@ import pytest
 
 JUDGING = "malachi_model.checker.conform.plugin.judging"
 CONFIG = "malachi-conform.toml"
-"""A file with this name is collected if it is given on the command line."""
+"""The name of the configuration file. Pytest runs its scenarios if it is an argument."""
 GROUP = "conformance of a broker (malachi-model)"
 
 

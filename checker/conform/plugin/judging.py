@@ -42,7 +42,7 @@ def scenarios_of(settings: Settings) -> list[Scenario]:
 
 
 def known_of(settings: Settings) -> KnownFailures:
-    """Return the known failures, keyed by what each covers. Raises CommandError."""
+    """Read the known failures that the settings name, as a dict. Raises CommandError."""
     known = known_failures(settings.known_path)
     refuse_unmatched(known, settings.available() if settings.files else ())
     return listed(known)
@@ -106,11 +106,11 @@ LEVEL, PROFILES = "conform_level", "conform_profiles"
 """Names of user properties on a test report, which other processes and JUnit files read."""
 
 PATHS = pytest.StashKey[list[Path]]()
-"""The configuration files that are collected."""
+"""The key under which pytest's stash holds the configuration files of this run."""
 
 
 class Departure(Exception):  # noqa: N818 # what departs is the broker's mistake, not one of ours
-    """Raised for an unexpected result; its message is the text of the terminal report."""
+    """Raised when a scenario ends unexpectedly; its message is the report for the terminal."""
 
 
 class Unstarted(Exception):  # noqa: N818 # a failure of the environment, not of the broker
@@ -123,7 +123,7 @@ def whole(said: str, complaints: bytes) -> str:
 
 
 class Judge:
-    """Plays scenarios against one adapter for pytest, and starts it for the first scenario."""
+    """Plays scenarios against one adapter for pytest. It starts the adapter on first use."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -173,7 +173,7 @@ class ScenarioItem(pytest.Item):
         self.extra_keyword_matches |= {*scenario.clauses, *scenario.spoken_for}
 
     def setup(self) -> None:
-        """Start the adapter. A failure here is an error of the item, as no broker was tested."""
+        """Start the adapter. If that fails, pytest reports an error, not a failed test."""
         said = ""
         try:
             self.judge.welcome()
@@ -232,7 +232,7 @@ class ConformNode(pytest.Collector):
 
 
 def items_of(parent: pytest.Collector, settings: Settings) -> Iterator[ScenarioItem]:
-    """Yield a test item for each scenario; all share one adapter that stops with pytest."""
+    """Yield a test item for each scenario. They share one adapter until pytest exits."""
     judge = Judge(settings)
     parent.config.add_cleanup(judge.close)
     for scenario in scenarios_of(settings):
@@ -240,7 +240,7 @@ def items_of(parent: pytest.Collector, settings: Settings) -> Iterator[ScenarioI
 
 
 class Evidence:
-    """Counts the scenarios that passed, so that a run in which none did does not end with 0."""
+    """Counts the passed scenarios, so that pytest does not exit with 0 if none passed."""
 
     def __init__(self, config: pytest.Config) -> None:
         self._selected: set[str] = set()
@@ -285,7 +285,7 @@ class Evidence:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Validate the adapter's settings before any test runs, and add its files to collection."""
+    """Validate the settings before any test runs, and make pytest collect the scenarios."""
     try:
         adapter = adapter_named(config)
         paths = config_paths(config, is_adapter_named=bool(adapter))
@@ -325,7 +325,10 @@ def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> ConformFil
 def pytest_collection_modifyitems(
     session: pytest.Session, config: pytest.Config, items: list[pytest.Item]
 ) -> None:
-    """Add the scenarios of an adapter that has no configuration file, before deselection."""
+    """Add a test item for each scenario, if the adapter has no configuration file.
+
+    This hook runs first, so that `-k` and `-m` also filter these items.
+    """
     if not config.stash[PATHS]:
         items.extend(ConformNode.from_parent(session, name=NODE, nodeid=NODE).collect())
 

@@ -130,7 +130,7 @@ def result(weighed: Weighed) -> dict[str, object]:
 
 
 def left_out(scope: str, one: LeftOut) -> dict[str, object]:
-    """Return the event for a transition that cannot be tested with the adapter."""
+    """Return the event that reports a scope's call that cannot be tested on this adapter."""
     return {
         "event": "left out",
         "scope": scope,
@@ -183,5 +183,8 @@ def judged_in_both(before: Stream, after: Stream) -> int:
 
 
 def said(event: dict[str, Any] | None) -> str:
-    """Return a result's failure signature or outcome, or `(absent)` for None."""
+    """Return a short text for a scenario's result: how it failed, or else its outcome.
+
+    Return `(absent)` for None.
+    """
     return "(absent)" if event is None else str(event["signature"] or event["outcome"])

@@ -1,4 +1,4 @@
-"""Reports which holes of the documented protocol a broker has, and the repairs demanded of it."""
+"""Reports which holes of the protocol a broker still has, and which repairs it must have."""
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
@@ -17,12 +17,18 @@ OUTSIDE: Mapping[str, str] = {
     "keep-latch": "the stores",
     "orphan-sweep": "the stores",
 }
-"""The repairs that no call of a frontend can show, each with the component that it changes."""
+"""The repairs that are not in a frontend, each with the component that it changes.
+
+The conformance tests cannot observe them.
+"""
 OF_CALLERS: Mapping[str, str] = {
     "expected-replicas": "the coordinator may name the old set itself",
     "fixed-head": "the callers may never send that command",
 }
-"""Repairs that a frontend may lack without harm, each with how its callers may avoid the hole."""
+"""Repairs that a frontend does not need if its callers avoid the hole.
+
+Each value says how the callers can avoid it.
+"""
 UNKNOWN: Mapping[Seen | None, str] = {
     "neither": "{probe} goes neither as documented nor as {repair} says",
     "unsupported": "the adapter cannot play {probe}",
@@ -79,7 +85,10 @@ def _verdict(cause: Cause, found: Probed) -> Verdict:
 
 
 def _remaining(cause: Cause, found: Probed) -> Iterator[str]:
-    """Yield a note for each finding that needs a repair of another hole, which was not seen."""
+    """Yield a note for each finding of this hole that remains although the hole is closed.
+
+    Such a finding also needs a repair of another hole, and the broker did not show that repair.
+    """
     for status in map(STATUSES.__getitem__, cause.variants):
         lacking = [each for each in status.repairs if each not in found.repairs]
         others = [each for each in lacking if each not in with_needs(cause.repairs)]

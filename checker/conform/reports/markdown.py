@@ -21,7 +21,7 @@ SPECIAL = re.compile(r"([\\`*_{}\[\]()#+!|<>~&$])")
 MOST_BYTES = 1_024 * 1_024
 """The maximum size of a step summary that GitHub accepts."""
 LEFT_OUT_BYTES = 100
-"""Room for the line that says how many rows are left out."""
+"""The bytes reserved for the line that says how many table rows are left out."""
 WIDTH = 1_000
 """The maximum length of a string from an adapter or a user in the report."""
 

@@ -12,7 +12,7 @@ from malachi_model.checker.protocol.calls import PROFILES
 from malachi_model.spec.clauses import sentence_of
 
 LAST = 40
-"""The number of messages that are drawn before a mismatch."""
+"""How many messages before a mismatch the sequence diagram shows."""
 WIDTH = 300
 
 
@@ -57,7 +57,10 @@ def html(summary: Summary) -> str:
 
 
 def arrows(lines: Sequence[Line]) -> Iterator[Arrow]:
-    """Yield arrows for the last messages up to the mismatch, omitting the cleanup after it."""
+    """Yield a diagram arrow for each of the last messages up to the mismatch.
+
+    The messages that reset the adapter are left out.
+    """
     said = [line for line in lines if line[1].get("type") not in {"reset", "ready"}]
     while said and said[-1][0] == ">":
         said.pop()

@@ -79,7 +79,7 @@ def invocation(summary: Summary) -> dict[str, object]:
 
 
 def rule_of(group: Group) -> str:
-    """Return the SARIF rule id for a cause: its clause, or else its outcome."""
+    """Return the SARIF rule id for a group of failures: the broken clause, or the outcome."""
     if group.finding is None and group.first.weighed.complaint == PASSES:
         return UNEXPECTED
     return group.clause or group.first.weighed.result.outcome
@@ -151,7 +151,7 @@ def fingerprints(name: str) -> dict[str, str]:
 
 
 def location(group: Group, files: Iterable[Path]) -> dict[str, object]:
-    """Return the SARIF location of a cause: its smallest scenario, and a file for it.
+    """Return the SARIF location of a group of failures: its smallest scenario, and a file.
 
     The file is the first of these that is in the repository: the scenario's file, the run's
     configuration, the adapter.

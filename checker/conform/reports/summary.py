@@ -43,12 +43,13 @@ def claimed(
     *,
     is_whole: bool = True,
 ) -> str:
-    """Return the claim of a run: the level that each profile (group of scenarios) passed.
+    """Return a text that says which conformance level each group of scenarios passed.
 
-    The claim also says how much was tested, as in `L1 core (of a selection: 4 of the 61 scenarios
-    that ship)`. `shown` holds the level that each scenario passed, with the scenario's profiles,
-    and `seen` the ids of the scenarios played. The claim of an interrupted run begins with
-    `partial`, because it covers only what was played.
+    The text also says how much was tested, as in `L1 core (of a selection: 4 of the 61 scenarios
+    that ship)`. For an interrupted run it begins with `partial`.
+
+    `shown` holds, for each scenario, the level that it passed and its profiles (groups). `seen`
+    holds the ids of the scenarios that were played.
     """
     levels = list(shown)
     said = claim_of(levels)
@@ -101,7 +102,7 @@ class Rerun:
     """The `conform run` command line of a run, without its selection of scenarios."""
 
     options: tuple[str, ...] = ()
-    """The options that affect a scenario's result, or where the scenario is found."""
+    """The options that change a scenario's result, or that say where its file is."""
     adapter: tuple[str, ...] = ()
     """The arguments that name the adapter, at the end of the command."""
 
@@ -125,9 +126,9 @@ def escaped(word: str) -> str:
 
 
 PLACES = 2
-"""The most differing fields that are printed for one cause."""
+"""The maximum number of differing fields that are printed for one failure cause."""
 CRASHES = 3
-"""The most different exceptions that are printed for one cause."""
+"""The maximum number of distinct exceptions that are printed for one failure cause."""
 MENDED = "Take the entry off the list, or let --write-known write the list again."
 """The advice to print for a known failure that no longer occurs."""
 UNDETERMINED: frozenset[Outcome] = frozenset({"unsupported", "inconclusive"})
@@ -170,12 +171,12 @@ class Group:
 
     @property
     def first(self) -> Shown:
-        """The smallest reproduction."""
+        """The failing scenario with the fewest steps."""
         return self.shown[0]
 
     @property
     def finding(self) -> Finding | None:
-        """The mismatch of the smallest reproduction, if it has one."""
+        """The mismatch in the failing scenario with the fewest steps, or None."""
         return None if self.first.failure is None else self.first.failure.finding
 
     @property
@@ -276,11 +277,11 @@ class Summary:
     """The command line that plays one of the scenarios again."""
     weighed: tuple[Weighed, ...]
     is_whole: bool = True
-    """False where the run was interrupted."""
+    """Whether the run finished; False if it was interrupted."""
     left_out: tuple[str, ...] = ()
     """Scenarios that were skipped because they need Malachi's hash and the adapter has another."""
     exhausted: tuple[Exhaustive, ...] = ()
-    """The scopes that are tested exhaustively, each with the transitions left out."""
+    """For each scope of `--exhaustive`, its scenarios and the calls that cannot be tested."""
     unplayed: int = 0
     """The number of scenarios not yet played when the run was interrupted."""
     files: tuple[Path, ...] = ()
@@ -294,13 +295,13 @@ class Summary:
     probed: Probed | None = None
     """The results of the scenarios that detect repairs; None if the run reports no holes."""
     hashes: tuple[Mistake, ...] = ()
-    """A defect for each use of the hash in which the broker differs from what it declares."""
+    """The defects found if the broker declares Erlang's `phash2` but uses another hash."""
     listed: tuple[Known, ...] = ()
-    """The known failures."""
+    """The entries of the user's list of known failures."""
 
     @cached_property
     def mistakes(self) -> Mistakes:
-        """The defects that each explain several failure causes, known failures included."""
+        """Maps failure causes, known ones too, to a defect that explains several of them."""
         level = next(each for each in LEVELS if each == self.level)
         findings = [failure.finding for each in self.weighed for failure in each.result.failures]
         hashed = {e.key: hash_ for hash_ in self.hashes for e in findings if explains(hash_, e)}
@@ -363,7 +364,7 @@ class Summary:
 
     @property
     def scopes(self) -> tuple[str, ...]:
-        """A line for each exhaustively tested scope, which says if only a part was played."""
+        """One line for each scope of `--exhaustive`, which says how much of it was tested."""
         ids = {each.result.scenario.id for each in self.weighed}
         lines = []
         for scope in self.exhausted:
@@ -374,7 +375,7 @@ class Summary:
 
     @property
     def gaps(self) -> Mapping[str, Exit]:
-        """Messages on what the run was asked to test but did not, each with its exit code."""
+        """Maps a message about each thing that the run could not test to an exit code."""
         found = {f"no scenario is selected by {each}": Exit.NOTHING for each in self.unmatched}
         for scope in self.exhausted:
             if scope.unsupported:

@@ -21,11 +21,14 @@ from malachi_model.spec.clauses import sentence_of
 COMPLAINTS = 2_000
 """The number of bytes of the adapter's standard error that are printed."""
 NAMED = 6
-"""The most missing calls that are listed by name; beyond that, their profiles are listed."""
+"""The maximum number of unsupported calls that the report lists by name.
+
+If there are more, it lists their profiles (groups of calls).
+"""
 
 
 def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
-    """Yield the terminal report: the failures by cause, then the counts and the claim.
+    """Yield the terminal report: the failures by cause, the counts and the level reached.
 
     Failures are printed in full if `is_verbose` is set or there is only one. Scenarios that the
     adapter does not support are only counted, as they are not failures.
@@ -82,7 +85,7 @@ def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
 
 
 def unsupported_lines(summary: Summary) -> Iterator[str]:
-    """Yield lines that count the unsupported scenarios and say where to read about them."""
+    """Yield lines that count the unsupported and the inconclusive scenarios, with reasons."""
     results = [each.result for each in summary.weighed if each.result.outcome == "unsupported"]
     if results:
         number, lacking = len(results), lacking_of(results)
@@ -97,7 +100,10 @@ def untested_lines(summary: Summary) -> tuple[str, ...]:
 
 
 def lacking_of(results: list[Result]) -> str:
-    """Name the calls that unsupported scenarios need, or their profiles if there are many."""
+    """Return a phrase that names the calls that the adapter lacks for these scenarios.
+
+    If there are many, it names their profiles (groups of calls).
+    """
     calls = sorted({call for each in results for call in each.missing})
     if not calls:
         return "room for so many brokers"
