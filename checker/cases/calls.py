@@ -1,4 +1,4 @@
-"""Runs a case whose steps are calls of frontends, and messages between them and the stores."""
+"""Runs a case whose steps call frontends and deliver their messages to the stores."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -56,7 +56,7 @@ from malachi_model.spec.vocabulary import Broker, Dispatch, Offset, Record, Roll
 
 
 def expected_differences(expected: Mapping[str, Term], made: Called) -> Iterator[Difference]:
-    """Yield each difference between a step's expectations and the call that was made."""
+    """Yield each difference between what a case's step expects and what its call did."""
     if "reply" in expected:
         yield from differences("reply", expected["reply"], made.shown)
     for path, value in fields(expected.get("reply_at", {}), "reply_at").items():
@@ -75,7 +75,7 @@ def expected_differences(expected: Mapping[str, Term], made: Called) -> Iterator
 def place_differing(
     key: str, path: str, value: Term, there: Term, known: list[str]
 ) -> Iterator[Difference]:
-    """Yield how an expected value differs from the real one at a path of the state.
+    """Yield the differences between the expected and the actual value at a state's path.
 
     `key` says whether the path is in the frontend, the control plane or the store. Raises
     MalformedError if the path does not begin with a name in `known`.
@@ -101,7 +101,10 @@ def place_differing_in(there: Term, at: str, value: Term, under: str) -> Iterato
 
 
 def effects_differing(expected: list[Term], there: list[Term]) -> Iterator[Difference]:
-    """Yield the differences between expected and actual effects. Omitted fields match anything."""
+    """Yield the differences between the requests that a call should send and those it sent.
+
+    A field that the case omits matches any value.
+    """
     if len(expected) != len(there):
         kinds: list[Term] = [fields(one, "an effect").get("kind") for one in there]
         yield Difference("effects", [fields(one, "effect").get("kind") for one in expected], kinds)
@@ -137,7 +140,7 @@ def store_differences(
 
 
 def as_recorded(made: Called) -> Call:
-    """Convert a call that was made into the `Call` that a line of a recording would give."""
+    """Convert a call that the reference made into the form that a recording uses."""
     effects = [fields(one, "effect") for one in made.effects]
     return Call(0, 0, made.frontend, made.call, made.terms, made.shown, effects)
 
@@ -149,12 +152,12 @@ STAGES: Mapping[Stage, tuple[Verb, ...]] = {
     "heard": (),
     "lost": (),
 }
-"""For each delivery stage of a batch or fence, the actions that a case's step may take on it."""
+"""For each stage of a message's delivery, the actions that a case may take next."""
 
 
 @dataclass(slots=True)
 class Message:
-    """A batch or a fence that a frontend sends to a store, and how far it has come."""
+    """A batch or a fence that a frontend sends to a store, and the stage of its delivery."""
 
     frontend: str
     body: Dispatch | Roll
@@ -200,7 +203,10 @@ class Messages:
         return self.hear(message, step)
 
     def refusal(self, step: MessageStep, message: Message) -> str:
-        """Return the error message for an impossible step, which lists the possible steps."""
+        """Return the error for a step that a message's stage does not allow.
+
+        The error lists the steps that are possible instead.
+        """
         can = [
             f"{verb} = {inline(name)}" + (f", item = {item}" if item else "")
             for name, several in self.kept.items()
@@ -292,7 +298,7 @@ def begun(case: CallCase, *, keeps_states: bool = True) -> "Run":
 
 
 class Run:
-    """The state of one execution of a case of calls."""
+    """One execution of a case that lists calls: the simulated cluster and the results."""
 
     def __init__(self, case: CallCase, *, keeps_states: bool = True) -> None:
         self.case = case
@@ -354,7 +360,7 @@ class Run:
                 return self.caller.called[-1].frontend if self.caller.called else ""
 
     def calls(self) -> list[Called]:
-        """Run all steps without checks, and return the calls made, to test a broker with."""
+        """Run all steps without checks, and return the calls for use in a conformance test."""
         for number, step in enumerate(self.case.steps, 1):
             if isinstance(step, ReplicaStep):
                 said = "a broker is tested over one log for each segment: leave out the replica"
@@ -470,7 +476,7 @@ class Run:
             )
 
     def refuse_unknown_error(self, expected: Term, made: Called) -> None:
-        """Raise MalformedError if a step expects an error name that cannot occur.
+        """Raise MalformedError if a step expects an error with an unknown name.
 
         The name must be one that the reference returns, or that the case injects.
         """
@@ -495,7 +501,7 @@ def is_again(step: AnyStep) -> bool:
 
 
 def errors_in(step: AnyStep) -> Iterator[str]:
-    """Yield the name of each error that a step injects as the answer to an effect."""
+    """Yield the name of each error that a step injects into a command, append or read."""
     for one in () if isinstance(step, ReplicaStep) else faults_of(step.answers):
         match answer(one.answer):
             case {"error": str(name)} | {"error": [str(name), *_]}:
@@ -505,7 +511,7 @@ def errors_in(step: AnyStep) -> Iterator[str]:
 
 
 def run_case(case: Case) -> CaseResult:
-    """Run a case of either kind, and return its result.
+    """Run a case, whether it lists calls or the steps of a scope, and return its result.
 
     Raises MalformedError if it cannot be run: for an unknown name, or a step that cannot be taken.
     """

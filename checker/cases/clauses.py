@@ -1,4 +1,4 @@
-"""Finds the clause that a mismatch violates, from the call and the path that differs."""
+"""Finds the clause that a mismatch breaks, from the call and the field that differs."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -22,7 +22,10 @@ OTHER: Mapping[str, str] = {
     "read": "RDG-3",
     "retention_expired": "HEA-22",
 }
-"""Overrides of a call's main clause, which is otherwise the first that its docstring cites."""
+"""The calls whose main clause is not the first clause that their docstring cites.
+
+Each maps to its main clause.
+"""
 
 
 def cited_by(function: Callable[..., object]) -> str:
@@ -71,7 +74,10 @@ STATE: Mapping[str, str] = {
     "unrecovered": "RFR-25",
     "journal": "RFR-6",
 }
-"""The default clause for each part of a frontend's state, whatever the call."""
+"""Maps each field of a frontend's state to the clause reported when that field is wrong.
+
+`OF_CALL` overrides this for particular calls.
+"""
 
 OF_CALL: Mapping[tuple[str, str], str] = {
     ("produce", "offsets"): "PRD-19",
@@ -119,7 +125,7 @@ OF_CALL: Mapping[tuple[str, str], str] = {
     ("produce", "replicate"): "PRD-15",
     ("read", "read"): "RDG-3",
 }
-"""The clause that specifies how a call changes a part of a frontend, by (call, part)."""
+"""Maps (call, field of the frontend) to the clause that says how the call changes it."""
 
 VIEWS: Mapping[Mode, str] = {"memory": "RNG-41", "authoritative": "RNG-42", "raft": "RNG-43"}
 """The clause that specifies a frontend's view, for each mode."""
@@ -154,7 +160,7 @@ def clause_of(call: Call, difference: Difference, mode: Mode) -> str:
 def of_reply(call: Call, difference: Difference) -> str:
     """Return the id of the clause that a call's wrong reply violates.
 
-    For a page, the clause depends on which part differs: the records, the cursor or the skips.
+    For `read_consume`, the clause depends on what differs: the records, the cursor or the skips.
     """
     if difference.expected == "metadata_unavailable":
         waiting = call.state.get("unrecovered") if isinstance(call.state, dict) else None
@@ -170,7 +176,7 @@ def of_reply(call: Call, difference: Difference) -> str:
 
 
 def of_effect(call: Call, path: str) -> str:
-    """Return the clause violated by a difference in an effect's request, answer or presence."""
+    """Return the clause to report if a call's command, append or read is wrong or missing."""
     found = EFFECT.match(path)
     at, part, below = found.groups() if found else ("0", None, None)
     recorded = call.effects[int(at)] if int(at) < len(call.effects) else {}
@@ -188,7 +194,10 @@ def of_effect(call: Call, path: str) -> str:
 
 
 def of_control_plane(call: Call) -> str:
-    """Return the clause for a differing control plane: the clause of the call's command."""
+    """Return the clause to report if the control plane's state is wrong after a call.
+
+    It is the clause of the command that the call sent.
+    """
     commands = [each["request"] for each in call.effects if each["kind"] == "command"]
     words = [word_of(one) for one in [*commands, call.args.get("command")]]
     return next((COMMANDS[word] for word in words if word in COMMANDS), "RNG-3")

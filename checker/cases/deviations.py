@@ -1,8 +1,8 @@
-"""The table of the known ways in which a recorded broker deviates from the reference.
+"""The table of the known ways in which a recorded broker differs from the reference.
 
-An entry names the violated clause, the call, the first path that differs, and the rule that the
-broker follows instead. It explains a recorded call if the reference, run with that rule, gives the
-recorded result. Any other mismatch stays unexplained.
+Each entry (a deviation) names the violated clause, the call, the first field that differs, and the
+rule that the broker follows instead. An entry explains a mismatch if the reference, run with that
+rule, gives the recorded result. Any other mismatch stays unexplained.
 
 The table also lists the recordings that it was derived from, with their numbers of calls.
 """
@@ -36,7 +36,10 @@ from malachi_model.spec.clauses import clause_of
 
 
 class Undiminished(int):
-    """An integer that subtraction leaves unchanged, so that a page's record limit never shrinks."""
+    """An integer that subtraction does not change.
+
+    It imitates a broker that does not reduce a page's record limit while it fills the page.
+    """
 
     def __sub__(self, _used: int) -> "Undiminished":
         return self
@@ -48,9 +51,9 @@ def whole_budget(turn: Turn, args: Mapping[str, Any]) -> object:
 
 
 def inert_zero(turn: Turn, args: Mapping[str, Any]) -> object:
-    """Run `read_consume` like a broker that does not wait for ancestor ranges to be recovered.
+    """Run `read_consume` like a broker that does not wait for ancestor ranges to recover.
 
-    It takes the offset counter of an unrecovered ancestor as that range's end.
+    That broker assumes that an unrecovered ancestor ends at the ancestor's offset counter.
     """
     front = turn.front
     turn.front = replace(front, unrecovered=front.unrecovered & {args["range"]})
@@ -76,7 +79,7 @@ RULES: Mapping[tuple[str, str], Run] = {
     ),
     ("active_roll", "a head without replicas raises"): no_replicas,
 }
-"""The implementation of each deviation, by the call and rule that the table names."""
+"""The code that imitates each known wrong behaviour, keyed by (call, name of the rule)."""
 
 
 class DeviationsError(MalformedError):
@@ -97,19 +100,19 @@ class Deviation:
     reason: str
     """Why the broker is wrong here, and not the reference."""
     seen_in: str = ""
-    """Where the deviation was observed, if no recording listed in the deviations table shows it."""
+    """Where this behaviour was observed, if none of the table's recordings shows it."""
     shared_by: str = ""
-    """Another implementation whose recordings may show the same deviation."""
+    """The name of another implementation that is known to have the same wrong behaviour."""
 
     @property
     def run(self) -> Run:
-        """The function that makes the call the way the deviating broker does."""
+        """The function that runs the call with the broker's wrong behaviour."""
         return RULES[self.call, self.rule]
 
 
 @dataclass(frozen=True, slots=True)
 class Deviations:
-    """The table of known deviations of one implementation."""
+    """The table of the known ways in which one implementation differs from the reference."""
 
     implementation: str
     """The broker's name, as in the headers of the recordings that the table was derived from."""
@@ -118,7 +121,7 @@ class Deviations:
     kinds: tuple[Deviation, ...]
 
     def of(self, implementation: str) -> tuple[Deviation, ...]:
-        """Return the deviations that apply to an implementation, whatever its version."""
+        """Return the table's entries that apply to an implementation, in any of its versions."""
         broker = self.implementation.partition(",")[0]
         name = implementation.partition(",")[0]
         return tuple(each for each in self.kinds if name in {broker, each.shared_by or broker})
@@ -166,7 +169,7 @@ def load(document: bytes) -> Deviations:
 
 
 def kinds(term: Term) -> tuple[Deviation, ...]:
-    """Decode the list of deviations, and reject duplicate names."""
+    """Decode the entries of `deviations.json`. Raises MalformedError for a repeated name."""
     found: dict[str, Deviation] = {}
     for at, one in enumerate(items(term, "deviations")):
         kind = deviation(one, f"deviations[{at}]")
@@ -177,7 +180,7 @@ def kinds(term: Term) -> tuple[Deviation, ...]:
 
 
 def deviation(term: Term, name: str) -> Deviation:
-    """Decode one entry of the table of deviations."""
+    """Decode one entry of `deviations.json`, the table of a broker's known mismatches."""
     found = fields(term, name)
     only(found, frozenset(Deviation.__dataclass_fields__), name)
     words = {

@@ -1,4 +1,4 @@
-"""Exports runs for other tools: states in the Informal Trace Format, calls as a recording."""
+"""Exports a run for other tools: as a trace of states (ITF), a recording and a case."""
 
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
@@ -124,18 +124,18 @@ class Exported:
     calls: str | None
     """The run's calls as a recording in JSON Lines; None if they cannot be recorded."""
     why_not: str = ""
-    """Why there is no recording."""
+    """Why the run cannot be exported as a recording; empty if it can."""
     departs_at: int | None = None
     """The first step after which the recorded calls no longer reproduce the run, or None."""
     case: str | None = None
-    """The text of a case file with the run's calls; only for a run of scripted clients.
+    """The text of a case file with the run's calls; None unless the scope is scripted.
 
-    Each replica has its own copy in it. It ends early if the calls stop reproducing the run.
+    The case tracks each replica separately. It ends early if the calls stop reproducing the run.
     """
 
 
 def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
-    """Export a counterexample, or a partial one, in every format that can express it."""
+    """Export a trace, such as a counterexample, in every format that can express it."""
     breaks = f"breaks {trace.law.name} [{trace.law.clause}]"
     said = f"{about}; {breaks}" if trace.law.verdict == "broken" else about
     content = trace_in_itf(
@@ -163,9 +163,9 @@ def export_trace(model: Model, trace: Trace, name: str, about: str) -> Exported:
 
 
 def expecting(case: CallCase) -> CallCase:
-    """Return the case up to the first step that breaks an invariant, set to expect that.
+    """Cut a case after the first step that breaks an invariant, and make it expect that.
 
-    A case that breaks none is returned unchanged.
+    A case that breaks no invariant is returned unchanged.
     """
     broken = run_calls(case).broken
     if not broken:

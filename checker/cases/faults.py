@@ -40,16 +40,17 @@ WORDS: Mapping[str, tuple[Term, bool] | None] = {
     "eof": ("eof", False),
     "empty": ({"ok": []}, False),
 }
-"""The shorthand answers in a case, each with its reply and whether the effect happens.
+"""The short names of the answers that a case can inject into a request.
 
-`ok`: the effect happens and is answered. `lost`: it does not happen, and no answer comes.
-`unanswered`: it happens, but no answer comes.
+Each maps to the reply, and to whether the request takes effect. With `ok` it takes effect and is
+answered. With `lost` it has no effect, and no answer comes. With `unanswered` it takes effect, but
+no answer comes.
 """
 SHAPES = ("error", "sealed", "offset", "reply", "reaches")
 BESIDES = ("done", "tag")
 """The optional keys of an injected answer.
 
-`done`: the effect still happens. `tag`: only commands with this tag get the answer.
+`done` means that the request still takes effect. `tag` limits the answer to commands with this tag.
 """
 
 
@@ -65,7 +66,7 @@ def recorded_faults(args: Mapping[str, Term]) -> Faults:
 def _recorded(kind: Kind, term: Term) -> Fault:
     """Decode one fault of a recorded call.
 
-    It is an error string, or an object that says which request is affected and what it is answered.
+    The fault is an error string, or an object that names the affected request and its answer.
     """
     name = f"args.fault.{kind}"
     found: dict[str, Term] = {"error": term} if isinstance(term, str) else fields(term, name)
@@ -116,10 +117,10 @@ def script_of(faults: Faults) -> dict[str, Term]:
 
 
 def as_recorded(faults: Faults, exchanges: Iterable[Exchange]) -> Faults:
-    """Return the faults of a call, extended so that a recording reproduces its answers.
+    """Return a call's faults, adding one for each batch that did not reach its quorum.
 
-    A recording has one log for each segment and no replicas, so a batch cannot miss its quorum
-    there. Each batch that did miss it therefore gets an explicit fault.
+    A recording has one log for each segment and no replicas. So it can only reproduce such a
+    failure as an injected fault.
     """
     batches = [each for each in exchanges if isinstance(each.effect, ReplicateEffect)]
     return (
@@ -141,7 +142,10 @@ def faults_of(answers: Mapping[str, Term]) -> Faults:
 
 
 def _each(kind: Kind, term: Term) -> Iterator[Fault]:
-    """Yield the faults for one kind of effect, from a single answer or a list of answers."""
+    """Yield the faults that a case injects into one kind of request, such as reads.
+
+    `term` is one answer for all these requests, or a list with one answer for each.
+    """
     for at, one in enumerate(term if isinstance(term, list) else [term]):
         found = _answered(kind, one)
         if found is not None:

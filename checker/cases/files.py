@@ -1,7 +1,7 @@
 """Parses and writes case files.
 
-A case that is written parses back as the same case. The format is TOML, which has no null, so None
-is written `{none = true}`. Each error message is one line, and names the step if there is one.
+Writing a case and parsing it again gives the same case. The format is TOML, which has no null, so
+None is written `{none = true}`. Each error message is one line, and names the step if there is one.
 """
 
 import json
@@ -120,7 +120,7 @@ def parse(written: str) -> Case:
 
 
 def parsed(written: str) -> dict[str, Term]:
-    """Parse the TOML text of a case into JSON terms."""
+    """Parse the TOML text of a case file into plain JSON values."""
     try:
         table = toml_of(written)
     except UnreadableError as error:
@@ -129,7 +129,7 @@ def parsed(written: str) -> dict[str, Term]:
 
 
 def as_term(value: object, name: str) -> Term:
-    """Convert a TOML value to a term. Raises MalformedError for floats and dates."""
+    """Convert a TOML value to a JSON value. Raises MalformedError for floats and dates."""
     match value:
         case bool() | int() | str():
             return value
@@ -142,7 +142,7 @@ def as_term(value: object, name: str) -> Term:
 
 
 def plain(term: Term) -> Term:
-    """Return the term with each `{none = true}` replaced by None."""
+    """Return a parsed TOML value with each `{none = true}` in it replaced by None."""
     match term:
         case list():
             return [plain(each) for each in term]
@@ -234,7 +234,7 @@ def world_step(number: int, term: dict[str, Term]) -> kinds.WorldStep:
 
 
 def call_step(number: int, term: dict[str, Term]) -> AnyStep:
-    """Parse one step of a case of calls.
+    """Parse one step of a case that lists calls.
 
     The step calls a frontend, delivers or loses a message, or changes one replica directly.
     """
@@ -331,7 +331,7 @@ def answers_of(term: dict[str, Term]) -> dict[str, Term]:
 
 
 def expected_of(term: dict[str, Term]) -> dict[str, Term]:
-    """Return a step's expectations: of its reply, its effects and the state after it."""
+    """Return what a step expects: the call's reply, its requests and the state after it."""
     found = {key: plain(term[key]) for key in EXPECTED if key in term}
     for key in BY_PATH:
         if key in found:
@@ -450,7 +450,7 @@ def _expected(expected: Mapping[str, Term]) -> Iterator[str]:
 
 
 def inline(term: Term) -> str:
-    """Format a term as a TOML value on one line."""
+    """Format a JSON value as a TOML value on one line."""
     match term:
         case None:
             return "{none = true}"

@@ -1,4 +1,4 @@
-"""Checks the invariants on a case of calls, turning each step into an event and its states."""
+"""Checks the invariants after each step of a case that lists calls."""
 
 from collections.abc import Iterator
 from functools import cache
@@ -29,20 +29,20 @@ TEMPTING = (
     "a_sealed_segment_is_led_by_a_copy_that_holds_it",
     "a_page_lists_every_loss_that_it_passed",
 )
-"""Invariants that cases check although known findings break them.
+"""Invariants that are checked on cases, although known findings already break them.
 
-They stay checked because clients can see the harm.
+They are checked because clients notice when they break.
 """
 OPERATIONS = frozenset({"authority_command", "store_fence", "store_drop", *APPENDS})
 KINDS = frozenset(
     {*CALLS, *OPERATIONS, "refresh", "restart", "store_copy", "failover_plan"}
     | {f"{name} unanswered" for name in CALLS}
 )
-"""The kinds of events that a case can have."""
+"""The names of the events that the steps of a case can produce."""
 
 
 def why_not_in_cases(name: str) -> str | None:
-    """Return why an invariant is not checked on cases of calls, or None if it is checked."""
+    """Return why an invariant is not checked on cases that list calls, or None if it is."""
     invariant = all_invariants()[name]
     if is_tempting(invariant) and name not in TEMPTING:
         return "it is known to be false, and what harms clients breaks another invariant"
@@ -54,7 +54,7 @@ def why_not_in_cases(name: str) -> str | None:
 
 @cache
 def judging_invariants() -> tuple[str, ...]:
-    """Return the names of the invariants that judge a case of calls."""
+    """Return the names of the invariants that are checked on a case that lists calls."""
     return tuple(name for name in all_invariants() if why_not_in_cases(name) is None)
 
 
@@ -70,9 +70,9 @@ def moment(machine: Machine, caller: str) -> Moment:
 
 
 class CaseJudge:
-    """Checks the invariants on each step of a case of calls.
+    """Checks the invariants on each step of a case that lists calls.
 
-    In the mode `memory`, frontends share no control plane, so each is judged as a separate run.
+    In the mode `memory`, frontends share no control plane, so each is checked as a separate run.
     """
 
     def __init__(self, machine: Machine, plane: Plane) -> None:
@@ -98,12 +98,12 @@ class CaseJudge:
         return self._judges[name]
 
     def begin(self, caller: str) -> None:
-        """Remember the state before a frontend's step, for `end` to judge the step against."""
+        """Save the state before a step, so that `end` can compare the new state with it."""
         self._caller, self._before = caller, moment(self.machine, caller)
         self._front = self.machine.frontends.get(caller)
 
     def end(self, number: int, made: Called, *, is_planned: bool) -> tuple[Broken, ...]:
-        """Judge the step since `begin`, and return the invariants broken for the first time.
+        """Check the step that just ran; return the invariants that it is the first to break.
 
         Set `is_planned` if the step delivers a batch that an earlier step sent, so that the batch
         is not counted twice.
@@ -135,7 +135,10 @@ class CaseJudge:
         return tuple(found)
 
     def _event(self, made: Called, before: Frontend | None, *, is_planned: bool) -> AnyEvent:
-        """Return a call's event, or an `OuterEvent` named `other` if no invariant covers it."""
+        """Convert a call into the event on which the invariants are checked.
+
+        A call that no invariant covers becomes an `OuterEvent` named `other`.
+        """
         call, args, after = made.call, {**made.args}, self.machine.frontends.get(made.frontend)
         if call == "replica":
             return self._of_replica(made)

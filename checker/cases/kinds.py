@@ -1,4 +1,4 @@
-"""The data types of a case, a scripted run with expectations, and of its result."""
+"""The data types of a case (a list of steps with expected results) and of its result."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -31,7 +31,7 @@ class World:
     defect: str | None = None
     """The name of the defect that is seeded into the scope."""
     finding: str | None = None
-    """The name of the finding whose invariant judges the case."""
+    """The name of the finding that the case reproduces; that finding's invariant is checked."""
     remedy: str | None = None
     """The name of the finding whose remedy is applied to the scope."""
 
@@ -42,7 +42,7 @@ class Breaks:
 
     law: str
     step: int
-    """The number of the step that breaks it, from 1."""
+    """The number of the step that must break the invariant, counted from 1."""
     loop: int | None = None
     """For a liveness violation, the number of steps before the cycle that repeats forever."""
 
@@ -55,7 +55,7 @@ class WorldStep:
     outcome: str | None = None
     """The label of the outcome to take; needed if the step has more than one outcome."""
     state: Mapping[str, Term] = field(default_factory=dict)
-    """The values expected in the state after the step, by path."""
+    """The values that the state must have after the step, keyed by their paths."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,21 +74,21 @@ class Plane:
 
     mode: Mode
     vnodes: tuple[tuple[VnodeId, int], ...] | None = None
-    """Each vnode with its token; None if a single vnode owns everything."""
+    """Each vnode with its position on the hash ring; None if one vnode owns everything."""
     policies: Mapping[PolicyName, TopicPolicy] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class CallStep:
-    """A step that calls a function, named as in Malachi's source."""
+    """A step of a case that calls a function, by the name that Malachi's source uses."""
 
     frontend: str
     call: str
     args: Mapping[str, Term] = field(default_factory=dict)
     answers: Mapping[str, Term] = field(default_factory=dict)
-    """Injected answers that replace the real answers to the call's effects, by kind."""
+    """Answers to inject instead of the real ones, keyed by `command`, `replicate` or `read`."""
     keep: str | None = None
-    """A name under which to save the reply, for later arguments or as messages to deliver."""
+    """A name under which the reply is saved, so that later steps can use or deliver it."""
     expected: Mapping[str, Term] = field(default_factory=dict)
     """The values that the step expects, by key.
 
@@ -103,7 +103,7 @@ VERBS: tuple[Verb, ...] = ("deliver", "lose", "hear")
 
 @dataclass(frozen=True, slots=True)
 class MessageStep:
-    """A step that delivers or loses a saved batch or fence, or its answer."""
+    """A step that delivers or loses a batch, a fence, or the store's answer to either."""
 
     verb: Verb
     """What the step does with the batch or fence.
@@ -157,9 +157,9 @@ Case = WorldCase | CallCase
 Verdict = Literal["as expected", "departs", "broken", "unbroken", "undecided"]
 """The verdict of a case.
 
-`as expected`: all expectations hold. `departs`: an expected value differs. `broken`: an invariant
-breaks unexpectedly. `unbroken`: an invariant that should break holds. `undecided`: the case expects
-nothing, and nothing succeeded.
+`as expected`: all expectations hold. `departs`: a value differs from the expected one. `broken`: an
+invariant breaks unexpectedly. `unbroken`: an invariant that should break holds. `undecided`: the
+case expects nothing, and nothing succeeded.
 """
 
 
@@ -214,12 +214,12 @@ class Taken:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """A summary of a case's run: how many writes succeeded, and what refuses writes at the end."""
+    """A summary of a case's run: how many writes succeeded, and where writes still fail."""
 
     writes: int
     """How many batches were sent."""
     succeeded: int
-    """How many of them were answered as stored."""
+    """How many batches were acknowledged as stored."""
     is_empty: bool
     """Whether the run did nothing: it sent no batch, and ends with no topic and no log."""
     notes: tuple[str, ...]

@@ -7,7 +7,7 @@ ENDS_AT = (
     (rf"(reaches r\d+\.s\d+) and is {OFFSETS}$", r"\1, and ends at \2"),
     (rf"(?:\bis |(?<=^answered: )){OFFSETS}", r"ends at \1"),
 )
-"""Pairs of a regex for the offsets of a stored batch, and their wording in the releases."""
+"""Regex substitutions that turn `is stored at 2 to 4` into the older `ends at 4`."""
 
 REWORDED = (
     (r"(f\d+\.\d+) is lost", r"\1 is lost on its way"),
@@ -17,16 +17,17 @@ REWORDED = (
     (r"\S+ hears that r\S+ is sealed at \d+", r"\g<0>, and fails {subject}"),
     (r"(.+ and ends at \d+; b\d) is ahead", r"\1 refuses it"),
 )
-"""Pairs of a regex for an outcome's label, as `as_released` words it, and an older wording.
+"""Pairs of a regex that matches an outcome's label, and a template for its old wording.
 
-In a template, `{subject}` is the first word of the step's name.
+The regex is matched against the result of `as_released`. In a template, `{subject}` is the first
+word of the step's name.
 """
 
 
 def as_released(text: str) -> str:
-    """Return a label or a value with `ends at 4` in place of `is stored at 2 to 4`.
+    """Return a label in the wording of earlier releases: `ends at 4` for `is stored at 2 to 4`.
 
-    Links contain checksums of this wording, so that a link of any release finds its steps.
+    Explorer links contain checksums of this wording, so that old links still find their steps.
     """
     for pattern, other in ENDS_AT:
         text = re.sub(pattern, other, text)
@@ -44,9 +45,9 @@ def wordings(step: str, label: str) -> set[str]:
 
 
 def is_same_value(path: str, expected: str, got: str) -> bool:
-    """Return whether a path has the value that a case expects.
+    """Return whether the actual value at a path is the one that a case expects.
 
-    A missing copy counts as an empty, unfenced copy.
+    A missing replica counts as equal to an empty replica that is not fenced.
     """
     is_missing = path.startswith("disks[") and got == "nothing"
     is_empty = bool(re.fullmatch(r"no record from \d+", expected))

@@ -1,4 +1,4 @@
-"""The simulated cluster that runs the calls of recordings and cases, and the table of those calls.
+"""The simulated cluster on which recordings and cases run, and the calls that it accepts.
 
 The calls are the functions of a frontend, the coordinators' decisions, and outside actions:
 opening, restarting or refreshing a frontend, and a third party's requests to the control plane or
@@ -90,7 +90,7 @@ class Machine:
         return self.frontends[name]
 
     def options(self, name: str) -> Options:
-        """Return the options that a frontend was opened with, even if opening was refused."""
+        """Return the options given to a frontend's `open` call, even if that call failed."""
         if name not in self.opened:
             raise MalformedError(f'frontend "{name}" is not open')
         return self.opened[name][0]
@@ -165,7 +165,7 @@ class Entry:
     """
 
     function: Callable[..., object]
-    """The function that implements the call. Its docstring cites the call's clause."""
+    """The function that implements the call. Its docstring names the call's clause."""
     run: Run
     arguments: Arguments
     write: Callable[[Any], Term]
@@ -337,7 +337,7 @@ def domain_violations(
 
 
 def of_frontend(call: Call) -> Entry:
-    """Describe a function of a frontend as a call that recordings and cases can make."""
+    """Return the table entry with which recordings and cases call a frontend's function."""
 
     def run(turn: Turn, args: Mapping[str, Any]) -> object:
         made = call.run if turn.other is None else partial(call.run_with, turn.other)
@@ -352,7 +352,7 @@ def of_frontend(call: Call) -> Entry:
 
 
 def around(function: Callable[..., object]) -> Entry:
-    """Describe an outside action, such as a restart or a store fence, as a call for cases."""
+    """Return the table entry for an outside action, such as a restart or a store's fence."""
     return Entry(
         function,
         lambda turn, args: function(turn, **args),
@@ -362,7 +362,7 @@ def around(function: Callable[..., object]) -> Entry:
 
 
 def of_coordinator(function: Callable[..., object], **said_as: str) -> Entry:
-    """Describe a coordinator's decision as a call that recordings and cases can make.
+    """Return the table entry with which recordings and cases call a coordinator's function.
 
     The function is given the control plane's current metadata.
     """
@@ -406,7 +406,10 @@ CALLS: Mapping[str, Entry] = {
 
 
 def run_with(name: str, other: Callable[..., Any]) -> Run:
-    """Return a runner for the named call with its function replaced, as by a seeded defect."""
+    """Return a function that makes the named call with `other`, such as a seeded defect.
+
+    `other` runs in place of the reference's function.
+    """
     if name in ALIKE:
         return run_with(ALIKE[name], lambda *given: (other(*given)[0], Ok()))
     return lambda turn, args: CALLS[name].run(replace(turn, other=other), args)
@@ -430,7 +433,7 @@ IMPLEMENTATION = "malachi-model reference"
 
 @dataclass(frozen=True, slots=True)
 class Called:
-    """A call that was made, with its reply, its effects and the state after it."""
+    """A call that was made, with its reply, the requests it sent and the state after it."""
 
     frontend: str
     call: str
@@ -448,11 +451,11 @@ class Called:
     reply: object = None
     exchanges: tuple[Exchange, ...] = ()
     made: tuple[Effected, ...] = ()
-    """The call's requests and their answers, including policy lookups, as `Event` holds them."""
+    """The call's requests with their answers, including policy lookups, for the invariants."""
 
 
 class Caller:
-    """Calls the reference, and keeps what a recording of it would show."""
+    """Makes calls on the reference, and keeps the data needed to write a recording of them."""
 
     def __init__(self, header: Header) -> None:
         self.header = header
@@ -509,7 +512,7 @@ class Caller:
         reply: object,
         terms: dict[str, Term] | None = None,
     ) -> Called:
-        """Return the record of an action that did not go through `call`, such as a store append."""
+        """Build a `Called` for an action that was run directly, such as an append at a store."""
         said = written_args(call, args) if terms is None else terms
         shown = self.machine.shown(frontend) if self.is_shown else (None, None, None)
         return Called(frontend, call, said, (), answer(reply), [], *shown, args, reply)

@@ -1,4 +1,4 @@
-"""Summarizes a case of calls: its writes, and the topics and ranges that end up refusing them."""
+"""Summarizes the writes of a case: which succeeded, and where writes fail at the end."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -19,14 +19,14 @@ class Write(NamedTuple):
     step: int
     topic: str
     error: str | None
-    """The reply, if the batch was not answered as stored."""
+    """The error that the write got; None if the batch was stored."""
 
 
 def writes_in(step: int, made: Called) -> Iterator[Write]:
     """Yield a `Write` if the call tries to store a batch.
 
-    A `produce_plan` counts only if it fails. Otherwise the later delivery of its batch to the store
-    counts.
+    A `produce_plan` counts only if it fails. If it succeeds, the write is counted later, when its
+    batch is delivered to the store.
     """
     if made.call not in {"produce", "produce_plan", *APPENDS} or isinstance(made.reply, Planned):
         return
@@ -36,7 +36,7 @@ def writes_in(step: int, made: Called) -> Iterator[Write]:
 
 
 def outcome_of(machine: Machine, writes: Sequence[Write]) -> Outcome:
-    """Return the outcome of a run that has ended."""
+    """Summarize a finished run: how many writes succeeded, and where writes still fail."""
     ends = [moment(machine, name) for name in ("", *machine.frontends)]
     notes = list(failed_last(writes))
     for end in ends:

@@ -1,4 +1,4 @@
-"""Looks up paths inside values and terms, and finds the paths at which two terms differ."""
+"""Looks up paths inside nested values, and finds the paths at which two values differ."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -43,7 +43,7 @@ def unnumbered(path: str) -> str:
 
 
 def differences(path: str, expected: Term, observed: Term) -> Iterator[Difference]:
-    """Yield each difference between two terms under `path`, in the order of `expected`."""
+    """Yield each difference between two JSON values, with its path prefixed by `path`."""
     if isinstance(expected, dict) and isinstance(observed, dict):
         yield from in_objects(path, expected, observed)
     elif isinstance(expected, list) and isinstance(observed, list):
@@ -62,7 +62,11 @@ def in_objects(
 
 
 def in_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Difference]:
-    """Yield the differences between two lists, matching rows by key if any, else by index."""
+    """Yield the differences between two lists.
+
+    If the lists encode maps as `[key, value]` pairs, items are matched by key, and otherwise by
+    index.
+    """
     if path.rpartition(".")[2] in KEYED:
         ours, theirs = by_key(expected), by_key(observed)
         if ours is not None and theirs is not None:
@@ -80,21 +84,21 @@ def in_lists(path: str, expected: list[Term], observed: list[Term]) -> Iterator[
 
 
 def in_order(path: str, expected: list[Term], observed: list[Term]) -> Iterator[Difference]:
-    """Yield one difference for the whole list, if the same rows are in a different order."""
+    """Yield one difference for two whole lists that hold the same items in different order."""
     if expected != observed:
         yield Difference(path, expected, observed)
 
 
 def in_rows(path: str, ours: dict[str, Term], theirs: dict[str, Term]) -> Iterator[Difference]:
-    """Yield the differences between two sets of rows, matched by key."""
+    """Yield the differences between two maps, comparing the values that have the same key."""
     for key in [*ours, *(key for key in theirs if key not in ours)]:
         yield from differences(f"{path}[{key}]", ours.get(key, MISSING), theirs.get(key, MISSING))
 
 
 def by_key(rows: Iterable[Term]) -> dict[str, Term] | None:
-    """Map each row's key, made of its leading elements, to its last element.
+    """Convert a list of `[key, value]` or `[key, key, value]` items to a dict.
 
-    Returns None if the rows have no unique keys.
+    Returns None if the items have another form, or their keys are not unique.
     """
     found: dict[str, Term] = {}
     for row in rows:
@@ -109,7 +113,7 @@ def by_key(rows: Iterable[Term]) -> dict[str, Term] | None:
 
 
 def named(term: Term) -> str | None:
-    """Format an id for a path, such as `t.0` or `t.0.1`. Return None if the term is no id."""
+    """Format an id for use in a path, such as `t.0`. Return None if the value is not an id."""
     match term:
         case str():
             return term
@@ -121,10 +125,10 @@ def named(term: Term) -> str | None:
 
 
 def said_at(parts: Mapping[str, object], path: str) -> str:
-    """Return the value at a path in a state's display form, formatted as a string.
+    """Return the value at a path of a displayed state, formatted as a string.
 
-    Raises MalformedError if the path's first name is unknown. If only a later part of the path is
-    missing, returns the string `nothing`.
+    Raises MalformedError if the path's first name is unknown. If only a later name is missing,
+    returns the string `nothing`.
     """
     roots = [name for name in parts if path == name or path.startswith((f"{name}.", f"{name}["))]
     if not roots:
@@ -157,7 +161,7 @@ def expected_text(term: Term) -> str:
 
 
 def places(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
-    """Yield a term and each value nested in it, with its path, such as `offsets[t.0]`."""
+    """Yield a JSON value and each value inside it, with its path, such as `offsets[t.0]`."""
     yield path, term
     if isinstance(term, dict):
         for key, each in term.items():
@@ -170,7 +174,7 @@ def places(term: Term, path: str = "") -> Iterator[tuple[str, Term]]:
 
 
 def term_at(term: Term, path: str) -> tuple[bool, Term]:
-    """Return whether a path exists in a term, and the value at that path."""
+    """Return whether a path exists in a JSON value, and the value at that path."""
     for name, each in places(term):
         if name == path:
             return True, each

@@ -1,4 +1,4 @@
-"""Turns a trace of a scope into calls that can be made again on a broker.
+"""Converts a trace found by the search into calls that can be replayed on a broker.
 
 The answers come from running these calls on the unchanged reference. So for the trace of a defect,
 the recording shows what a correct broker would answer.
@@ -28,10 +28,11 @@ MODES: tuple[Mode, ...] = ("authoritative", "raft")
 def transcript_of(
     model: Model, trace: Trace, name: str, *, has_replicas: bool = False
 ) -> Transcript:
-    """Convert a model's trace into the steps of a case of calls.
+    """Convert a model's trace into a case that lists the calls of frontends.
 
-    Two modes of the control plane are tried, and the one in which the reference follows the trace
-    furthest is used. Raises RecordingError if no calls can reach the trace's initial state.
+    Two modes of the control plane are tried. The result uses the mode in which the reference
+    reproduces more of the trace. Raises RecordingError if no calls can reach the trace's initial
+    state.
     """
     if not _fronts(trace.initial) or not isinstance(trace.initial.get("control"), View):
         raise RecordingError("this scope has no frontends that could be called")
@@ -71,7 +72,7 @@ def _fronts(state: Parts) -> dict[str, Frontend]:
 
 
 def _played(model: Model, trace: Trace) -> Iterator[Played]:
-    """Yield the initial state, and each step with its events."""
+    """Yield the trace's initial state, then each step with the calls made in it."""
     steps, states = {each.name: each for each in model.steps}, [trace.initial]
     states += [move.parts for move in trace.moves]
     events = [

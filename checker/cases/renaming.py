@@ -25,11 +25,11 @@ RANKS = 1 << 27
 
 
 def record_like(record: Record, place: PositionFun, keyspace_size: int) -> Record:
-    """Return a record of the same size whose key really hashes to the model's position for it.
+    """Give a record a key that the real hash sends to the same position as the model does.
 
-    `place` is the model's function from a key to its position. A missing or empty key must grow by
-    a byte, which is taken from a header to keep the size. The timestamp is dropped, because no file
-    format stores it.
+    The record keeps its size. `place` is the model's function from a key to its position. A missing
+    or empty key must grow by a byte, which is taken from a header. The timestamp is dropped,
+    because no file format stores it.
     """
     key, headers, wanted = record.key, record.headers, place(record.key, keyspace_size)
     if hashing.position_of(key, keyspace_size) != wanted:

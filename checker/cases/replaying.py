@@ -1,4 +1,7 @@
-"""Replays recordings on the reference, and matches each mismatch against the known deviations."""
+"""Replays recordings on the reference, and reports where they differ from it.
+
+Each mismatch is compared with the table of known deviations (`deviations.json`).
+"""
 
 import json
 from collections.abc import Callable, Iterable, Iterator
@@ -47,12 +50,12 @@ from malachi_model.spec.clauses import sentence_of
 
 @dataclass(slots=True)
 class Seen:
-    """The control plane and the store as the recording last showed them."""
+    """The latest state of the control plane and the store that a recording has shown."""
 
     authority: Term = None
     store: Term = None
     agreed: tuple[Term, Term] = (None, None)
-    """The reference's encoded control plane and store that last matched the recording."""
+    """The reference's control plane and store, encoded, when they last matched the recording."""
 
     def update(self, call: Call) -> None:
         """Remember the control plane and the store that a recorded call shows, if it shows them.
@@ -71,7 +74,7 @@ class Seen:
     def is_as_shown(self, authority: Term, store: Term) -> bool:
         """Return whether the control plane and the store equal the recorded ones.
 
-        Term objects that already matched are not compared again.
+        Objects that have already matched are not compared again.
         """
         if authority is self.agreed[0] and store is self.agreed[1]:
             return True
@@ -95,7 +98,10 @@ AGREES = Judged()
 
 
 def judge(machine: Machine, call: Call, seen: Seen, known: Iterable[Deviation] = ()) -> Judged:
-    """Replay one call and return its differences. If any, continue from the recorded state."""
+    """Replay one recorded call on the reference, and return how the two differ.
+
+    After a difference, the replay continues from the recorded state.
+    """
     entry = entry_of(call.call)
     entry.check(call.args)
     seen.update(call)
@@ -166,7 +172,7 @@ def compared(
 
 
 class Recorded(Environment):
-    """The environment for replaying a call: it answers each request as the recording does.
+    """Answers the commands, appends and reads of a replayed call as the recording does.
 
     A request that is not in the recording, or differs from the recorded one, is answered by the
     simulated control plane and stores. If the request matches but the simulated answer differs,
@@ -197,7 +203,7 @@ class Recorded(Environment):
         return replace(answer, reply=found) if isinstance(answer, CommandAnswer) else found
 
     def left_over(self) -> Iterator[Difference]:
-        """Yield a difference for each recorded effect that the reference did not have."""
+        """Yield a difference for each recorded request that the reference did not send."""
         for at in range(len(self.exchanges), len(self._call.effects)):
             yield Difference(f"effects[{at}]", MISSING, dict(self._call.effects[at]))
 
@@ -287,7 +293,7 @@ class KnownDeviation:
 
 
 ROWS = ("known", "stale", "malformed", "unselected", "without_footer")
-"""The names of the lists in a report, apart from the calls that differ."""
+"""The names of a replay report's list fields, except `differences`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -306,7 +312,7 @@ class ReplayResult:
     """The calls whose differences no known deviation explains."""
     known: tuple[KnownDeviation, ...] = ()
     stale: tuple[Complaint, ...] = ()
-    """Known deviations that no longer occur in the recordings that the table was derived from."""
+    """Entries of the table of known deviations that its own recordings no longer show."""
     malformed: tuple[Complaint, ...] = ()
     unselected: tuple[Complaint, ...] = ()
     """Folders that hold no recording, and recordings that hold no call."""
@@ -388,7 +394,7 @@ class Tally:
     unselected: list[Complaint] = field(default_factory=list)
     without_footer: list[Complaint] = field(default_factory=list)
     pinned: set[str] = field(default_factory=set)
-    """The names of the replayed recordings that the table of known deviations lists."""
+    """The names of the replayed recordings that are listed in `deviations.json`."""
     interrupted: bool = False
 
     def result(self) -> ReplayResult:
@@ -479,7 +485,7 @@ def replay_trace(trace: Trace, tally: Tally) -> None:
 
 
 def count_call(trace: Trace, call: Call, tally: Tally, header: Header, judged: Judged) -> None:
-    """Add a call to the tally as agreeing, as a known deviation, or as unexplained."""
+    """Count a replayed call as matching, as a known deviation, or as unexplained."""
     if not judged.places:
         tally.agree += 1
     elif judged.known is not None:
@@ -504,7 +510,7 @@ def is_covered(header: Header, stem: str, deviations: Deviations) -> bool:
 def differing(
     trace: Trace, header: Header, call: Call, places: tuple[Difference, ...]
 ) -> CallDifference:
-    """Return the `CallDifference` for a call, with the clause of its first difference."""
+    """Describe a recorded call's mismatch, with the clause that its first difference breaks."""
     return CallDifference(
         file=str(trace.path),
         line=call.line,

@@ -1,4 +1,4 @@
-"""The JSON Schema of a recording's lines, for those who write a recorder."""
+"""The JSON Schema of a recording's lines, for users who record their own frontend."""
 
 from collections.abc import Mapping
 
@@ -92,7 +92,7 @@ OWN: Mapping[tuple[str, str], Schema] = {
     ("open", "brokers"): said("Names of brokers. What is no list is refused.", {}),
     ("domain_violations", "over"): {"enum": ["authority", None]},
 }
-"""Custom schemas for the arguments that accept more values than their types say."""
+"""Handwritten schemas for the arguments that accept more values than their type allows."""
 
 HEADER = line(
     {

@@ -46,12 +46,12 @@ class Header:
     implementation: str
     plane: Plane
     has_footer: bool = False
-    """Whether the header announces a footer, so that a missing footer means truncation."""
+    """Whether the header promises a footer. If so, a file without one was cut off."""
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One recorded call, with its reply, its effects and the state after it."""
+    """One recorded call, with its reply, the requests it sent and the state after it."""
 
     line: int
     n: int
@@ -113,7 +113,7 @@ class Trace:
         self.is_ended = True
 
     def _read(self) -> Iterator[tuple[int, Term, int]]:
-        """Yield each line's number, its term, and an upper bound on the booleans in it.
+        """Yield (line number, parsed JSON, an upper bound on its booleans) for each line.
 
         In Python 1 equals True, so a line with booleans needs a stricter comparison.
         """
@@ -175,7 +175,7 @@ def written_plane(plane: Plane) -> dict[str, Term]:
 
 
 def vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
-    """Parse the list of vnodes, each with its token."""
+    """Parse a list of vnodes, each with its token (its position on the hash ring)."""
     found: dict[VnodeId, int] = {}
     for at, pair in enumerate(items(term, "options.vnodes")):
         where = f"options.vnodes[{at}]"
@@ -232,7 +232,7 @@ def call(term: dict[str, Term], due: int, line: int, flags: int) -> Call:
 
 
 def flags_in(term: Term) -> int:
-    """Count the booleans in a term."""
+    """Count the booleans in a JSON value, at any depth."""
     match term:
         case bool():
             return 1
@@ -245,7 +245,7 @@ def flags_in(term: Term) -> int:
 
 
 def effect(term: Term, at: int) -> dict[str, Term]:
-    """Validate and return the recorded effect at index `at`."""
+    """Validate and return request number `at` (a command, append or read) of a recorded call."""
     found = whole_object(term, EFFECT_FIELDS, f"effects[{at}]")
     if found["kind"] not in KINDS:
         raise wrong(f"effects[{at}].kind", "command, replicate or read", found["kind"])
@@ -253,7 +253,10 @@ def effect(term: Term, at: int) -> dict[str, Term]:
 
 
 def whole_object(term: Term, names: frozenset[str], name: str) -> dict[str, Term]:
-    """Return the term as an object with exactly these fields, or raise MalformedError."""
+    """Return a JSON value if it is an object with exactly these fields.
+
+    Otherwise raise MalformedError.
+    """
     found = fields(term, name)
     if found.keys() != names:
         only(found, names, name)
@@ -325,7 +328,7 @@ class Complaint:
 
 @dataclass(slots=True)
 class Found:
-    """The recording files found under the given paths, and the problems met on the way."""
+    """The recording files found under the given paths, and the problems with those paths."""
 
     files: list[Path]
     """The files, without duplicates. Those of one folder are sorted."""
@@ -379,7 +382,7 @@ def no_path(what: object) -> TypeError:
 
 
 def unusable(path: str) -> str | None:
-    """Return why no file can have this path, or None if the path is valid."""
+    """Return why a string is not a valid file path, or None if it is valid."""
     if not path:
         return "an empty path names no file"
     if "\0" in path:

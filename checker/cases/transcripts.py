@@ -1,8 +1,7 @@
-"""Converts the events of a run into the steps of a case of calls.
+"""Converts the events of a run into the steps of a case that lists calls.
 
-Each step is also run on the reference. So the case needs to inject only the answers that the
-reference's control plane and stores would not give by themselves, and its calls can be written as a
-recording.
+Each step is also run on the reference. So the case injects an answer only where the simulated
+control plane or store would answer differently. The calls can also be written as a recording.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -43,7 +42,7 @@ APPLIED = Failed("unanswered")
 
 
 class RecordingError(MalformedError):
-    """A run cannot be reproduced by any calls of a broker."""
+    """Raised when no sequence of calls to a broker can reproduce a run."""
 
 
 class Played(NamedTuple):
@@ -57,7 +56,7 @@ class Played(NamedTuple):
 
 
 class Transcript:
-    """Builds the steps of a case of calls from the events of a run.
+    """Builds a case that lists calls, step by step, from the events of a run.
 
     With `has_replicas`, each broker has its own copy of a segment, and only `malachi-model run` can
     run the case. Otherwise a segment has one log, as in a recording. With `is_exact`, the case also
@@ -73,7 +72,7 @@ class Transcript:
         self.caller = self._run.caller
         self._clocks: dict[str, int] = {}
         self._messages: dict[object, tuple[str, int]] = {}
-        """Maps each batch or fence to the name that it is saved under, and its index there."""
+        """Maps each batch or fence to the `keep` name under which it is saved, and its index."""
         self._snapshots: dict[int, str] = {}
         self._anybody = "f1"
 
@@ -175,9 +174,10 @@ class Transcript:
             self._messages[message] = keep or "", item
 
     def _answer(self, world: World, made: Effected, reached: frozenset[str] | None) -> Term:
-        """Return the answer that a step must inject, so that a request ends as it did in the run.
+        """Return the answer to inject so that a request ends as it did in the original run.
 
-        The result is an item of the step's `answers` table. `reached` is None for a lost batch.
+        The result is an item of the step's `answers` table. `reached` holds the replicas that got a
+        batch, or None if the batch was lost.
         """
         got = made.answer[1] if made.kind == "command" else made.answer
         if made.kind == "command":
@@ -241,7 +241,7 @@ class Transcript:
 
 
 def _written(call: str, args: Mapping[str, Any]) -> dict[str, Term]:
-    """Return those arguments of an event that the call has, as a case writes them."""
+    """Encode an event's arguments for a case file, dropping those that the call lacks."""
     known = CALLS[call].arguments
     return written_args(call, {name: args[name] for name in known if name in args})
 
@@ -255,10 +255,10 @@ def _messages(reply: object) -> list[object]:
 
 
 def _reads_in(played: Sequence[Played]) -> dict[int, int]:
-    """Find, for each refresh in a run, the step whose control plane state it installs.
+    """Find, for each refresh in a run, the step at which it read the control plane.
 
-    Returns a map from the `id` of the refresh event to the first step that ended in that state. A
-    refresh that installs the result of its own step's commands is left out.
+    Returns a map from the `id` of the refresh event to the first step that ended in the state that
+    was read. A refresh that installs the result of its own step's commands is left out.
     """
     found, first = {}, dict[View, int]()
     for number, step in enumerate(played):

@@ -44,7 +44,7 @@ from malachi_model.checker.world.seeding import judged_by, judging
 from malachi_model.spec.clauses import clauses
 
 MOST = 12
-"""The most steps that an error message lists."""
+"""The maximum number of possible steps that an error message lists."""
 
 
 def possible(steps: Sequence[str]) -> str:
@@ -62,7 +62,7 @@ class Stage:
 
     model: Model
     show: Callable[[Parts], Parts]
-    """Converts a state for display. The paths of expected values refer to its result."""
+    """Converts a state to its displayed form, to which a case's paths refer."""
 
 
 def stage_of(world: World, law: str = "") -> Stage:
@@ -87,9 +87,10 @@ def stage_of(world: World, law: str = "") -> Stage:
 
 
 def whole_model(world: World, scope: Scope) -> tuple[Model, str]:
-    """Return a case's model with all invariants, and the one that its defect or finding breaks.
+    """Return a case's model with all invariants, and the name of the one that should break.
 
-    That invariant is given by name, which is empty if the case names neither.
+    That is the invariant of the case's defect or finding. The name is empty if the case has
+    neither.
     """
     if world.finding in CORRECTED:
         world = replace(world, defect=world.finding, finding=None)
@@ -191,9 +192,9 @@ def words_of(label: str) -> set[str]:
 
 
 def lasting(model: Model) -> list[LawReport]:
-    """Return a `LawReport` marked `broken` for every property that a model checks.
+    """Return a `LawReport`, marked `broken`, for every property that a model checks.
 
-    These are its invariants, its liveness goals and its check for dead ends.
+    The properties are its invariants, its liveness goals and its check for dead ends.
     """
     laws: list[Law | StepLaw | ProgressGoal] = [*model.laws, *model.step_laws, *model.progress]
     judged = [LawReport(law.name, law.clause, law.sentence, "broken") for law in laws]
@@ -204,7 +205,7 @@ def lasting(model: Model) -> list[LawReport]:
 
 
 class Run:
-    """The state of one execution of a case in a scope."""
+    """One execution of a case in a scope: the steps taken so far, and their results."""
 
     def __init__(self, case: WorldCase, stage: Stage) -> None:
         self.case, self.model, self.show = case, stage.model, stage.show
@@ -247,7 +248,10 @@ class Run:
         return self.moves[-1].parts if self.moves else self.model.initial
 
     def chosen(self, number: int, taken: WorldStep, outcomes: Sequence[Outcome]) -> Outcome | None:
-        """Return the outcome that the case chose for a step, or note a mismatch and return None."""
+        """Return the outcome that the case names for a step.
+
+        If the step cannot have that outcome, record a mismatch and return None.
+        """
         if not outcomes:
             can = possible([repr(name) for name in self.enabled()])
             raise StepError(number, f"{taken.step!r} cannot be taken here; {can}")
@@ -322,7 +326,7 @@ class Run:
         return Trace(dict(self.model.initial), tuple(self.moves), law, loop)
 
     def never(self) -> Iterator[Broken]:
-        """Yield the liveness violation or dead end that the case expects, if the run shows it."""
+        """Yield the expected liveness violation or dead end, if the run really shows it."""
         trace = self.trace()
         goal = next((one for one in self.model.progress if one.name == trace.law.name), None)
         rest = self.model.accepting if trace.law.name == NO_DEAD_END else None
