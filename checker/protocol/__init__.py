@@ -1,1 +1,1 @@
-"""Describes each call of a frontend once, with its codecs, its schemas and its environment."""
+"""Defines the calls of a frontend, their JSON encodings and their simulated environment."""

@@ -71,7 +71,7 @@ class Effects(Protocol):
 
 
 class Passing:
-    """Forwards a call's requests to another `Effects`, except the kinds that are overridden."""
+    """Forwards a call's commands, appends and reads to `effects`, or to a given replacement."""
 
     def __init__(self, effects: Effects, **functions: Callable[..., Any]) -> None:
         self.effects = effects
@@ -112,12 +112,12 @@ EFFECTS: Mapping[str, Kind] = {
     "read_fun": "read",
     "policy_fun": "policy",
 }
-"""Maps each parameter through which a reference function sends requests to their kind."""
+"""Maps the name of a callback parameter, such as `read_fun`, to its kind of request."""
 
 
 @dataclass(frozen=True)
 class Call:
-    """A call of a frontend, described by a reference function that takes the frontend first."""
+    """One call of a frontend, such as `produce`, described by its function in the reference."""
 
     function: Callable[..., Any]
     profile: Profile
@@ -151,7 +151,7 @@ class Call:
 
     @cached_property
     def reply(self) -> Any:  # noqa: ANN401 # the type that an annotation names
-        """The type of the reply: the function's return type without the frontend."""
+        """The type of the call's reply, which is the function's result without the new frontend."""
         answered = self._types["return"]
         parts = get_args(answered)
         if answered is Frontend:
@@ -186,9 +186,8 @@ class Call:
         """Make the call with `other`, a defect or a remedy, replacing the reference function.
 
         `other` receives the original function, the frontend, the arguments, and at most one
-        function for sending requests: that of the call's first kind of effect. The other such
-        functions, and the arguments added after the first release, are already bound to the
-        original function.
+        callback: that for the call's first kind of request. The other callbacks, and the arguments
+        added after the first release, are already bound to the original function.
         """
         reached = {name: getattr(effects, kind) for name, kind in self.reached}
         rest = {
@@ -217,14 +216,14 @@ class Call:
 
     @cached_property
     def _told(self) -> tuple[tuple[str, str], ...]:
-        """The function's data parameters, each paired with its name in a conformance message."""
+        """Each parameter that is not a callback, paired with its name in conformance messages."""
         return tuple(
             (each, SHORT.get(each, each)) for each in self._parameters if each not in EFFECTS
         )
 
     @cached_property
     def reached(self) -> tuple[tuple[str, Kind], ...]:
-        """The parameters through which the function sends requests, each with their kind."""
+        """Each callback parameter, such as `read_fun`, paired with the kind of request it sends."""
         return tuple((each, EFFECTS[each]) for each in self._parameters if each in EFFECTS)
 
     @cached_property
@@ -256,7 +255,7 @@ class Call:
 
 
 OPTIONS = tuple(each.name for each in fields(Options) if not each.name.endswith("_fun"))
-"""The names of a frontend's options, except the functions, which are never serialized."""
+"""The names of a frontend's options, without the hash functions, which are never sent."""
 
 
 def opened_with(options: Options) -> dict[str, Any]:

@@ -58,14 +58,14 @@ Key = TypeVar("Key")
 Entry = TypeVar("Entry")
 Schema = Mapping[str, object]
 Reader = Callable[[Term, str], Value]
-"""A decoder: takes a JSON term and its path, and raises MalformedError naming that path."""
+"""A function that decodes a JSON value; it also takes the value's path, for errors."""
 
 KEPT = 4096
-"""The most values or terms that one cache holds. A full cache is cleared."""
+"""The maximum number of entries in one codec's cache. A full cache is cleared."""
 SMALL = 2**53
 """Integers of this size or more are written as strings: some JSON readers would lose digits."""
 UNIT: dict[str, Term] = {"#tup": []}
-"""The JSON payload of a tagged union's alternative that has no data: the empty tuple."""
+"""The JSON encoding of the empty tuple. It is the value of a tag that carries no data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class Codec(Generic[Value]):
     """
 
     def used(self) -> Schema:
-        """Return the schema to embed elsewhere: a `$ref` if it has a name, else the schema."""
+        """Return the schema for use inside another: a `$ref` if the codec has a name."""
         return {"$ref": f"#/$defs/{self.name}"} if self.name else self.schema
 
 
@@ -115,10 +115,10 @@ def once(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Value
 
 
 def kept(codec: Codec[Value]) -> Codec[Value]:
-    """Wrap a codec so that its encodings are cached by the identity of the value.
+    """Wrap a codec so that it encodes each object only once.
 
-    Decoding a term object that this codec produced returns the original value at once. That is safe
-    because terms are never mutated.
+    If the codec is asked to decode its own output, it returns the original object at once. That is
+    safe because encoded values are never mutated.
     """
     write = codec.encode
     terms: dict[int, tuple[Value, Term]] = {}
@@ -139,7 +139,7 @@ def kept(codec: Codec[Value]) -> Codec[Value]:
 
 
 def hashed(codec: Codec[Value]) -> Codec[Value]:
-    """Wrap a codec so that equal values are encoded only once; meant for recurring ids."""
+    """Wrap a codec so that equal values, such as frequent ids, are encoded only once."""
     write = codec.encode
     values: dict[int, tuple[Value, Term]] = {}
 
@@ -155,7 +155,7 @@ def hashed(codec: Codec[Value]) -> Codec[Value]:
 
 
 def knowing(values: Mapping[int, tuple[Value, Term]], decode: Reader[Value]) -> Reader[Value]:
-    """Wrap a decoder so that it skips JSON objects whose value is already known.
+    """Wrap a decoder so that it looks a JSON object up in a cache before it decodes it.
 
     `values` maps the `id` of such an object to the value that it encodes.
     """
@@ -422,7 +422,7 @@ def fields_reader(codecs: Mapping[str, Codec[Any]], make: Callable[..., Value]) 
 
 
 def record_schema(codecs: Mapping[str, Codec[Any]]) -> Schema:
-    """The schema of an object with exactly these fields."""
+    """Return the JSON Schema of an object with exactly these fields."""
     return {
         "type": "object",
         "properties": {name: each.used() for name, each in codecs.items()},
@@ -441,38 +441,38 @@ def unlike(found: dict[str, Term], names: frozenset[str], path: str) -> Malforme
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One alternative of a tagged union."""
+    """Describes how to encode one alternative of a tagged union, such as the reply `eof`."""
 
     tag: str
     is_mine: Callable[[Any], bool]
     codec: Codec[Any] | None
     """The codec of the alternative's payload; None if it has no payload."""
     body: Callable[[Any], Any] | None
-    """Extracts the payload from a value; None if the whole value is the payload."""
+    """A function that extracts the data to encode from a value; None encodes the whole value."""
     make: Callable[[Any], Any]
-    """Builds the value from its decoded payload."""
+    """A function that builds the Python value from the decoded data under the tag."""
     kind: type | None = None
     """The class of all values of this alternative; None if they have different classes."""
 
 
 def bare(tag: str, value: object) -> Case:
-    """Return a union alternative without a payload, which represents one constant value."""
+    """Describe a tag of a union that carries no data and means one constant `value`."""
     return Case(tag, lambda other: other == value, None, None, lambda _: value, type(value))
 
 
 def single(tag: str, kind: type, name: str, codec: Codec[Any]) -> Case:
-    """Return the union alternative for a class with one field, whose value is the payload."""
+    """Describe a tag of a union that encodes a class by the value of its only field."""
     return Case(tag, lambda _: True, codec, attrgetter(name), kind, kind)
 
 
 def whole_record(tag: str, kind: type, **codecs: Codec[Any]) -> Case:
-    """Return the union alternative for a class, whose payload is an object of its fields."""
+    """Describe a tag of a union that encodes a class as a JSON object of its fields."""
     codec: Codec[Any] = record_of(kind, **codecs)
     return Case(tag, lambda _: True, codec, None, lambda value: value, kind)
 
 
 def direct(tag: str, is_mine: Callable[[Any], bool], codec: Codec[Any]) -> Case:
-    """Return a union alternative whose payload is the value itself."""
+    """Describe a tag of a union that encodes the value itself with `codec`."""
     return Case(tag, is_mine, codec, None, lambda value: value)
 
 
@@ -499,7 +499,7 @@ def variant(*cases: Case) -> Codec[Any]:
 
 
 def writer_of(cases: tuple[Case, ...]) -> Callable[[object], Term]:
-    """Return a function that encodes a value with the first alternative that matches it."""
+    """Return the encoder of a tagged union; it uses the first alternative that fits a value."""
     by_kind: dict[type, list[tuple[Callable[[Any], bool], Callable[[Any], Term]]]] = {}
     for case in cases:
         if case.kind is not None:

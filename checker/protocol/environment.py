@@ -1,8 +1,8 @@
-"""The environment of a call: the control plane, the stores and the policies, and their faults.
+"""Simulates the control plane, the stores and the policies with which a frontend talks.
 
-Each request that a call makes to them is an effect, which has its own message type. Their state is
-an immutable `World`. A call runs in an `Environment`, which advances the world with each effect and
-records each request and answer.
+A request that a call sends to them is called an effect. Their state is an immutable `World`. A call
+runs in an `Environment`, which updates the world for each request, injects faults, and records each
+request with its answer.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -49,7 +49,7 @@ from malachi_model.spec.vocabulary import (
 
 @dataclass(frozen=True, slots=True)
 class CommandEffect:
-    """A command for the control plane."""
+    """A frontend's request that the control plane apply a command."""
 
     command: Command
 
@@ -106,7 +106,10 @@ class Installed:
 
 
 Coming = Installed | Literal["keep", "apply"]
-"""How the caller's view changes: it is kept, has the command applied, or is replaced."""
+"""How the reply to a command changes the sender's view.
+
+The sender keeps its view, applies the command to it, or replaces it with a new one.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +141,7 @@ Answer = CommandAnswer | ReplicateReply | ReadReply | TopicPolicy | None
 
 
 def replicating(dispatch: Dispatch) -> ReplicateEffect:
-    """Return the effect that sends a dispatched batch to its primary."""
+    """Convert a planned batch to the request that asks its primary to append it."""
     return ReplicateEffect(
         dispatch.primary,
         dispatch.segment_id,
@@ -164,10 +167,10 @@ class Fault:
 
     kind: Kind
     at: int | None
-    """The index, from 0, of the affected effect among those of its kind; None for all."""
+    """Which request of this kind the fault hits, counted from 0; None for all of them."""
     answer: CommandReply | ReplicateReply | ReadReply
     is_applied: bool = False
-    """Whether the effect still takes place, so that only its answer is replaced."""
+    """Whether the request still takes effect, so that only its answer is replaced."""
     tag: str | None = None
     """If set, the fault applies only to commands with this tag."""
     view: Coming = "keep"
@@ -178,10 +181,10 @@ class Fault:
     If set, the quorum decides the answer, and `answer` is ignored.
     """
     authority: View | None = None
-    """The control plane's state after the command, if it was observed; otherwise None."""
+    """The control plane's state after the command, if it is known from outside; else None."""
 
     def hits(self, number: int, tag: str) -> bool:
-        """Return whether the fault applies to the effect with this index and command tag."""
+        """Return whether the fault applies to the request with this index and command tag."""
         return self.at in {None, number} and self.tag in {None, tag}
 
 
@@ -193,7 +196,7 @@ class Script:
         self._counts: dict[Kind, int] = {}
 
     def next(self, kind: Kind, effect: Effect) -> Fault | None:
-        """Return the fault that applies to the next effect of a kind, or None."""
+        """Return the fault to inject into the call's next request of this kind, or None."""
         if not self._faults:
             return None
         number = self._counts.get(kind, 0)
@@ -222,7 +225,7 @@ class World:
     logs: Map[SegmentId, Log] = Map()
     """The primary's log of each segment.
 
-    Unless the segment is in `copies`, all of its replicas are taken to hold this same log.
+    Unless the segment is in `copies`, all of its replicas are assumed to hold this same log.
     """
     policies: Map[PolicyName, TopicPolicy] = Map()
     copies: Map[SegmentId, Held] = Map()
@@ -245,13 +248,19 @@ def world_of(
     tokens: Iterable[tuple[VnodeId, int]] | None = None,
     policies: Map[PolicyName, TopicPolicy] = Map(),
 ) -> World:
-    """Return an empty world. A single vnode owns everything, unless `tokens` lists vnodes."""
+    """Return an empty control plane and empty stores.
+
+    A single vnode owns everything, unless `tokens` lists vnodes.
+    """
     view = vnodes.single() if tokens is None else vnodes.sharded(tokens)
     return World(mode, view, policies=policies)
 
 
 def world_at(world: World, view: View, commands: Iterable[tuple[Command, Millis | None]]) -> World:
-    """Return the world with `view` as its control plane and `commands` as that view's history."""
+    """Return the simulated environment with `view` as the state of its control plane.
+
+    `commands` are the commands that produced that state.
+    """
     told = None
     for command, now in commands:
         told = Told(told, command, now)
@@ -264,7 +273,7 @@ class Settled(NamedTuple):
     world: World
     answer: Answer
     view: View | None = None
-    """The caller's new view; None if the effect is not a command."""
+    """The caller's new view; None if the request is not a command."""
 
 
 def settle(
@@ -349,7 +358,7 @@ def _decided(
 
 
 def _unanswered(world: World, command: Command, now: Millis | None) -> World:
-    """Return the world after the control plane applies a command whose reply is lost.
+    """Return the environment after the control plane applies a command whose reply is lost.
 
     The shared control plane applies it even in the mode `memory`, in which a command otherwise
     changes only the sender's view.
@@ -359,9 +368,9 @@ def _unanswered(world: World, command: Command, now: Millis | None) -> World:
 
 
 def commanded(world: World, authority: View, command: Command, now: Millis | None) -> World:
-    """Return the world with `authority` as the control plane's new state.
+    """Return the environment with `authority` as the control plane's new state.
 
-    If that state changed, the command is added to the world's list of applied commands.
+    If that state changed, the command is added to the list of applied commands.
     """
     if authority is world.authority:
         return world
@@ -372,7 +381,7 @@ def commanded(world: World, authority: View, command: Command, now: Millis | Non
 
 
 def tell(world: World, command: Command, now: Millis | None = None) -> tuple[World, CommandReply]:
-    """Apply a third party's command to the control plane, and return the world and the reply.
+    """Apply a third party's command to the control plane; return the new state and reply.
 
     `BeginMigration` and `EndMigration` are sent to the vnode that owns their topic.
     """
@@ -402,10 +411,10 @@ def _replicate(world: World, effect: ReplicateEffect, fault: Fault | None) -> Se
 
 
 def with_log(world: World, segment_id: SegmentId, log: Log) -> World:
-    """Return the world with a segment's log replaced.
+    """Return the simulated environment with a segment's log replaced.
 
-    If the replicas are tracked separately, this is the primary's log, and unfenced followers that
-    hold a prefix of it catch up.
+    If the replicas are tracked separately, this is the primary's log. A follower then catches up if
+    it is not fenced and holds a prefix of that log.
     """
     logs, copies = world.logs.set(segment_id, log), world.copies
     if segment_id in copies:
@@ -431,7 +440,7 @@ def append_at(
     *,
     is_forced: bool = False,
 ) -> tuple[World, ReplicateReply]:
-    """Append a batch to a segment's log, and return the new world and the store's reply.
+    """Append a batch to a segment's log; return the new environment and the store's reply.
 
     A fenced log refuses the batch, unless `is_forced` is set.
     """
@@ -444,13 +453,13 @@ def append_at(
 
 
 def fence_at(world: World, segment_id: SegmentId, base: Offset) -> tuple[World, Offset, ByteSize]:
-    """Fence a segment's log, and return the new world, the end offset and the size in bytes."""
+    """Fence a segment's log; return the new environment, the end offset and the byte size."""
     log, end, size = store.fence(world.logs.get(segment_id) or Log(base))
     return with_log(world, segment_id, log), end, size
 
 
 def drop_at(world: World, segment_id: SegmentId) -> World:
-    """Return the world with all copies of a segment deleted, together with their fences."""
+    """Return the environment with all copies of a segment deleted, including their fences."""
     return replace(
         world, logs=without(world.logs, segment_id), copies=without(world.copies, segment_id)
     )
@@ -490,7 +499,7 @@ def append_to_replicas(
 def fence_replica(
     world: World, segment_id: SegmentId, broker: Broker, start: Offset
 ) -> tuple[World, Offset, ByteSize]:
-    """Fence one broker's copy only, and return the new world, its end offset and its size."""
+    """Fence one replica of a segment; return the new environment, the copy's end and size."""
     held = copies_of(world, segment_id, (broker,), start)
     log, end, size = store.fence(held.get(broker, Log(start)))
     primary = primary_of(world, segment_id, broker)
@@ -529,7 +538,7 @@ def copies_of(
 
 
 def with_copies(world: World, segment_id: SegmentId, held: Held, primary: Broker) -> World:
-    """Return the world with the replicas' logs of a segment replaced by `held`."""
+    """Return the environment with the logs of a segment's replicas replaced by `held`."""
     logs = world.logs.set(segment_id, held[primary]) if primary in held else world.logs
     return replace(world, logs=logs, copies=world.copies.set(segment_id, held))
 

@@ -1,6 +1,6 @@
-"""Every call of a frontend goes through `call`, and leaves one `Event`.
+"""Runs the calls of a frontend through one function, which records an `Event` for each.
 
-`routed` lets a model's rules make their calls through any function, so the same steps can be
+With `routed`, a model's rules make their calls through any function. So the same steps can be
 observed, recorded, or run on another implementation.
 """
 
@@ -43,7 +43,7 @@ class Effected(NamedTuple):
 
 
 class Event(NamedTuple):
-    """The record of one call: arguments, effects, reply, and the frontend before and after."""
+    """The record of one call: its arguments, requests and reply, and the state before and after."""
 
     frontend: str
     call: str
@@ -55,14 +55,14 @@ class Event(NamedTuple):
 
 
 class Functions:
-    """Answers a call's requests with one given function per kind, and records each in `made`."""
+    """Answers a call's commands, appends and reads with given callbacks, and logs them."""
 
     def __init__(self, functions: Mapping[Kind, Function]) -> None:
         self._functions = functions
         self.made: list[Effected] = []
 
     def has(self, kind: Kind) -> bool:
-        """Return whether a function was given for this kind of effect."""
+        """Return whether a callback was given for this kind of request."""
         return kind in self._functions
 
     def command(self, *asked: object) -> Any:  # noqa: ANN401 # see `Effects`
@@ -104,7 +104,7 @@ def run(rules: Rules, made: Call, front: Frontend, args: Arguments, effects: Eff
 def call(
     make: Make, frontend: str, made: Call, front: Frontend, args: Arguments, effects: Functions
 ) -> Event:
-    """Make a call, and return its event."""
+    """Make a call of a frontend with the function `make`, and return its `Event`."""
     after, reply = make(made, front, args, effects)
     return Event(frontend, made.name, args, tuple(effects.made), reply, front, after)
 
@@ -138,12 +138,12 @@ def observed(rules: Rules, listener: Callable[[Event], None]) -> Rules:
 
 
 def _effects_of(made: Call) -> list[Kind]:
-    """Return the kinds of a call's effects, in the order of its function's parameters."""
+    """Return the kinds of requests that a call may send, in the order of its parameters."""
     return [kind for _, kind in made.reached]
 
 
 def _as_rule(made: Call, make: Make) -> Function:
-    """Return a function with the signature of the call's reference function that runs `make`."""
+    """Return a replacement for a call's reference function, which forwards to `make`."""
     names, kinds, none = tuple(made.arguments), _effects_of(made), Functions({})
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 

@@ -74,7 +74,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 NOUNS: dict[str, Schema] = {}
-"""The schema of every published definition, by its name."""
+"""The named definitions (`$defs`) of the published JSON Schema of recordings."""
 DEFINED: Mapping[Any, tuple[str, str]] = {
     RangeId: ("range", "A range: its topic, and its number there."),
     SegmentId: ("segment", "A segment: its range, and its number there."),
@@ -106,7 +106,7 @@ As direct arguments of a call, they may be any integer.
 """
 LISTS = {tuple, Collection, Iterable, Sequence}
 IDS = 4096
-"""The number of encoded ids to cache: the same few ids recur all the time."""
+"""How many encoded range ids or segment ids are cached; the same few recur all the time."""
 KEPT = 20_000
 """The number of encoded values of one type to cache by object identity."""
 
@@ -185,9 +185,9 @@ def object_form(
 
 
 def part(kind: type, *names: str, **unshown: object) -> Codec[Any]:
-    """Return the codec of a class whose instances are nested in a recorded state.
+    """Return the codec of a class that occurs inside a recorded state, such as `Segment`.
 
-    When decoding, the fields that recordings omit get the default values given as keyword arguments
+    Recordings omit some fields. When decoding, these get the values in the keyword arguments
     (`unshown`). Unknown JSON fields are ignored.
     """
     shown = names or tuple(name for name in field_names(kind) if name not in unshown)
@@ -195,7 +195,7 @@ def part(kind: type, *names: str, **unshown: object) -> Codec[Any]:
 
 
 def kept(form: Codec[Any]) -> Codec[Any]:
-    """Wrap a codec so that its encodings are cached by the identity of the value."""
+    """Wrap a codec so that it encodes each object only once."""
     return replace(form, encode=once(form.encode, KEPT))
 
 
@@ -349,7 +349,7 @@ def _state(term: Term, name: str) -> State:
 
 
 def _listed() -> Codec[tuple[SegmentId, Segment]]:
-    """Return the codec of a segment with its id, as a periodic sweep passes it to a frontend."""
+    """Return the codec of a pair (segment id, segment), as `request_rolls` receives it."""
     one = form_of(SegmentId)
     rest = object_form(Segment, "range_id", "replica_set", "start_offset", "state")
 
@@ -372,7 +372,7 @@ COMMANDS: Mapping[str, type] = {
 }
 """The command classes of the protocol, by tag."""
 MOVES = (commands.ExtractTopic, commands.InsertTopic)
-"""The commands that never occur in recordings, as the format cannot encode an exported topic."""
+"""The commands that move a topic between vnodes. Recordings cannot contain them."""
 
 
 def _command() -> Codec[Command]:
@@ -460,7 +460,7 @@ def shown_only(encode: Callable[[Any], Term]) -> Codec[Any]:
 
 
 def _skip(one: Skip) -> Term:
-    """Encode the offsets that a page skipped, and how exactly their number is known."""
+    """Encode a skip: the offsets that a read passed over, and whether their count is exact."""
     known = "exact" if one.source is Source.SELF else "upper_bound"
     return {
         "range_id": RANGE.encode(one.range_id),
@@ -478,7 +478,7 @@ AUTHORITY: Literal["authority"] = "authority"
 
 
 def _committed() -> Codec[Map[tuple[Group, TopicName], Positions]]:
-    """Return the codec of committed offsets, written as one row for each group and topic."""
+    """Return the codec of committed offsets, written as `[group, topic, positions]` items."""
     one = _row(lambda *parts: parts, *map(form_of, (Group, TopicName, Positions)))
 
     def decode(term: Term, name: str) -> Map[tuple[Group, TopicName], Positions]:
@@ -541,14 +541,14 @@ HELD = {
     ),
     "metadata": ("view", ""),
 }
-"""The recorded parts of a frontend: maps each JSON key to a field name and a description."""
+"""Maps each JSON key of a recorded frontend to the name of its field and a description."""
 LISTED = {
     "topics": ("topics", ""),
     "ranges": ("ranges", ""),
     "segments": ("segments", ""),
     "committed_offsets": ("committed", "Group, topic, and what the group committed."),
 }
-"""The recorded parts of the control plane: maps each JSON key to a field and a description."""
+"""Maps each JSON key of a recorded control plane to its field's name and a description."""
 NATURAL: Codec[Any] = Codec(same, count, COUNT, inline="{}")
 OWN: dict[Any, Callable[[], Codec[Any]]] = {
     int: lambda: Codec(same, whole, WHOLE, inline="{}"),

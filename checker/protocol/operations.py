@@ -1,4 +1,4 @@
-"""The calls as messages of the conformance protocol: the codecs of arguments and replies."""
+"""Describes each call of a frontend for the conformance protocol, with its JSON codecs."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -50,17 +50,17 @@ class Grouped:
     """
 
     route: Callable[[Frontend, Arguments], Sequence[Any] | Refusal]
-    """Splits the arguments into groups that do not depend on each other."""
+    """A function that splits a call's arguments into independent groups, such as by range."""
     run: GroupsRun
     others: tuple[GroupsRun, ...] = ()
-    """Other allowed ways to run the call, which interleave the requests of its groups.
+    """Other allowed implementations of the call, which order its requests differently.
 
-    A group is an independent part of the call, such as the records for one range.
+    For example, a produce may open the segments of all ranges before it sends the first batch.
     """
     is_hashed: bool = True
-    """Whether the hashes of record keys decide how the call splits into groups.
+    """Whether the hash of the record keys decides how the call splits into groups.
 
-    If so, the tested implementation may have to be asked for its grouping.
+    If so, an adapter with its own hash must be asked for the keys' positions.
     """
 
 
@@ -78,7 +78,7 @@ def produce_groups(front: Frontend, groups: Groups, effects: Effects) -> Answere
 
 
 def produce_opened(front: Frontend, groups: Groups, effects: Effects) -> Answered:
-    """Produce records that are grouped by range, opening all head segments before replicating."""
+    """Produce records to several ranges, opening all their segments before sending any batch."""
     answers: dict[Command, tuple[View, CommandReply]] = {}
 
     def first(view: View, command: Command) -> tuple[View, CommandReply]:
@@ -101,7 +101,7 @@ def plan_groups(front: Frontend, groups: Groups, effects: Effects) -> Answered:
 
 
 def in_range_order(reply: object) -> object:
-    """Return a reply with its placements and dispatches sorted by range: order is irrelevant."""
+    """Return the reply of a produce with its lists sorted by range, so order is ignored."""
     match reply:
         case Produced((_,)) | Planned((_,), (_,)):
             return reply
@@ -156,7 +156,7 @@ Each maps to the functions that find these groups and run them.
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """A call of the conformance protocol, with its function and its argument and reply codecs."""
+    """One call of the conformance protocol: its function, and codecs for arguments and reply."""
 
     name: str
     profile: Profile
@@ -171,7 +171,7 @@ class Operation:
     later: Mapping[str, object] = field(default_factory=dict)
     """The optional arguments, each with its default value."""
     settle: Callable[[object], object] = in_range_order
-    """Normalizes irrelevant details of a reply, such as the order of an unordered list."""
+    """A function that normalizes a reply before comparison, such as by sorting a list."""
     encode: Callable[[Arguments], dict[str, Term]] = field(init=False, compare=False)
     """Encodes the arguments for a call message."""
     read: Reader[dict[str, Any]] = field(init=False, compare=False)
@@ -238,10 +238,7 @@ def operation_of(call: Call, other: Callable[..., Any] | None = None) -> Operati
 
 
 ALIKE: Mapping[str, str] = {"apply_heal": "apply_heal_reply"}
-"""Maps a call that returns no reply to its twin that changes the frontend alike (HEA-6).
-
-The twin also returns a reply.
-"""
+"""Maps a call without a reply to the call that does the same and also replies (HEA-6)."""
 OPERATIONS: Mapping[str, Operation] = MappingProxyType(
     {name: operation_of(call) for name, call in CALLS.items()}
 )

@@ -1,8 +1,9 @@
-"""Encodes and decodes a recorded call: arguments, effects, reply, and the state after it.
+"""Encodes and decodes a recorded call: its arguments, requests, reply and resulting state.
 
-The arguments and the reply type are derived from the call's function. A recording omits parts of
-the state: migration marks, the keyspace size of a range, when a segment was opened, the frontend's
-options, and the record contents of a log. These are copied from the state of the running reference.
+The arguments and the reply type are derived from the call's function. A recording omits some of the
+state: which topics are migrating, the keyspace size of a range, when a segment was opened, the
+frontend's options, and the record contents of a log. These are copied from the state of the running
+reference.
 """
 
 import json
@@ -60,7 +61,7 @@ from malachi_model.spec.vocabulary import (
 
 
 def as_text(term: Term) -> str:
-    """Return a string unchanged, and any other term as JSON."""
+    """Return a string unchanged, and serialize any other JSON value to a string."""
     return term if isinstance(term, str) else json.dumps(term, sort_keys=True)
 
 
@@ -80,7 +81,7 @@ def facts_of(kind: Any) -> Mapping[str, Codec[Any]]:  # noqa: ANN401 # a class
 
 
 def answer(one: object) -> Term:  # noqa: PLR0911 # one case for each kind of reply
-    """Encode the reply to a call or an effect: the result, or the refusal with its fields."""
+    """Encode a reply for a recording, such as `"ok"`, `{"ok": 4}` or `{"error": "timeout"}`."""
     match one:
         case replies.Ok():
             return "ok"
@@ -127,7 +128,7 @@ Two classes are named `sealed`; this map holds the one that carries an end offse
 
 
 def refusal(term: Term, name: str) -> Refusal:
-    """Decode a refusal with its fields. An unknown reason becomes `Failed`, with its text."""
+    """Decode an error reply from a recording. An unknown error becomes a `Failed`."""
     match term:
         case replies.RangeSealed.name:
             return replies.RangeSealed()
@@ -184,7 +185,7 @@ ANSWERS: Mapping[Kind, Reader[Any]] = {
     "replicate": _replicate_reply,
     "read": _read_reply,
 }
-"""The decoder of the answer to each kind of effect."""
+"""For each kind of request (command, append, read), the decoder of its recorded answer."""
 REQUESTS: Mapping[type, Callable[[Any], Term]] = {
     CommandEffect: lambda effect: form_of(Command).encode(effect.command),
     **{
@@ -194,11 +195,11 @@ REQUESTS: Mapping[type, Callable[[Any], Term]] = {
         for kind in (ReplicateEffect, ReadEffect)
     },
 }
-"""The encoder of the request of each class of effect."""
+"""For each class of request (command, append, read), its encoder for recordings."""
 
 
 def written_effect(kind: Kind, effect: Effect, reply: object) -> dict[str, Term]:
-    """Encode an effect and its answer for a recording."""
+    """Encode a call's request, such as a read, together with its answer for a recording."""
     return {"kind": kind, "request": REQUESTS[type(effect)](effect), "reply": answer(reply)}
 
 

@@ -1,8 +1,8 @@
-"""`Recorder` makes the calls of one step through `Rules`, and keeps an event of each.
+"""Records an event for each call that a step of a model makes through `Rules`.
 
-Some methods of `Rules` make several calls. Such a method leaves a single event, under the name that
-case files use for it: `install` leaves `refresh`. So the event also shows a defect in how the
-method combines its calls.
+Some methods of `Rules` make several calls. Such a method is recorded as a single event, under the
+name that case files use: `install` is recorded as `refresh`. So the event also shows a defect in
+how the method combines its calls.
 """
 
 from collections.abc import Callable
@@ -116,14 +116,17 @@ class Recorder(_Base):
         return front
 
     def command_as_other(self, view: View, command: Command) -> tuple[View, Any]:
-        """Apply a command that no frontend of the model sends. Returns the view and the reply."""
+        """Apply and record a third party's command; return the new control plane and the reply."""
         after, reply = self.rules.command(view, command)
         self.operate("authority_command", reply, command=command)
         return after, reply
 
 
 def _recording(call: Call, rule: str) -> Callable[..., Any]:
-    """Return the method of `Recorder` for a call. It is called like the reference's function."""
+    """Build the method of `Recorder` that makes one call and records its event.
+
+    The method takes the same arguments as the reference's function.
+    """
     names, kinds = tuple(call.arguments), [kind for _, kind in call.reached]
     name, sort = call.name, call.sort
 

@@ -22,7 +22,7 @@ COMMAND_FUNS = {
     "split_range": 1,
     "merge_ranges": 2,
 }
-"""The calls that, when they fail, discard the view that came with a command's reply.
+"""The calls that lose their view update if they fail after sending a command.
 
 Each maps to the index of its `command_fun` argument.
 """
@@ -30,7 +30,7 @@ Each maps to the index of its `command_fun` argument.
 
 @dataclass(frozen=True, slots=True)
 class Repair:
-    """A named change to the protocol that fixes a flaw."""
+    """A named change to the protocol that closes a hole."""
 
     name: str
     clause: str
@@ -41,9 +41,9 @@ class Repair:
 
 
 def instead(function: Function) -> Function:
-    """Adapt `function` as a replacement for a rule that never calls the original rule.
+    """Wrap `function` so that it replaces a rule completely, without calling the original.
 
-    Every replacement is passed the original as its first argument; this one drops it.
+    Every replacement is passed the original rule as its first argument; the wrapper drops it.
     """
 
     @wraps(function)
@@ -181,15 +181,15 @@ REPAIRS: Mapping[str, Repair] = {
 """All repairs, in the order in which they are wrapped around a rule: the first is innermost."""
 
 OF_PLANE = frozenset(name for name, each in REPAIRS.items() if "command" in each.changes)
-"""The repairs that change how a command is applied."""
+"""The names of the repairs that change how the control plane applies a command."""
 
 
 def decided(
     names: Collection[str], decide: repairs.Deciding, view: View, command: Command
 ) -> tuple[View, CommandReply]:
-    """Apply a command with `decide`, wrapped in those named repairs that change commands.
+    """Apply a command at a control plane that has the named repairs.
 
-    Returns the control plane's new state and the reply.
+    `decide` is the function that applies it without repairs. Returns the new state and the reply.
     """
     for repair in REPAIRS.values() if names else ():
         if repair.name in names and callable(change := repair.changes.get("command")):
@@ -198,7 +198,7 @@ def decided(
 
 
 def repaired(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
-    """Return the rules with the named repairs added, but not the repairs that those need."""
+    """Return the rules with exactly the named repairs added; dependencies are not added."""
     for repair in REPAIRS.values():
         if repair.name in names and repair.name not in rules.repairs:
             rules = exchanged(rules, repair.changes)

@@ -1,4 +1,4 @@
-"""`Rules`: every function that a model runs, as one value.
+"""Defines `Rules`, an object that holds every function of the protocol that a model runs.
 
 By default they are the reference's own. A seeded defect, a remedy or a repair replaces one of the
 functions, and so affects every model that runs these rules.
@@ -166,7 +166,7 @@ def remake(view: View, bits: int) -> View:
 
 @dataclass(frozen=True, slots=True)
 class Rules(Calls):
-    """The calls of a frontend, and the rules of callers, stores and the control plane."""
+    """All functions of the protocol: of frontends, their callers, stores and control plane."""
 
     # The calls of a frontend, beside those of `Calls`
     produce_plan: Callable[..., tuple[Frontend, Planned | Refusal]] = producing.produce_plan
@@ -251,7 +251,7 @@ class Rules(Calls):
         calling.recovered_end
     )
     after_page: Callable[[Frontend, RangeId, Page | Refusal], Frontend] | None = None
-    """How serving a page changes a frontend. None, the default, means no change (RDG-34)."""
+    """A function that changes a frontend after it serves a read; None by default (RDG-34)."""
 
     # What coordinators decide
     failover_candidates: Callable[

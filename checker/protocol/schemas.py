@@ -46,12 +46,12 @@ def by_name(value: Schema) -> Schema:
 
 
 def one_of(*schemas: Schema) -> Schema:
-    """Return a schema that accepts whatever any of the given schemas accepts."""
+    """Return a schema that accepts a value if any of the given schemas accepts it."""
     return {"anyOf": list(schemas)}
 
 
 def or_null(schema: Schema) -> Schema:
-    """Return a schema that accepts null as well as whatever `schema` accepts."""
+    """Return a schema that accepts null, and every value that `schema` accepts."""
     return one_of(schema, {"type": "null"})
 
 

@@ -1,6 +1,6 @@
-"""Reads and writes terms, the JSON values in recordings and messages, and lines of them.
+"""Validates, reads and writes the JSON values (terms) in recordings and messages.
 
-A term is validated when it is taken apart, and every error names the field.
+A value is validated when it is read as a particular type, and every error names the field.
 """
 
 import json
@@ -17,7 +17,7 @@ Term: TypeAlias = "bool | int | str | list[Term] | dict[str, Term] | None"
 """A JSON value without floats. A float in a file is rejected where a number is expected."""
 
 SHOWN = 60
-"""The number of characters of an invalid term that an error message shows."""
+"""The maximum number of characters of an invalid value that an error message quotes."""
 BITS = 128
 JOINERS = "\u200c\u200d"
 """The zero-width joiner and non-joiner, which occur in Persian, Hindi and many emoji."""
@@ -28,7 +28,7 @@ class MalformedError(Exception):
 
 
 def whole(term: Term, name: str) -> int:
-    """Return the term as an integer of at most `BITS` bits, or raise MalformedError."""
+    """Return a JSON value if it is an integer of at most `BITS` bits; else raise an error."""
     if isinstance(term, int) and not isinstance(term, bool):
         if term.bit_length() <= BITS:
             return term
@@ -37,14 +37,14 @@ def whole(term: Term, name: str) -> int:
 
 
 def count(term: Term, name: str) -> int:
-    """Return the term as a non-negative integer, or raise MalformedError."""
+    """Return a JSON value if it is a non-negative integer; else raise MalformedError."""
     if isinstance(term, int) and whole(term, name) >= 0:
         return term
     raise wrong(name, "a whole number from 0", term)
 
 
 def text(term: Term, name: str) -> str:
-    """Return the term as a string that can be encoded in UTF-8, or raise MalformedError."""
+    """Return a JSON value if it is a string that UTF-8 can encode; else raise an error."""
     if not isinstance(term, str):
         raise wrong(name, "a string", term)
     if term.isascii():
@@ -57,21 +57,21 @@ def text(term: Term, name: str) -> str:
 
 
 def flag(term: Term, name: str) -> bool:
-    """Return the term as a boolean, or raise MalformedError."""
+    """Return a JSON value if it is a boolean; else raise MalformedError."""
     if isinstance(term, bool):
         return term
     raise wrong(name, "true or false", term)
 
 
 def items(term: Term, name: str, size: int | None = None) -> list[Term]:
-    """Return the term as a list, of length `size` if given, or raise MalformedError."""
+    """Return a JSON value if it is a list (of length `size`, if given); else raise an error."""
     if isinstance(term, list) and (size is None or size == len(term)):
         return term
     raise wrong(name, "a list" if size is None else f"a list of {size}", term)
 
 
 def fields(term: Term, name: str) -> dict[str, Term]:
-    """Return the term as a JSON object, or raise MalformedError."""
+    """Return a JSON value if it is an object; else raise MalformedError."""
     if isinstance(term, dict):
         return term
     raise wrong(name, "an object", term)
@@ -97,7 +97,7 @@ def wrong(name: str, wanted: str, term: Term) -> MalformedError:
 
 
 def shown(term: Term) -> str:
-    """Describe a term briefly for an error message."""
+    """Describe a JSON value briefly for an error message, such as `a list of 3`."""
     match term:
         case list():
             return f"a list of {len(term)}"
@@ -134,7 +134,7 @@ def number(value: int) -> str:
 
 LINE_BYTES = 16 * 2**20
 VALUES = 1_000_000
-"""The most values that a line may hold: a short line can take a lot of memory to parse."""
+"""The maximum number of JSON values in one line, which limits the memory for parsing."""
 EXCERPT = 80
 MANY_DIGITS = 400
 DIGITS = re.compile(rb"[0-9]{%d}" % MANY_DIGITS)
@@ -144,7 +144,7 @@ PATIENT_ENCODER = json.JSONEncoder(separators=(",", ":"), check_circular=False)
 
 
 def text_of(term: Term) -> bytes:
-    """Serialize a term as compact JSON."""
+    """Serialize a JSON value to bytes, without spaces."""
     try:
         return orjson.dumps(term)
     except TypeError:

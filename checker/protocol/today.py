@@ -1,6 +1,7 @@
-"""The rules of today's Malachi: the documented ones in the mode `raft`, with its own fixes.
+"""The rules that the current Malachi follows: the documented ones, plus its own fixes.
 
-`checker/system/leading.py` has the other half of today's callers: which node a client reaches.
+They use the mode `raft`. `checker/system/leading.py` adds the rest of the current behaviour: which
+node a client reaches.
 """
 
 from collections.abc import Collection
@@ -90,10 +91,10 @@ HORIZON: Changes = {
     },
     **dict.fromkeys((*SEATING, "drop_stale_active_segments"), mark_the_edge),
 }
-"""The repair `read-horizon`, which serves only durable records, as today's Malachi has it.
+"""Malachi's own version of the repair `read-horizon`, which serves only durable records.
 
-It differs in two ways. A recovery raises the offset counter to the primary's end, without asking a
-majority. A seal sets the range's durable offset.
+It differs from the repair in two ways. A recovery raises the offset counter to the primary's end,
+without asking a majority. A seal sets the range's durable offset.
 """
 FIXES: Changes = {
     "bring": leave_out_refusals,

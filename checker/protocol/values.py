@@ -64,7 +64,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 BOOK: dict[str, Schema] = {"Integer": INTEGER_SCHEMA}
-"""The schema of every published definition, by its name."""
+"""The named definitions (`$defs`) of the conformance protocol's published JSON Schema."""
 NAMES: Mapping[Any, str] = {
     Map[Broker, Attributes]: "Attributes",
     tuple[SegmentId, Segment]: "Listed",
@@ -80,7 +80,7 @@ NAMES: Mapping[Any, str] = {
     replies.Planned | Refusal: "Planned",
     TopicPolicy | None: "PolicyAnswer",
 }
-"""The names in the published schema of the types that are not named after a class."""
+"""Maps each type that is not a single class to its name in the published schema."""
 EXTENDED: Mapping[type, type] = {Segment: MovedSegment, Metadata: RememberingMetadata}
 """Maps a class to the subclass in which a repair adds a field.
 
@@ -94,7 +94,7 @@ TAGS: Mapping[type, str] = {
     replies.Eof: "eof",
     replies.RangeSealed: "range_sealed",
 }
-"""The tags of the reply classes whose tag is neither `ok` nor the refusal's name."""
+"""The JSON tags of the reply classes that use neither `ok` nor their error name as tag."""
 INVALID_ARGUMENT = InvalidArgument("", "")
 """The `InvalidArgument` reply without details: messages name neither argument nor reason."""
 
@@ -188,7 +188,7 @@ def _extended(kind: type, subclass: type) -> Codec[Any]:
 
 
 def _union(kinds: Collection[Any]) -> Codec[Any]:
-    """Return the codec of a union: a reply if it includes a refusal, else an optional value."""
+    """Return the codec of a union type: a reply that may be an error, or an optional value."""
     others = [each for each in kinds if not is_refusal_type(each) and each not in NOT_SENT]
     if len(others) < len(kinds):
         error = direct("error", lambda value: isinstance(value, Refusal), codec_of(Refusal))
@@ -199,7 +199,7 @@ def _union(kinds: Collection[Any]) -> Codec[Any]:
 
 
 def _answers(kinds: Collection[Any]) -> Iterable[Case]:
-    """Return the union alternatives for the successful replies of a call."""
+    """Describe how each successful reply of a call is encoded as a tag with its data."""
     if all(getattr(each, "__module__", "") == replies.__name__ for each in kinds):
         return [reply_case(each) for each in kinds]
     answer = codec_of(reduce(or_, kinds))
@@ -207,7 +207,7 @@ def _answers(kinds: Collection[Any]) -> Iterable[Case]:
 
 
 def reply_case(kind: type) -> Case:
-    """Return the union alternative for a class of `spec.replies`, with its fields as payload."""
+    """Describe how a class of `spec.replies` is encoded: as a tag with the class's fields."""
     tag = TAGS.get(kind) or (kind.name if issubclass(kind, Refusal) else "ok")
     match field_names(kind):
         case ():
