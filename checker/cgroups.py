@@ -1,4 +1,4 @@
-"""The limits that a container sets, as Linux lists them in control groups of version 1 or 2."""
+"""Reads a container's memory and CPU limits from Linux control groups (version 1 or 2)."""
 
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""Finds the copy of the sources that is running, and the checkout that the user is in."""
+"""Finds the installed sources, and the git checkout in which the user is working."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -10,7 +10,7 @@ INSTALLED = Path(__file__).resolve().parents[1]
 
 
 def is_version(folder: Path) -> bool:
-    """Return whether a folder holds the model, as a checkout and the installed package do."""
+    """Return whether a folder holds the model's sources: a checkout or the installed package."""
     with suppress(OSError):
         return all((folder / each / "__init__.py").is_file() for each in FOLDERS)
     return False

@@ -26,7 +26,7 @@ class Difference(NamedTuple):
 
 
 class Content(NamedTuple):
-    """The members of a compound value, and how to print the value."""
+    """The members of a list, dict or object, and the information needed to print them."""
 
     members: dict[str, object]
     """The members, keyed by the last part of their path: `.end`, `[2]`."""

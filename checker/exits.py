@@ -21,7 +21,7 @@ class Exit(IntEnum):
     """The exit codes of the commands."""
 
     OK = 0
-    """All is as expected, and at least one thing ran."""
+    """Something was checked, and everything was as expected."""
     BROKEN = 1
     """A check failed: a broken invariant, a mismatch, a changed size or an uncaught defect."""
     USAGE = 2
@@ -59,7 +59,7 @@ class CommandError(Exception):
         super().__init__(message)
         self.code = code
         self.details = tuple(details)
-        """Extra lines from another source, such as the end of a program's error output."""
+        """Extra lines to print after the message, such as the end of a program's error output."""
 
 
 def unknown_name(kind: str, name: str, known: Iterable[str], listing: str) -> CommandError:
@@ -69,7 +69,10 @@ def unknown_name(kind: str, name: str, known: Iterable[str], listing: str) -> Co
 
 PROGRAM = "malachi-model"
 OWN = ("bench", "malachi_model", "tests")
-"""This project's packages. A module missing from them is a bug, not a missing dependency."""
+"""The names of this project's packages.
+
+If a module in them cannot be imported, that is a bug, not a missing dependency.
+"""
 NO_NUMBER = re.compile(r"is not a valid integer(?: range)?$")
 """Matches click's error message for an argument that is not an integer."""
 

@@ -37,12 +37,12 @@ FILE_BYTES = 4 << 20
 """The maximum size, in bytes, of a file that is read into memory at once."""
 CHUNK = 1 << 16
 UTF_16 = re.compile(rb"\xff\xfe|\xfe\xff|[\t-~]\0|\0[\t-~]")
-"""Matches the start of a UTF-16 file: a byte order mark, or an ASCII character."""
+"""Matches the first bytes of a UTF-16 file: a byte order mark, or ASCII with a zero byte."""
 LONE_RETURN = re.compile(rb"\r[^\r\n]")
 
 
 class UnreadableError(Exception):
-    """A file cannot be read. The message says why, and what to do if that is not obvious."""
+    """Raised when a file cannot be read. The message says why, and often what to do."""
 
     def __init__(self, reason: str, line: int | None = None, *, is_cut_off: bool = False) -> None:
         super().__init__(reason)
@@ -193,7 +193,7 @@ class Recoded(io.RawIOBase):
         return True
 
     def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
-        """Fill a buffer with the next converted bytes; from a pipe, with those available now."""
+        """Fill a buffer with the next converted bytes. From a pipe, take only what has arrived."""
         while not self._ready:
             if self._error:
                 raise self._error
@@ -270,10 +270,10 @@ TO_ZERO = bytes.maketrans(b"123456789E", b"000000000e")
 
 
 def has_point(line: bytes, decoder: json.JSONDecoder) -> bool:
-    """Return whether a JSON line may contain a float that `decoder` would refuse or convert.
+    """Return whether a JSON line may contain a number with a decimal point or an exponent.
 
-    `STRICT` refuses every float, and `WHOLE` turns 1.0 into 1. The test is approximate: text inside
-    a string can match too.
+    Only numbers that `decoder` treats specially count: `STRICT` refuses every float, and `WHOLE`
+    turns 1.0 into 1. The test is approximate: text inside a string can match too.
     """
     digits = line.translate(TO_ZERO)
     return b"0e" in digits or (b"0." in digits if decoder is STRICT else b".0" in line)
@@ -322,7 +322,7 @@ def is_deep(line: bytes) -> bool:
 
 
 def left_over(brackets: bytes) -> bytes:
-    """Return the brackets that remain after removing the innermost pairs `DEPTH` times.
+    """Remove the innermost pairs of brackets `DEPTH` times, and return what remains.
 
     Each round is one `replace`, which is as fast as copying.
     """
@@ -354,7 +354,7 @@ def refuse_constant(literal: str) -> NoReturn:
 
 
 def without_point(literal: str) -> float:
-    """Parse a float, and return an integer if it is exactly one: some writers emit 1 as `1.0`."""
+    """Parse a JSON float, and return it as an integer if it has no fraction, like `1.0`."""
     number = float(literal)
     if isinf(number):
         raise UnreadableError(f"{literal[:SHOWN]} is too large a number")

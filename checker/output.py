@@ -42,7 +42,7 @@ def say(text: str, *, nl: bool = True) -> None:
 
 
 def deliver() -> None:
-    """Flush standard output. Call this before work that takes long."""
+    """Flush standard output. Call this before slow work, so that the user sees the output."""
     if sys.stdout is None or Trouble.error is not None:
         return
     try:
@@ -81,7 +81,7 @@ def is_watched() -> bool:
 
 
 def settle() -> OSError | None:
-    """Flush both output streams, and return the error of standard output, if any.
+    """Flush both output streams; return the first error in writing standard output, or None.
 
     Nothing is left for the interpreter to flush at exit, where it would fail again.
     """
@@ -98,14 +98,14 @@ def settle() -> OSError | None:
 
 
 QUIET_SECONDS = 60
-"""The seconds before and between progress lines, when the output is a pipe or a log."""
+"""The seconds to wait before each progress line, when the output is a pipe or a log."""
 
 
 @contextmanager
 def progress_line() -> Iterator[Callable[[str], None] | None]:
-    """Yield a function that shows progress on standard error, or None if that is closed.
+    """Yield a function that shows progress on standard error; None if that stream is closed.
 
-    On a terminal it overwrites one line. In a log it writes a new line from time to time.
+    On a terminal the function overwrites one line. In a log it writes a new line from time to time.
     """
     if sys.stderr is None:
         yield None
@@ -169,7 +169,7 @@ def writable(path: Path) -> Path:
 
 
 def own(path: Path, word: str) -> Path:
-    """Claim an output folder for the command `word`, and return the folder.
+    """Mark a folder as the output folder of the command named `word`, and return it.
 
     Raises CommandError unless the folder is empty or was written by an earlier run of that command.
     """

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 
 FEW = 12
-"""If no known name is similar, all known names are listed when there are at most this many."""
+"""If a misspelt name resembles no known name, up to this many known names are listed."""
 LONG = 4
-"""The shortest unknown name for which known names that begin with it are suggested."""
+"""The minimum length of an unknown name that is treated as a prefix of known names."""
 MOST = 3
 COMMAND = re.compile(r"[a-z]+(_[a-z]+)+")
 """Matches the name of a control plane command, such as `seal_segment`."""
@@ -20,7 +20,10 @@ class MistakeError(Exception):
 
 
 def nearest(name: str, words: Sequence[str]) -> list[str]:
-    """Return the words that begin with `name`, then those with similar spelling, ignoring case."""
+    """Return suggestions for a misspelt name: words that begin with it, then similar words.
+
+    Case is ignored.
+    """
     plain, known = name[: 4 * LONGEST].lower(), {word.lower(): word for word in words}
     begun = [word for word in known if len(plain) >= LONG and word.startswith(plain)]
     near = dict.fromkeys([*begun, *get_close_matches(plain, known, n=MOST)])
@@ -28,7 +31,11 @@ def nearest(name: str, words: Sequence[str]) -> list[str]:
 
 
 def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = None) -> str:
-    """Return the message for an unknown name: it suggests similar names, or lists all if few."""
+    """Return the error message for an unknown name, with suggestions.
+
+    It suggests similar names. If there are none, it lists all known names, provided that they are
+    few.
+    """
     words = list(known)
     near = nearest(name, words)
     said = f"{name[:LONGEST]}..." if len(name) > LONGEST else name
@@ -45,7 +52,7 @@ def counted(number: int, noun: str) -> str:
 
 
 def shortened(line: str, longest: int = 2_000) -> str:
-    """Return a line of a report, without its middle if a long value has made it too long."""
+    """Return a line of a report, with its middle cut out if it is too long."""
     if len(line) <= longest:
         return line
     kept = longest // 4
@@ -89,7 +96,7 @@ def _phrase(term: object) -> str:
 
 
 def _reason(term: object) -> str:
-    """Format an error reason, so that a pair of word and number is not mistaken for a range id."""
+    """Format the reason of an error reply, so that `["sealed", 4]` does not look like an id."""
     match term:
         case [str(word), int(number)]:
             return f"{word}({number})"
@@ -98,6 +105,6 @@ def _reason(term: object) -> str:
 
 
 def _inner(term: object) -> str:
-    """Format a nested value of a recording, in parentheses if it has several parts."""
+    """Format a value inside a recorded value, in parentheses if it contains commas."""
     said = _phrase(term)
     return f"({said})" if ", " in said else said
