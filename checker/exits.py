@@ -132,7 +132,7 @@ def internal_line(error: BaseException) -> str:
 def usage_line(error: click.ClickException) -> str:
     """Return a one-line message for wrong arguments, with a pointer to `--help`."""
     said = error.format_message().replace("\n", " ").rstrip(".")
-    said = NO_NUMBER.sub("is no whole number", said)
+    said = NO_NUMBER.sub("is not an integer", said)
     context = error.ctx if isinstance(error, click.UsageError) else None
     path = PROGRAM if context is None else context.command_path
     return f"{said}: `{path} --help` lists what it takes"

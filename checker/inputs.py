@@ -81,7 +81,9 @@ def rereadable(path: Path) -> Iterator[Path]:
             ):
                 begin = file.read(CHUNK)
                 if b"\0\0\0\0" in begin:  # no text, and perhaps without an end
-                    raise UnreadableError("it is binary: give text, and unpack an archive first")
+                    raise UnreadableError(
+                        "it is not a text file: if it is an archive, unpack it first"
+                    )
                 kept.write(begin)
                 shutil.copyfileobj(file, kept)
         except OSError as error:
@@ -339,18 +341,18 @@ def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) != len(pairs):
         [(twice, _)] = Counter(key for key, _ in pairs).most_common(1)
-        raise UnreadableError(f"key {json.dumps(twice[:SHOWN])} stands twice in one object")
+        raise UnreadableError(f"key {json.dumps(twice[:SHOWN])} occurs twice in one object")
     return found
 
 
 def refuse_fraction(literal: str) -> NoReturn:
     """Raise UnreadableError for a JSON number that has a decimal point or an exponent."""
-    raise UnreadableError(f"{literal[:SHOWN]} is not a whole number")
+    raise UnreadableError(f"{literal[:SHOWN]} is not an integer")
 
 
 def refuse_constant(literal: str) -> NoReturn:
     """Raise UnreadableError for NaN or Infinity, which Python accepts but JSON does not have."""
-    raise UnreadableError(f"{literal} is no number in JSON")
+    raise UnreadableError(f"{literal} is not a valid JSON number")
 
 
 def without_point(literal: str) -> float:

@@ -160,7 +160,7 @@ def writable(path: Path) -> Path:
     try:
         path.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise CommandError(f"{path} cannot be made a folder: {error.strerror}") from None
+        raise CommandError(f"{path} cannot be created as a folder: {error.strerror}") from None
     try:
         with TemporaryFile(dir=path):
             return path
@@ -176,7 +176,7 @@ def own(path: Path, word: str) -> Path:
     mark = writable(path) / MARK
     try:
         if any(path.iterdir()) and not (mark.is_file() and mark.read_text("utf-8") == word):
-            raise CommandError(f"{path} holds files of others: name an empty or a new folder")
+            raise CommandError(f"{path} holds other files: name an empty or a new folder")
         mark.write_text(word, "utf-8")
     except (OSError, UnicodeDecodeError) as error:
         raise CommandError(f"{path} cannot be used: {error}") from None

@@ -187,7 +187,7 @@ def test_a_call_with_two_answers_of_a_kind_has_no_place_in_a_recording() -> None
     exported = export_case(parse(text.replace(*twice).replace("offsets[t.0]", "offsets")))
 
     assert exported.calls is None
-    assert "a recording scripts one answer to replicate in a call" in exported.why_not
+    assert "a recording can inject only one replicate fault" in exported.why_not
 
 
 @pytest.mark.parametrize(

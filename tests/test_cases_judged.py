@@ -432,17 +432,20 @@ def test_parts_of_a_reply_and_rows_that_are_not_there_can_be_expected() -> None:
 @pytest.mark.parametrize(
     ("step", "said"),
     [
-        (f'replica = "p"\nsegment = {SEGMENT}', "either fenced = true, or holds ="),
-        (f'replica = "p"\nsegment = {SEGMENT}\nholds = 2', "holds is 2, and p has 1 of them"),
-        (f'replica = "p"\nsegment = {SEGMENT}\nholds = -1', "holds is -1, not a whole number"),
+        (f'replica = "p"\nsegment = {SEGMENT}', "exactly one of `fenced = true` and"),
+        (f'replica = "p"\nsegment = {SEGMENT}\nholds = 2', "holds is 2, but p has only 1"),
+        (f'replica = "p"\nsegment = {SEGMENT}\nholds = -1', "holds is -1, not an integer"),
         (
             'hear = "plan"',
             "it is sent; of messages, these can be taken: deliver",
         ),
-        ('hear = "plan"\nagain = true', "again is of a message that is delivered"),
+        ('hear = "plan"\nagain = true', "`again` is allowed only with deliver"),
         ('deliver = "plan"\nanswers = {replicate = {reaches = ["x"]}}', "reaches 'x', and its"),
-        ('deliver = "plan"\nanswers = {read = "eof"}', "under answers.replicate"),
-        (produce("w", more="answers = {command = {reaches = []}}"), "only under replicate"),
+        ('deliver = "plan"\nanswers = {read = "eof"}', "only answers.replicate"),
+        (
+            produce("w", more="answers = {command = {reaches = []}}"),
+            "only key of a replicate answer",
+        ),
     ],
 )
 def test_a_step_that_cannot_be_taken_says_why(step: str, said: str) -> None:

@@ -167,4 +167,4 @@ def test_a_folder_for_checkpoints_that_cannot_be_made_is_refused_before_the_sear
 
     said = capsys.readouterr()
     assert (code, said.out) == (Exit.USAGE, "")
-    assert "cannot be made a folder" in said.err
+    assert "cannot be created as a folder" in said.err

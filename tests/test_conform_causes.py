@@ -216,7 +216,10 @@ def test_a_list_that_is_written_again_keeps_the_scenarios_that_were_not_played(t
 
 @pytest.mark.parametrize(
     ("more", "said"),
-    [('scenarios = "a"', "scenarios is no list of names"), ("scenarios = []", "needs clause and")],
+    [
+        ('scenarios = "a"', "scenarios must be a list of names"),
+        ("scenarios = []", "needs clause and"),
+    ],
 )
 def test_scenarios_in_a_list_are_names_beside_a_cause(more, said, tmp_path):
     entry = 'id = "a"\nsignature = "s"\nreason = "why"\nissue = "none"\nuntil = 2027-01-01'

@@ -125,8 +125,11 @@ def test_a_known_failure_is_as_expected_and_strict_both_ways(
 @pytest.mark.parametrize(
     ("content", "said"),
     [
-        ("[[known]]\nid = 1", "known failure 1 needs exactly id, signature, reason, issue, until"),
-        ("x = 1", "may hold nothing but [[known]]"),
+        (
+            "[[known]]\nid = 1",
+            "known failure 1 needs exactly the keys id, signature, reason, issue, until",
+        ),
+        ("x = 1", "may contain only [[known]] tables"),
         ("[[known", "cannot be read"),
     ],
 )
@@ -147,9 +150,9 @@ def test_a_list_names_no_scenario_twice_and_dates_its_entries(tmp_path: Path) ->
 
     with pytest.raises(KnownError, match="names roll-the-counter-is-set-back twice"):
         read_known(twice)
-    with pytest.raises(KnownError, match="until is no date"):
+    with pytest.raises(KnownError, match="until must be a date"):
         read_known(Path(listed(tmp_path, until='"soon"')))
-    with pytest.raises(KnownError, match="reason is no text"):
+    with pytest.raises(KnownError, match="reason must be a non-empty string"):
         read_known(Path(listed(tmp_path, reason='""')))
 
 
@@ -319,7 +322,7 @@ def test_each_cause_has_an_annotation_and_at_most_ten_are_written() -> None:
 @pytest.mark.parametrize(
     ("arguments", "code", "said"),
     [
-        (("--scenarios", "{}/no.txt"), Exit.USAGE, "no.txt: no case or recording"),
+        (("--scenarios", "{}/no.txt"), Exit.USAGE, "no.txt: expected a case"),
         (("--scenarios", "{}"), Exit.NOTHING, "no scenario is selected by --scenarios"),
         (("--only", "nope", "--walks", "1000000"), Exit.NOTHING, "is selected by --only nope"),
         (("--walks", "-1"), Exit.USAGE, "-1 is not in the range"),
@@ -352,7 +355,7 @@ def test_a_selection_or_a_number_that_is_of_no_use_is_refused_in_a_line(
         ('level = "L9"', ": level is 'L9', and has to be one of L0, L1, L2, L3"),
         ("only = [1]", ': only is [1], and has to be a list of strings, such as ["core-'),
         ('program = "python3 a.py"', "program is 'python3 a.py', and has to be a list of strings"),
-        ("walks = true", "walks is True, and has to be a whole number"),
+        ("walks = true", "walks is True, and has to be an integer"),
         (None, "cannot be read: No such file or directory"),
     ],
 )

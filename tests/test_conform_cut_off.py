@@ -265,7 +265,7 @@ def test_a_file_without_an_end_is_refused(
 
     told = capsys.readouterr().err
     assert code == Exit.USAGE
-    refusals = ("longer than", "not a regular file", "it is binary")
+    refusals = ("longer than", "not a regular file", "it is not a text file")
     assert any(each in told for each in refusals)
 
 
@@ -295,7 +295,7 @@ def test_an_empty_list_of_known_failures_is_no_success(tmp_path: Path) -> None:
         ("localhost:" + "9" * 5_000, "and not HOST:PORT"),
         ("localhost:\u0663", "and not HOST:PORT"),
         ("localhost:99999", "and not HOST:PORT"),
-        ("x" * 70 + ":1", "nobody can be reached at xxxx"),
+        ("x" * 70 + ":1", "cannot connect to xxxx"),
     ],
 )
 def test_an_address_that_is_none_is_named(

@@ -499,7 +499,7 @@ def test_a_file_that_is_no_history_is_refused_in_one_line(
         (b"[1\n", ":1: not JSON"),
         (b"[" * 100_000 + b"\n", ":1: nested more than 64 deep"),
         (b'{"ok": ' + b"1" * 5_000 + b"}\n", ":1: a number has too many digits"),
-        (b'{"format": 1, "format": 2}\n', ':1: key "format" stands twice in one object'),
+        (b'{"format": 1, "format": 2}\n', ':1: key "format" occurs twice in one object'),
     ],
 )
 def test_a_file_that_is_no_text_or_no_json_is_refused_in_one_line(

@@ -69,10 +69,10 @@ NO_MESSAGE = "error/protocol at step 1, open: sent what is no message: "
 NEXT = "fail/reply at step 2, create_topic: answers what is not allowed"
 """The first reply is taken, and the next is judged."""
 SAID: dict[str, tuple[Say, str]] = {
-    "nan": (reply(b"NaN"), NO_MESSAGE + "NaN is not a whole number"),
-    "infinity": (reply(b"-Infinity"), NO_MESSAGE + "-Infinity is not a whole number"),
-    "out-of-floats": (reply(b"1e400"), NO_MESSAGE + "1e400 is not a whole number"),
-    "fraction": (reply(b"1.0"), NO_MESSAGE + "1.0 is not a whole number"),
+    "nan": (reply(b"NaN"), NO_MESSAGE + "NaN is not an integer"),
+    "infinity": (reply(b"-Infinity"), NO_MESSAGE + "-Infinity is not an integer"),
+    "out-of-floats": (reply(b"1e400"), NO_MESSAGE + "1e400 is not an integer"),
+    "fraction": (reply(b"1.0"), NO_MESSAGE + "1.0 is not an integer"),
     "70-bits": (reply(b"1180591620717411303424"), "reply is 1180591620717411303424, not an object"),
     "5000-digits": (reply(b"9" * 5000), NO_MESSAGE + "holds a number of more than 400 digits"),
     "bigint": (
@@ -85,25 +85,25 @@ SAID: dict[str, tuple[Say, str]] = {
     ),
     "id-with-fraction": (
         line(b'{"type":"reply","id":%s.0,"value":1}'),
-        NO_MESSAGE + "2.0 is not a whole number",
+        NO_MESSAGE + "2.0 is not an integer",
     ),
     "id-with-exponent": (
         line(b'{"type":"reply","id":%se0,"value":1}'),
-        NO_MESSAGE + "2e0 is not a whole number",
+        NO_MESSAGE + "2e0 is not an integer",
     ),
     "id-minus-0": (line(b'{"type":"reply","id":-0,"value":1}'), "the id is 0, and that of the"),
     "id-true": (line(b'{"type":"reply","id":true,"value":1}'), "the id is true, and that of the"),
     "key-twice": (
         line(b'{"type":"reply","id":%s,"id":%s,"value":1}'),
-        NO_MESSAGE + 'key "id" stands twice in one object',
+        NO_MESSAGE + 'key "id" occurs twice in one object',
     ),
     "key-twice-inside": (
         reply(b'{"tag":"error","tag":"ok","value":{"#tup":[]}}'),
-        NO_MESSAGE + 'key "tag" stands twice in one object',
+        NO_MESSAGE + 'key "tag" occurs twice in one object',
     ),
     "key-twice-escaped": (
         line(b'{"type":"reply","id":%s,"value":1,"\\u0076alue":2}'),
-        NO_MESSAGE + 'key "value" stands twice in one object',
+        NO_MESSAGE + 'key "value" occurs twice in one object',
     ),
     "half-a-surrogate": (
         reply(b'{"tag":"error","value":{"tag":"failed","value":"\\ud800"}}'),
@@ -155,7 +155,7 @@ SAID: dict[str, tuple[Say, str]] = {
     "byte-by-byte": (dribbled(GOOD), NEXT),
     "vertical-tab": (line(GOOD, b"\x0b\n"), NO_MESSAGE + "not JSON: Extra data, column 65"),
     "two-in-a-line": (line(GOOD + b"{}"), NO_MESSAGE + "not JSON: Extra data, column 65"),
-    "two-lines": (line(GOOD + b"\n" + GOOD), "create_topic: spoke out of turn"),
+    "two-lines": (line(GOOD + b"\n" + GOOD), "create_topic: sent unexpected output"),
     "leaves": (leaving(b""), "error/exit at step 1, open: closed the connection\n"),
     "leaves-within-a-line": (
         leaving(b'{"type": "rep'),
@@ -175,13 +175,13 @@ SAID: dict[str, tuple[Say, str]] = {
             b'{"type":"effect","id":1,"call":%s,"kind":"policy","args":{"name":"p"}}\n'
             b'{"type":"reply","id":%s,"value":1}'
         ),
-        "error/protocol at step 1, open: spoke out of turn",
+        "error/protocol at step 1, open: sent unexpected output",
     ),
     "nothing": (line(b""), NO_MESSAGE + "not JSON: Expecting value, column 1: an empty line\n"),
     "list": (line(b"[]"), NO_MESSAGE + "the message is a list of 0, not an object"),
     "null": (line(b"null"), NO_MESSAGE + "the message is null, not an object"),
     "string": (line(b'"x"'), NO_MESSAGE + 'the message is "x", not an object'),
-    "number": (line(b"1.5"), NO_MESSAGE + "1.5 is not a whole number"),
+    "number": (line(b"1.5"), NO_MESSAGE + "1.5 is not an integer"),
     "a-field-too-many": (line(b'{"type":"reply","id":%s,"value":1,"x":1}'), "reply: x is unknown"),
     "no-type": (line(b'{"id":%s,"value":1}'), "type is null, not a string"),
     "type-list": (line(b'{"type":["reply"],"id":%s}'), "type is a list of 1, not a string"),
@@ -241,7 +241,7 @@ def test_a_hostile_reply_is_told_in_a_line_in_little_time_and_memory(
 @pytest.mark.parametrize(
     ("changed", "said"),
     [
-        ({"protocol": True}, "protocol is true, not 1, the only one there is"),
+        ({"protocol": True}, "protocol is true, not 1, the only supported version"),
         ({"protocol": 1 << 70}, "protocol is 1180591620717411303424, not 1"),
         ({"level": ["L1"]}, "level is a list of 1, not L0 or L1 or L2 or L3"),
         ({"ops": {"open": 1}}, "ops is an object of 1, not a list"),
@@ -249,7 +249,7 @@ def test_a_hostile_reply_is_told_in_a_line_in_little_time_and_memory(
         ({"implementation": None}, "implementation is null, not a string"),
         ({"implementation": "\udc00"}, "implementation holds half a surrogate pair"),
         ({"capabilities": {"clock": []}}, "capabilities.clock is a list of 0, not injected or"),
-        ({"capabilities": {"brokers": -1}}, "capabilities.brokers is -1, not a whole number"),
+        ({"capabilities": {"brokers": -1}}, "capabilities.brokers is -1, not an integer"),
         ({"capabilities": {"x" * 5000: 1}}, f"capabilities.{'x' * 67} is unknown"),
         ({"y" * 5000: 1}, f"welcome: {'y' * 60} is unknown"),
         ({"type": ["welcome"]}, "type is a list of 1, not a string"),
@@ -329,5 +329,5 @@ def test_who_was_not_greeted_is_not_played_with(
     assert good != bad
     assert code == Exit.BROKEN
     assert "open: error/protocol" in told
-    assert told.count("protocol is 2, not 1, the only one there is") == 1
-    assert "spoke out of turn" not in told
+    assert told.count("protocol is 2, not 1, the only supported version") == 1
+    assert "sent unexpected output" not in told

@@ -79,9 +79,15 @@ def test_a_random_run_goes_on_behind_its_first_cause() -> None:
 @pytest.mark.parametrize(
     ("also", "said"),
     [
-        ('"RDG-3"', "also is no list"),
-        ('[{ clause = "RDG-3" }]', "each of also needs exactly id, signature, clause, rule"),
-        ('[{ id = "b", signature = 3, clause = "", rule = "r" }]', "signature is no text"),
+        ('"RDG-3"', "also must be a list"),
+        (
+            '[{ clause = "RDG-3" }]',
+            "each of also needs exactly the keys id, signature, clause, rule",
+        ),
+        (
+            '[{ id = "b", signature = 3, clause = "", rule = "r" }]',
+            "signature must be a non-empty string",
+        ),
     ],
 )
 def test_what_else_a_mistake_shows_is_listed_whole(also: str, said: str, tmp_path: Path) -> None:

@@ -301,4 +301,6 @@ def test_a_case_of_a_world_is_no_scenario() -> None:
     with pytest.raises(MalformedError) as raised:
         of_text("w", text)
 
-    assert str(raised.value) == "its steps are those of a world, and a broker has only calls"
+    assert (
+        str(raised.value) == "this case has a [world]; only a case with a [plane] can test a broker"
+    )

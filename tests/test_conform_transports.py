@@ -64,7 +64,7 @@ def test_the_reference_fits_over_a_socket_that_it_listens_on_itself() -> None:
         ("never_connects", "error/timeout", "did not connect in time"),
         ("leaves", "error/exit", "ended with exit code 5 before it connected"),
         ("resets", "error/exit", "closed the connection"),
-        ("wrong_token", "error/protocol", "shows the wrong token"),
+        ("wrong_token", "error/protocol", "sent the wrong token"),
     ],
 )
 def test_a_socket_that_misbehaves_says_how(behaviour: str, outcome: str, said: str) -> None:
@@ -83,7 +83,7 @@ def test_a_socket_that_misbehaves_says_how(behaviour: str, outcome: str, said: s
         ("never_connects", 2, "did not connect in time; --start-ms gives it more time"),
         ("leaves", 2, "ended with exit code 5 before it connected"),
         ("resets", 2, "closed the connection"),
-        ("wrong_token", 1, "shows the wrong token"),
+        ("wrong_token", 1, "sent the wrong token"),
     ],
 )
 def test_an_adapter_that_does_not_start_ends_with_2_and_one_that_says_a_wrong_word_with_1(
@@ -151,7 +151,7 @@ def test_nobody_at_an_address_is_no_adapter() -> None:
     with pytest.raises(StartError) as raised:
         connect("127.0.0.1", port, LIMITS)
 
-    assert str(raised.value) == f"nobody can be reached at 127.0.0.1:{port}: Connection refused"
+    assert str(raised.value) == f"cannot connect to 127.0.0.1:{port}: Connection refused"
 
 
 def test_an_adapter_in_this_process_that_raises_has_ended() -> None:

@@ -79,14 +79,14 @@ def test_a_value_stands_on_the_wire_as_the_page_says(
 @pytest.mark.parametrize(
     ("codec", "term", "said"),
     [
-        (INTEGER, True, "it is true, not a whole number below 2^53"),
-        (INTEGER, 2**53, "it is 9007199254740992, not a whole number below 2^53"),
-        (INTEGER, {"#bigint": "1e9"}, 'it is "1e9", not a whole number of at most'),
+        (INTEGER, True, "it is true, not an integer below 2^53"),
+        (INTEGER, 2**53, "it is 9007199254740992, not an integer below 2^53"),
+        (INTEGER, {"#bigint": "1e9"}, 'it is "1e9", not an integer of at most'),
         (blob, "YQ==", 'it is "YQ==", not bytes'),
         (blob, {"#bytes": "Y"}, 'it is "Y", not base64'),
         (set_of(INTEGER), {"#set": [1, 1]}, "it holds a value twice"),
         (map_of(INTEGER, INTEGER), {"#map": [[1, 2], [1, 3]]}, "it names a key twice"),
-        (map_of(INTEGER, INTEGER), {"#map": [[1, "x"]]}, 'it[1] is "x", not a whole'),
+        (map_of(INTEGER, INTEGER), {"#map": [[1, "x"]]}, 'it[1] is "x", not an integer'),
         (codec_of(RangeId), {"#tup": ["t"]}, "it is an object of 1, not a tuple of 2"),
         (codec_of(RangeId), ["t", 0], 'not an object with the one key "#tup"'),
         (codec_of(Roll), {}, "it.fence_sent_at is missing"),
@@ -107,9 +107,9 @@ def test_a_term_of_another_shape_is_refused_with_its_path(
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        (b'{"a": 1.0}', "1.0 is not a whole number"),
-        (b'{"a": Infinity}', "Infinity is not a whole number"),
-        (b'{"a": 1, "a": 1}', 'key "a" stands twice in one object'),
+        (b'{"a": 1.0}', "1.0 is not an integer"),
+        (b'{"a": Infinity}', "Infinity is not an integer"),
+        (b'{"a": 1, "a": 1}', 'key "a" occurs twice in one object'),
         (b"[" * 65 + b"]" * 65, "nested more than 64 deep"),
         (b"\xef\xbb\xbf{}", "begins with a byte order mark"),
         (b'{"a": ' + b"1" * 400 + b"}", "holds a number of more than 400 digits"),

@@ -200,7 +200,7 @@ def test_questions_are_written_into_no_folder_of_others(
     code = run(["prove", "--smtlib", str(tmp_path)])
 
     assert code == Exit.USAGE
-    assert "holds files of others" in capsys.readouterr().err
+    assert "holds other files" in capsys.readouterr().err
 
 
 def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
@@ -366,4 +366,4 @@ def test_a_folder_that_cannot_be_made_is_told(
     code = run(["prove", "--smtlib", str(tmp_path / "file" / "folder")])
 
     assert code == Exit.USAGE
-    assert "cannot be made a folder" in capsys.readouterr().err
+    assert "cannot be created as a folder" in capsys.readouterr().err

@@ -83,7 +83,7 @@ def test_of_many_recordings_without_a_footer_some_are_named(
 @pytest.mark.parametrize(
     ("last", "said"),
     [
-        ([{"footer": {"calls": 2}}], "the footer counts 2 calls, and 3 stand before it"),
+        ([{"footer": {"calls": 2}}], "the footer counts 2 calls, but the file has 3"),
         ([{"footer": {"calls": 3}}, {"n": 4}], "something follows the footer"),
         ([{"footer": 3}], "footer is 3, not an object"),
         ([{"footer": {}}], "footer.calls is missing"),

@@ -224,7 +224,7 @@ def test_a_recorded_answer_leads_the_call_even_where_it_is_another_one(tmp_path:
 def test_a_flag_does_not_pass_for_a_number(tmp_path: Path) -> None:
     result = replay_paths([changed(tmp_path, ROLL, 3, put("state.segment_seq.0.1", True))])
 
-    assert result.malformed[0].reason == "state.segment_seq is true, not a whole number"
+    assert result.malformed[0].reason == "state.segment_seq is true, not an integer"
 
 
 def test_a_difference_reads_as_place_values_and_clause(tmp_path: Path) -> None:

@@ -231,7 +231,9 @@ class Messages:
         segment_id, is_apart = body.segment_id, body.segment_id in running.world.copies
         if isinstance(body, Roll):
             if faults:
-                raise MalformedError("a fence answers where the log ends: leave out answers")
+                raise MalformedError(
+                    "a step that delivers a fence cannot have `answers`: remove it"
+                )
             args = {"segment": segment_id, "start_offset": body.start_offset}
             if not is_apart:
                 return self.caller.call_with(message.frontend, "store_fence", args)
@@ -241,7 +243,7 @@ class Messages:
             made = self.caller.note(message.frontend, "store_fence", args, Latch(end, size))
             return replace(made, args={**args, "broker": body.primary})
         if any(each.kind != "replicate" for each in faults):
-            raise MalformedError("a batch that is delivered is answered under answers.replicate")
+            raise MalformedError("a step that delivers a batch accepts only answers.replicate")
         args = {
             "segment": segment_id,
             "base_offset": body.base_offset,
@@ -385,7 +387,7 @@ class Run:
             if step.keep in self.kept:
                 raise MalformedError(f"keep is {step.keep!r}, and an earlier step has that name")
             if made is None:
-                raise MalformedError("nothing is answered here, so there is nothing to keep")
+                raise MalformedError("this step has no reply to keep: remove `keep`")
             self.kept[step.keep] = made
             self.messages.keep(step.keep, made)
         return made
@@ -456,7 +458,7 @@ class Run:
         """Compare a step's reply and state with its expectations, and record each mismatch."""
         if made is None:
             if step.expected:
-                raise MalformedError("nothing is called here, so nothing can be expected")
+                raise MalformedError("this step makes no call, so it cannot expect a result")
             return
         self.refuse_unknown_error(step.expected.get("reply"), made)
         has_store = "store" in step.expected

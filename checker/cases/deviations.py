@@ -174,7 +174,7 @@ def kinds(term: Term) -> tuple[Deviation, ...]:
     for at, one in enumerate(items(term, "deviations")):
         kind = deviation(one, f"deviations[{at}]")
         if kind.name in found:
-            raise MalformedError(f"deviations[{at}].name is {shown(kind.name)} once more")
+            raise MalformedError(f"deviations[{at}] repeats the name {shown(kind.name)}")
         found[kind.name] = kind
     return tuple(found.values())
 

@@ -59,7 +59,7 @@ def recorded_faults(args: Mapping[str, Term]) -> Faults:
     script = fields(args.get("fault", {}), "args.fault")
     for key in script:
         if key not in KINDS:
-            raise MalformedError(f"args.fault names {shown(key)}, which is no kind of effect")
+            raise MalformedError(f"args.fault names {shown(key)}, not command, replicate or read")
     return tuple(_recorded(kind, script[kind]) for kind in KINDS if kind in script)
 
 
@@ -96,9 +96,7 @@ def script_of(faults: Faults) -> dict[str, Term]:
     script: dict[str, Term] = {}
     for one in faults:
         if one.kind in script:
-            raise MalformedError(
-                f"a recording scripts one answer to {one.kind} in a call, not more"
-            )
+            raise MalformedError(f"a recording can inject only one {one.kind} fault into each call")
         match answer(one.answer):
             case "eof":
                 written: dict[str, Term] = {"eof": True}
@@ -170,7 +168,7 @@ def _answered(kind: Kind, term: Term) -> Fault | None:
     [shape] = shapes
     if shape == "reaches":
         if kind != "replicate" or len(given) > 1:
-            raise MalformedError(f"{name}.reaches stands alone, and only under replicate")
+            raise MalformedError(f"{name}.reaches must be the only key of a replicate answer")
         reached = form_of(tuple[Broker, ...]).decode(given["reaches"], f"{name}.reaches")
         return Fault(kind, None, Failed(""), followers=frozenset(reached))
     return Fault(

@@ -138,7 +138,7 @@ def as_term(value: object, name: str) -> Term:
         case dict():
             return {key: as_term(each, f"{name}.{key}") for key, each in value.items()}
         case _:
-            raise MalformedError(f"{name} is {value}: a case has no fractions and no dates")
+            raise MalformedError(f"{name} is {value}: a case cannot contain floats or dates")
 
 
 def plain(term: Term) -> Term:
@@ -165,7 +165,7 @@ def case_of(term: dict[str, Term]) -> Case:
     heading = heading_of(term)
     steps = [fields(each, "a step") for each in items(field(term, "steps", ""), "steps")]
     if not steps:
-        raise MalformedError("steps is empty: a case has a step at least")
+        raise MalformedError("steps is empty: a case needs at least one step")
     breaks = breaks_of(fields(term["breaks"], "breaks"), len(steps)) if "breaks" in term else None
     if "world" in term:
         world = world_of(fields(term["world"], "world"))
@@ -201,7 +201,7 @@ def world_of(term: dict[str, Term]) -> kinds.World:
     if "scope" not in named:
         raise MalformedError("world.scope is missing")
     if len(named) > len(("scope", "change")):
-        raise MalformedError("a world has one of defect, finding and remedy")
+        raise MalformedError("[world] may have only one of defect, finding and remedy")
     return kinds.World(**named)
 
 
@@ -252,10 +252,12 @@ def message(term: dict[str, Term], verb: kinds.Verb) -> MessageStep:
     only(term, MESSAGE_STEP, "the step")
     twice = [key for key in (*kinds.VERBS, "call") if key in term and key != verb]
     if twice:
-        raise MalformedError(f"a step does one thing, and this one has {verb} and {twice[0]}")
+        raise MalformedError(
+            f"a step may have only one action, but this one has {verb} and {twice[0]}"
+        )
     again = flag(term.get("again", False), "again")
     if again and verb != "deliver":
-        raise MalformedError(f"again is of a message that is delivered, and this one has {verb}")
+        raise MalformedError(f"`again` is allowed only with deliver, but this step has {verb}")
     return MessageStep(
         verb=verb,
         message=text(term[verb], verb),
@@ -273,7 +275,7 @@ def replica(term: dict[str, Term]) -> ReplicaStep:
     only(term, REPLICA_STEP, "the step")
     fenced, holds = flag(term.get("fenced", False), "fenced"), plain(term.get("holds"))
     if fenced == ("holds" in term):
-        raise MalformedError("a replica is either fenced = true, or holds = what it has left")
+        raise MalformedError("a replica step needs exactly one of `fenced = true` and `holds`")
     if not isinstance(holds, list) and "holds" in term:
         count(holds, "holds")
     return ReplicaStep(
@@ -307,7 +309,7 @@ def called(term: dict[str, Term]) -> CallStep:
         raise wrong("args.brokers", said, args["brokers"])
     frontend = text(field(term, "frontend", ""), "frontend")
     if frontend in SHARED:
-        raise MalformedError(f"no frontend is called {frontend}: all share what has that name")
+        raise MalformedError(f"a frontend cannot be called {frontend}: the name is reserved")
     return CallStep(
         frontend=frontend,
         call=name,

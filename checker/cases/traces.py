@@ -107,7 +107,7 @@ class Trace:
         told = fields(found["footer"], "footer")
         counted = count(field(told, "calls", "footer"), "footer.calls")
         if counted != calls:
-            raise MalformedError(f"the footer counts {counted} calls, and {calls} stand before it")
+            raise MalformedError(f"the footer counts {counted} calls, but the file has {calls}")
         if next(self._terms, None) is not None:
             raise MalformedError("something follows the footer")
         self.is_ended = True
@@ -182,7 +182,7 @@ def vnodes(term: Term) -> tuple[tuple[VnodeId, int], ...]:
         first, token = items(pair, where, 2)
         vnode = VnodeId(text(first, where))
         if vnode in found:
-            raise MalformedError(f"{where} names {shown(vnode)} once more")
+            raise MalformedError(f"{where} names {shown(vnode)} a second time")
         if count(token, where) >> RING_BITS:
             raise wrong(where, f"a token below 2^{RING_BITS}", token)
         found[vnode] = count(token, where)
@@ -211,7 +211,7 @@ def call(term: dict[str, Term], due: int, line: int, flags: int) -> Call:
         raise MalformedError(f"{min(CALL_FIELDS - term.keys())} is missing")
     n = count(term["n"], "n")
     if n != due:
-        raise MalformedError(f"n is {shown(n)}, and {due} is next: a line is missing or twice")
+        raise MalformedError(f"n is {shown(n)}, not {due}: a line is missing or repeated")
     state = term["state"]
     args = fields(term["args"], "args")
     return Call(

@@ -94,10 +94,10 @@ class Transcript:
         for command in _founding(merged(first.plane)):
             self._call("", "authority_command", {"command": command})
         if PLANE.encode(self.world.authority) != PLANE.encode(first.plane):
-            raise RecordingError("the trace begins with more than topics and ranges")
+            raise RecordingError("the trace's initial state has more than topics and ranges")
         for name, front in sorted(first.fronts.items()):
             if front != Frontend(front.options, first.plane, journal=front.journal and ()):
-                raise RecordingError(f"{name} does not begin as it is opened")
+                raise RecordingError(f"{name} is not newly opened at the start of the trace")
             self._open(name, front)
         reads = _reads_in([first, *played])
         for number, step in enumerate([first, *played]):

@@ -112,7 +112,7 @@ def whole_model(world: World, scope: Scope) -> tuple[Model, str]:
         build = finding.remedy.without if world.remedy is None else finding.remedy.build
         return build(scope.name), finding.law
     if world.remedy is not None:
-        raise MalformedError(f"no rule is known that closes {finding.name}")
+        raise MalformedError(f"there is no remedy for {finding.name}")
     return finding.build(), finding.law
 
 
@@ -178,8 +178,8 @@ def known(case: WorldCase, model: Model) -> None:
         goals = [goal.name for goal in model.progress if goal.kind == "inevitable"]
         if case.breaks.law not in goals:
             raise MalformedError(
-                f"breaks.loop is of what has to come about, and {case.breaks.law} is about what"
-                " is there"
+                "breaks.loop is only for a liveness goal that must be reached in every run,"
+                f" and {case.breaks.law} is not one: remove it"
             )
 
 

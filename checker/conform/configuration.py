@@ -132,8 +132,8 @@ KEYS: dict[str, tuple[str, Any]] = {
 """For each key of the configuration file, the option that it sets and the type of its value."""
 FORMS: dict[type, str] = {
     list: "a list of strings",
-    str: "a text in quotes",
-    int: "a whole number",
+    str: "a string in quotes",
+    int: "an integer",
     bool: "true or false",
 }
 """The description of each value type, for error messages."""

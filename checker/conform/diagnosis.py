@@ -31,7 +31,7 @@ Runs = Mapping[CauseKey, tuple[Scenario, tuple[Step, ...]]]
 
 
 def diagnosed(results: Iterable[Result], level: Level) -> Mistakes:
-    """Map failure causes to the defective broker's defect that reproduces them.
+    """Map each failure cause to a seeded defect that fails in the same way.
 
     The defect that explains the most causes is chosen first. A defect that explains only one cause
     is left out, because it adds no information.
@@ -60,7 +60,7 @@ def shortest(results: Iterable[Result]) -> Runs:
 
 
 def shared(broker: FaultyBroker, runs: Runs, level: Level) -> set[CauseKey]:
-    """Return the failure causes that a defective broker reproduces in the same runs."""
+    """Replay failing runs on a broker with a seeded defect; return the causes that recur."""
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     found = set()
@@ -85,7 +85,10 @@ class Caught:
 
 
 def caught(broker: FaultyBroker, scenarios: Iterable[Scenario]) -> Caught | None:
-    """Return the scenario and level that detect a defective broker, or None if all pass."""
+    """Return the scenario that detects a broker's seeded defect soonest, or None.
+
+    Lower conformance levels are tried first.
+    """
     adapter = broker.adapter()
     bench = Bench(lambda: InProcess(adapter), Limits())
     telling = [each for each in scenarios if each.ops & broker.calls.keys()]

@@ -307,7 +307,7 @@ SEEDED = (
     *("D44", "D45", "D46", "D46b", "D47", "D49", "D52", "D53", "D54", "D55", "D57", "D58", "D59"),
     *("D61", "D81"),
 )
-"""The seeded defects that are played as defective brokers."""
+"""The names of the seeded defects for which a defective broker exists."""
 PLAYED_AS = {
     "D05": "D119",
     "D08": "D121",

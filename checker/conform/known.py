@@ -105,7 +105,7 @@ def read_known(path: Path) -> tuple[Known, ...]:
     except UnreadableError as error:
         raise KnownError(error.located(path)) from None
     if content.keys() - {"known"} or not isinstance(content.get("known", []), list):
-        raise KnownError(f"{path} may hold nothing but [[known]]")
+        raise KnownError(f"{path} may contain only [[known]] tables")
     found = tuple(
         one
         for number, each in enumerate(content.get("known", []), 1)
@@ -125,31 +125,31 @@ def entries(where: str, found: object) -> Iterator[Known]:
         return
     shared = {name: value for name, value in found.items() if name != ALSO}
     if not isinstance(found[ALSO], list):
-        raise KnownError(f"{where}: {ALSO} is no list")
+        raise KnownError(f"{where}: {ALSO} must be a list")
     yield entry(where, shared)
     for each in found[ALSO]:
         if not isinstance(each, dict) or each.keys() - {SCENARIOS} != set(OF_ALSO):
-            raise KnownError(f"{where}: each of {ALSO} needs exactly {', '.join(OF_ALSO)}")
+            raise KnownError(f"{where}: each of {ALSO} needs exactly the keys {', '.join(OF_ALSO)}")
         yield entry(where, {**shared, **({SCENARIOS: []} if SCENARIOS in shared else {}), **each})
 
 
 def entry(where: str, found: object) -> Known:
     """Validate the fields of one known failure and return it. Raises KnownError."""
     if not isinstance(found, dict) or found.keys() - {*OF_CAUSE, SCENARIOS} != set(FIELDS):
-        raise KnownError(f"{where} needs exactly {', '.join(FIELDS)}")
+        raise KnownError(f"{where} needs exactly the keys {', '.join(FIELDS)}")
     if 0 < len(found.keys() & set(OF_CAUSE)) < len(OF_CAUSE):
         raise KnownError(f"{where} needs both or none of {' and '.join(OF_CAUSE)}")
     until = found["until"]
     if type(until) is not date:
-        raise KnownError(f"{where}: until is no date such as 2027-01-31")
+        raise KnownError(f"{where}: until must be a date such as 2027-01-31")
     for name in found.keys() - {"until", SCENARIOS}:
         if not isinstance(found[name], str) or not (found[name] or name == "clause"):
-            raise KnownError(f"{where}: {name} is no text")
+            raise KnownError(f"{where}: {name} must be a non-empty string")
     if SCENARIOS not in found:
         return Known(**found)
     names = found[SCENARIOS]
     if not isinstance(names, list) or not all(isinstance(each, str) for each in names):
-        raise KnownError(f"{where}: {SCENARIOS} is no list of names")
+        raise KnownError(f"{where}: {SCENARIOS} must be a list of names")
     if "rule" not in found:
         raise KnownError(f"{where}: {SCENARIOS} needs {' and '.join(OF_CAUSE)}")
     own = [] if found["id"].startswith(WALK) else [found["id"]]

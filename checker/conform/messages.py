@@ -197,7 +197,7 @@ def several(codec: Codec[str]) -> Codec[Any]:
 
 def _protocol(term: Term, path: str) -> Term:
     if term != PROTOCOL or term is True:
-        raise wrong(path, f"{PROTOCOL}, the only one there is", term)
+        raise wrong(path, f"{PROTOCOL}, the only supported version", term)
     return term
 
 

@@ -67,7 +67,7 @@ class Streams:
         while True:
             if self._buffer:
                 raise ChannelError(
-                    "error/protocol", f"spoke out of turn: {quoted(bytes(self._buffer[:200]))}"
+                    "error/protocol", f"sent unexpected output: {quoted(bytes(self._buffer[:200]))}"
                 )
             deadline = time.monotonic() + self._turn_ms / MILLIS
             self._send(write_line(message), deadline)
@@ -104,7 +104,7 @@ class Streams:
             if number == self._errors_from:
                 self._take_errors()
         if time.monotonic() >= deadline:
-            raise ChannelError("error/timeout", f"reads nothing for {self._turn_ms} ms")
+            raise ChannelError("error/timeout", f"did not read its input for {self._turn_ms} ms")
 
     def _receive(self, deadline: float, due: Due | None) -> Message:
         expected = None
@@ -388,7 +388,7 @@ class Socket(Program):
             if not isinstance(shown, str) or not hmac.compare_digest(
                 shown.encode(errors="replace"), self._token.encode()
             ):
-                raise ChannelError("error/protocol", "shows the wrong token")
+                raise ChannelError("error/protocol", "sent the wrong token")
         return received
 
 
@@ -398,7 +398,7 @@ def connect(host: str, port: int, limits: Limits) -> Socket:
         connection = socket.create_connection((host, port), limits.start_ms / 1000)
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
-        raise StartError(f"nobody can be reached at {host}:{port}: {why}") from None
+        raise StartError(f"cannot connect to {host}:{port}: {why}") from None
     return Socket(connection, limits, address=f"{host}:{port}")
 
 

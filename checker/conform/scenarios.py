@@ -195,7 +195,9 @@ def of_text(name: str, text: str) -> Scenario:
     """Parse the text of a case as a scenario. Raises MalformedError."""
     case = parse(text)
     if not isinstance(case, CallCase):
-        raise MalformedError("its steps are those of a world, and a broker has only calls")
+        raise MalformedError(
+            "this case has a [world]; only a case with a [plane] can test a broker"
+        )
     return scenario_of(name, case)
 
 
@@ -209,7 +211,7 @@ def of_paths(paths: Iterable[Path]) -> Iterator[Scenario]:
         if not path.exists():
             raise MalformedError(f"{path}: there is no such file or folder")
         if not path.is_dir() and path.suffix not in {SUFFIX, RECORDED}:
-            raise MalformedError(f"{path}: no case or recording, which end in .toml and .jsonl")
+            raise MalformedError(f"{path}: expected a case (.toml) or a recording (.jsonl)")
         inside = path.rglob("*") if path.is_dir() else [path]
         saved = (each for each in sorted(inside) if each.suffix in {SUFFIX, RECORDED})
         for file, named in {as_calls(each, is_named=each == path): each for each in saved}.items():
@@ -264,7 +266,7 @@ def written(step: Step) -> Iterator[CallStep]:
         case OuterEvent(call, args):
             yield CallStep("f1", call, written_args(call, args))
         case Load() | Fork() | Look():
-            raise UnwritableError("a case begins with a broker that is opened")
+            raise UnwritableError("a case cannot load, copy or inspect a broker's state")
 
 
 def around(call: str, /, **args: object) -> CallStep:
@@ -288,7 +290,7 @@ def installed(view: ViewOf) -> dict[str, Term]:
     They list only the vnodes that could not be read. Raises UnwritableError for an older view.
     """
     if view.remembered is not None:
-        raise UnwritableError("an older read is installed by refresh alone")
+        raise UnwritableError("a case can install an older snapshot only with `refresh`")
     return {"blank": list(view.blank)} if view.blank else {}
 
 
@@ -300,7 +302,7 @@ def answers(faults: tuple[Fault, ...]) -> dict[str, Term]:
     found: dict[str, Term] = {}
     for fault in faults:
         if fault.view != "keep":
-            raise UnwritableError("an answer brings the view that a world brings")
+            raise UnwritableError("a case cannot inject an answer that changes the view")
         answer: dict[str, Term] = {"reply": written_reply(fault.answer), "done": fault.is_applied}
         truth: list[Term] = ["ok"] * (fault.at or 0)
         found[fault.kind] = answer if fault.at is None else [*truth, answer]

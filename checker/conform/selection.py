@@ -131,7 +131,7 @@ def refuse_unmatched(known: Iterable[Known], scenarios: Sequence[Scenario]) -> N
     for one in known:
         for name in (one.id, *sorted(one.scenarios or ())):
             if name not in names and not name.startswith(("walk-", "local-")):
-                raise CommandError(f"no scenario is called {name!r}, which the known failures name")
+                raise CommandError(f"the known failures name an unknown scenario, {name!r}")
 
 
 def may_draw(only: Sequence[str]) -> bool:

@@ -157,7 +157,7 @@ class ReferenceAdapter:
                 source = text(message["from"], "from")
                 self.brokers[text(message["broker"], "broker")] = self.brokers[source]
             case _:
-                raise MalformedError(f"nothing is known of the message {kind[:60]}")
+                raise MalformedError(f"unknown message type {kind[:60]}")
 
     def _call(self, message: Message, effect: AnswerFun) -> Message:
         operation = self.operations[text(message["op"], "op")]

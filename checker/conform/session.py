@@ -128,7 +128,7 @@ class Session:
     def _expect(self, received: Message, kind: str, *names: str) -> None:
         """Raise MalformedError unless a message has the expected type, fields and id."""
         if messages.type_of(received) != kind:
-            raise MalformedError(f"said {messages.type_of(received)[:60]} where {kind} is due")
+            raise MalformedError(f"said {messages.type_of(received)[:60]} instead of {kind}")
         messages.exactly(received, "id", *names)
         same_id(received, self._number)
 
@@ -301,7 +301,7 @@ class Session:
             args = {"segment": SEGMENT.encode(question), "brokers": BROKERS.encode(universe)}
             ranking = BROKERS.decode(self._asked("rank", args), "reply")
             if sorted(ranking) != sorted(universe):
-                raise MalformedError("its ranking is not of the brokers it was given")
+                raise MalformedError("`rank` must return exactly the brokers that it was given")
             return ranking
         args = {"key": KEY.encode(question[0]), "size": SIZE.encode(question[1])}
         return POSITION.decode(self._asked("position", args), "reply")

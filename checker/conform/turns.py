@@ -147,7 +147,7 @@ class Turn:
             asked: Any = self._due[1]
             return KINDS[type(asked)], asked
         if type_of(message) != "effect":
-            said = f"said {type_of(message)[:60]} where an effect is due"
+            said = f"said {type_of(message)[:60]} instead of an effect"
             raise ChannelError("error/protocol", said)
         try:
             found = read_effect(message)
@@ -274,7 +274,7 @@ class Turn:
         """Decode and check a reply or a crash that differs from the predicted message."""
         kind = type_of(message)
         if kind not in {"reply", "crash"}:
-            raise MalformedError(f"said {kind[:60]} where a reply is due")
+            raise MalformedError(f"said {kind[:60]} instead of a reply")
         names = ("value",) if kind == "reply" else ("kind", "message")
         is_shown = self._is_shown and kind == "reply" and "state" in message
         exactly(message, "id", *names, *(("state",) if is_shown else ()))

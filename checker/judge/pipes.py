@@ -62,7 +62,7 @@ class Pipe:
         self._kept.flush()
         self._is_binary |= is_first and b"\0\0\0\0" in chunk.partition(b"\n")[0]
         if self._is_binary:  # and perhaps without an end
-            raise UnreadableError("it is binary: give text, and unpack an archive first")
+            raise UnreadableError("it is not a text file: if it is an archive, unpack it first")
         return chunk
 
     def _next(self, size: int) -> bytes:

@@ -191,11 +191,11 @@ def large(number: int) -> Term:
 def big_number(term: Term, path: str) -> int:
     """Decode an integer from a `#bigint` object."""
     if not isinstance(term, dict) or term.keys() != {"#bigint"}:
-        raise wrong(path, f"a whole number below 2^53 or a {'#bigint'}", term)
+        raise wrong(path, f"an integer below 2^53 or a {'#bigint'}", term)
     digits = text(term["#bigint"], path)
     bare = digits.removeprefix("-")
     if not (bare.isascii() and bare.isdigit()) or len(bare) > BITS // 3:
-        raise wrong(path, f"a whole number of at most {BITS} bits", digits)
+        raise wrong(path, f"an integer of at most {BITS} bits", digits)
     return int(digits)
 
 

@@ -489,7 +489,9 @@ def append_to_replicas(
     strange = sorted((reached or frozenset()) - set(replica_set))
     if strange:
         known = ", ".join(replica_set)
-        raise MalformedError(f"the batch reaches {strange[0]!r}, and its replicas are {known}")
+        raise MalformedError(
+            f"the batch reaches {strange[0]!r}, which is not among its replicas {known}"
+        )
     held = copies_of(world, segment_id, replica_set, base)
     followers = frozenset(replica_set) if reached is None else reached
     held, answer = store.append_with_quorum(held, replica_set, base, records, followers)
@@ -516,7 +518,7 @@ def change_replica(
     if isinstance(records, tuple):
         log = store.append_past_latch(replace(log, records=()), records)
     elif records > len(log.records):
-        raise MalformedError(f"holds is {records}, and {broker} has {len(log.records)} of them")
+        raise MalformedError(f"holds is {records}, but {broker} has only {len(log.records)}")
     else:
         log = replace(log, records=log.records[:records])
     primary = primary_of(world, segment_id, broker)

@@ -32,15 +32,15 @@ def whole(term: Term, name: str) -> int:
     if isinstance(term, int) and not isinstance(term, bool):
         if term.bit_length() <= BITS:
             return term
-        raise wrong(name, f"one of at most {BITS} bits", term)
-    raise wrong(name, "a whole number", term)
+        raise wrong(name, f"an integer of at most {BITS} bits", term)
+    raise wrong(name, "an integer", term)
 
 
 def count(term: Term, name: str) -> int:
     """Return a JSON value if it is a non-negative integer; else raise MalformedError."""
     if isinstance(term, int) and whole(term, name) >= 0:
         return term
-    raise wrong(name, "a whole number from 0", term)
+    raise wrong(name, "an integer of 0 or more", term)
 
 
 def text(term: Term, name: str) -> str:

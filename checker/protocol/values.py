@@ -194,7 +194,7 @@ def _union(kinds: Collection[Any]) -> Codec[Any]:
         error = direct("error", lambda value: isinstance(value, Refusal), codec_of(Refusal))
         return variant(*_answers(others), error)
     if NoneType not in kinds:
-        raise TypeError(f"protocol 1 does not say how {kinds} are told apart")
+        raise TypeError(f"protocol 1 has no encoding for the union of {kinds}")
     return option(codec_of(reduce(or_, [each for each in kinds if each is not NoneType])))
 
 

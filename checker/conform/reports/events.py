@@ -151,7 +151,7 @@ def read(path: Path) -> Stream:
     if not events or not all(isinstance(each, dict) for each in events):
         raise EventsError(f"{path} holds no events")
     if events[0].get("schema") != SCHEMA:
-        raise EventsError(f"{path} is no stream of {SCHEMA}")
+        raise EventsError(f"{path} is not an event stream in the format {SCHEMA}")
     footer = events[-1]
     found = [each for each in events if each.get("event") == "result"]
     if not all(isinstance(each.get(name), str) for each in found for name in RESULT):
@@ -160,7 +160,7 @@ def read(path: Path) -> Stream:
         raise EventsError(f"{path} was cut off: it has no footer for its {len(found)} results")
     results = {each["id"]: each for each in found}
     if len(results) < len(found) or not isinstance(footer.get("claim"), str):
-        raise EventsError(f"{path} names a scenario twice, or claims nothing")
+        raise EventsError(f"{path} names a scenario twice, or its footer has no `claim`")
     return Stream(results, footer, str(events[0].get("implementation", "")))
 
 
