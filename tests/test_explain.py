@@ -58,7 +58,7 @@ def test_a_defect_is_told_from_its_clause_to_its_diagram(
 
     assert said.startswith("D09 SEAL-KEEPS-MAX\n")
     for words in (
-        "the change    a seal raises the counter in place of setting it",
+        "the change    a seal only raises the offset counter, instead of setting it",
         "the clause    ROL-6 ",
         "the property  S9: A counter is raised or set only",
         "record_seal: Record a seal at what the fence answered",

@@ -1,1 +1,1 @@
-"""The faults that are seeded, and the remedies of findings, each by the subject that it is of."""
+"""The seeded defects, grouped by subject, and the remedies that remove findings."""

@@ -1,4 +1,4 @@
-"""Faults of the control plane, and of what a frontend takes over of its answers."""
+"""Defects in the control plane, and in how a frontend applies the control plane's answers."""
 
 from collections.abc import Callable
 
@@ -48,14 +48,14 @@ EQUAL = "a_seal_that_comes_second_moves_nothing"
 
 
 def listing(view: View, topic: TopicName, metadata: Metadata) -> View:
-    """The view with something else listed for a topic."""
+    """Return the view with the metadata of the vnode that owns `topic` replaced."""
     vnode = vnodes.route(view, topic)
     assert vnode is not None, "somebody owns the topic"
     return replace(view, vnodes=view.vnodes.set(vnode, metadata))
 
 
 def with_segment(view: View, segment_id: SegmentId, segment: Segment | None) -> View:
-    """The view with a segment listed so, or not at all."""
+    """Return the view with a segment's entry replaced, or removed if `segment` is None."""
     topic = segment_id.range_id.topic
     metadata = metadata_of(view, topic)
     listed = metadata.segments
@@ -64,14 +64,14 @@ def with_segment(view: View, segment_id: SegmentId, segment: Segment | None) -> 
 
 
 def registered(view: View, request: RegisterSegment) -> Answered:
-    """Register a segment, whatever speaks against it."""
+    """Add the requested segment to the view without any checks, and answer ok."""
     segment = Segment(request.range_id, request.replica_set, request.start_offset)
     return with_segment(view, request.segment_id, segment), Ok()
 
 
 @defect("D12", "command", "roll", 6, "a_recorded_length_is_final")
 def conflict_overwrites(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-19] The control plane takes the later of two lengths."""
+    """[RNG-19] The control plane lets a second seal overwrite a segment's recorded length."""
     answered, reply = original(view, request)
     if not isinstance(reply, AlreadySealed) or not isinstance(request, SealSegment):
         return answered, reply
@@ -85,7 +85,7 @@ def conflict_overwrites(original: Answering, view: View, request: Command) -> An
 def sealed_anew(
     original: Answering, view: View, request: Command, move: Callable[[Segment], Segment]
 ) -> Answered:
-    """Let a seal that says the same again move what is recorded."""
+    """Run a command; if it repeats an earlier seal, change the segment's entry with `move`."""
     answered, reply = original(view, request)
     if not isinstance(request, SealSegment) or not isinstance(reply, Ok) or answered != view:
         return answered, reply
@@ -95,19 +95,19 @@ def sealed_anew(
 
 @change("command", "roll", EQUAL)
 def equal_seal_moves_the_bytes(original: Answering, view: View, request: Command) -> Answered:
-    """A seal that says the same again moves the bytes."""
+    """Repeating a seal with the same length changes the segment's recorded byte size."""
     return sealed_anew(original, view, request, lambda one: replace(one, byte_size=ByteSize(1)))
 
 
 @change("command", "roll", EQUAL)
 def equal_seal_moves_the_time(original: Answering, view: View, request: Command) -> Answered:
-    """A seal that says the same again moves the time."""
+    """Repeating a seal with the same length changes the recorded time of the seal."""
     return sealed_anew(original, view, request, lambda one: replace(one, sealed_at=Millis(7)))
 
 
 @change("command", "roll", EQUAL)
 def equal_seal_moves_the_replicas(original: Answering, view: View, request: Command) -> Answered:
-    """A seal that says the same again moves the replicas."""
+    """Repeating a seal with the same length removes the segment's first replica."""
     return sealed_anew(
         original, view, request, lambda one: replace(one, replica_set=one.replica_set[1:])
     )
@@ -115,7 +115,7 @@ def equal_seal_moves_the_replicas(original: Answering, view: View, request: Comm
 
 @defect("D96", "command", "race", 3, "a_range_has_at_most_one_head")
 def second_head_registered(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-17] The control plane registers a segment for a range that has a head."""
+    """[RNG-17] The control plane registers a new segment for a range that already has a head."""
     answered, reply = original(view, request)
     if isinstance(reply, ActiveSegmentExists) and isinstance(request, RegisterSegment):
         return registered(view, request)
@@ -124,7 +124,7 @@ def second_head_registered(original: Answering, view: View, request: Command) ->
 
 @change("command", "roll", "the_segments_of_a_range_tile_its_offsets")
 def registers_anywhere(original: Answering, view: View, request: Command) -> Answered:
-    """The control plane asks no start for the edge."""
+    """The control plane registers a segment that does not start where the previous one ends."""
     answered, reply = original(view, request)
     if isinstance(reply, SegmentOverlap) and isinstance(request, RegisterSegment):
         return registered(view, request)
@@ -133,7 +133,7 @@ def registers_anywhere(original: Answering, view: View, request: Command) -> Ans
 
 @defect("D117", "command", "expire-remembered", 14, "a_range_has_at_most_one_head")
 def expired_id_taken(_: object, view: View, request: Command) -> Answered:
-    """[RNG-16] The control plane takes a registration whose id is below those that the range
+    """[RNG-16] The control plane registers a segment with a lower id than those that the range
     lists.
     """
     return vnodes.command(view, request, NOW)
@@ -141,7 +141,7 @@ def expired_id_taken(_: object, view: View, request: Command) -> Answered:
 
 @defect("D80", "command", "refresh", 2, "only_a_sealed_segment_is_removed")
 def head_removed(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-20] The control plane removes a segment without asking whether it is closed."""
+    """[RNG-20] The control plane removes a segment without checking that it is sealed."""
     now, reply = original(view, request)
     if not isinstance(reply, SegmentActive) or not isinstance(request, DeleteSegment):
         return now, reply
@@ -149,7 +149,7 @@ def head_removed(original: Answering, view: View, request: Command) -> Answered:
 
 
 def newest_view_comes_back(_: object, newest: View, *_given: object) -> View:
-    """[RNG-42] What an answer brings where commands do not go through a log."""
+    """[RNG-42] Return the control plane's newest state, as in the mode `authoritative`."""
     return newest
 
 
@@ -162,14 +162,14 @@ def newest_view_comes_back(_: object, newest: View, *_given: object) -> View:
     bring=newest_view_comes_back,
 )
 def commit_lost(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-24] The control plane answers a commit and keeps nothing of it."""
+    """[RNG-24] The control plane answers ok to a commit, but does not store the position."""
     answered, reply = original(view, request)
     return (view if isinstance(request, CommitOffset) else answered), reply
 
 
 @defect("D114", "command", "journal", 2, "a_commit_that_is_answered_stands")
 def first_commit_stays(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-24] The control plane answers ok to a commit and keeps the position that is there."""
+    """[RNG-24] The control plane answers ok to a later commit, but keeps the old position."""
     now, reply = original(view, request)
     if not isinstance(request, CommitOffset):
         return now, reply
@@ -180,18 +180,18 @@ def first_commit_stays(original: Answering, view: View, request: Command) -> Ans
 def due_after_the_first(
     _: object, parents: tuple[RangeId, ...], ready: tuple[RangeId, ...]
 ) -> bool:
-    """[ROL-40] Close the head of the first parent alone."""
+    """[ROL-40] Allow a merge as soon as the head of its first parent range is closed."""
     return ready[:1] == parents[:1]
 
 
 def always_due(*_: object) -> bool:
-    """[ROL-40] Send the command first, and fence afterwards."""
+    """[ROL-40] Allow a split or a merge at once, before any head is fenced."""
     return True
 
 
 @defect("D71", "command", "split", 3, "a_retired_range_has_no_head")
 def split_under_a_head(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-9, RNG-11] The control plane retires a range that has a head."""
+    """[RNG-9, RNG-11] The control plane splits or merges a range that still has a head."""
     answered, reply = original(view, request)
     if not isinstance(reply, ActiveSegmentExists) or not isinstance(
         request, SplitRange | MergeRanges
@@ -206,9 +206,7 @@ def split_under_a_head(original: Answering, view: View, request: Command) -> Ans
 
 @defect("D50", "command", "split", 4, "a_retired_range_takes_no_record", is_due=always_due)
 def split_before_fence(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-9, RNG-11] A range is retired first and its head fenced afterwards; nothing asks for the
-    head.
-    """
+    """[RNG-9, RNG-11] The control plane lets a range be split before its head is fenced."""
     return split_under_a_head(original, view, request)
 
 
@@ -221,17 +219,13 @@ def split_before_fence(original: Answering, view: View, request: Command) -> Ans
     is_due=due_after_the_first,
 )
 def merge_fences_one(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-9, RNG-11] A merge fences the first parent alone, and nothing asks for the head of the
-    other.
-    """
+    """[RNG-9, RNG-11] The control plane lets a merge fence only one of its two parent ranges."""
     return split_under_a_head(original, view, request)
 
 
 @defect("D61", "command", "merge", 3, "an_ancestor_is_listed_once_and_after_its_own")
 def shared_ancestor_twice(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-12] A merge lists the ancestors of both parents one after the other, shared ones
-    twice.
-    """
+    """[RNG-12] A merged range lists an ancestor twice if both its parents descend from it."""
     answered, reply = original(view, request)
     if not isinstance(request, MergeRanges) or not isinstance(reply, Created):
         return answered, reply
@@ -250,7 +244,10 @@ def split_so(
     request: Command,
     change: Callable[[Metadata, RangeId, RangeId, RangeId], Metadata],
 ) -> Answered:
-    """Split a range, and list something else of it: told are the parent and its two children."""
+    """Run a command; if it splits a range, change the resulting metadata with `change`.
+
+    `change` takes the metadata, the id of the parent range, and the ids of its two children.
+    """
     answered, reply = original(view, request)
     if not isinstance(request, SplitRange) or not isinstance(reply, Created):
         return answered, reply
@@ -261,7 +258,7 @@ def split_so(
 
 @defect("D76", "command", "split", 2, "the_active_ranges_tile_the_keyspace")
 def children_overlap(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-10] The first child of a split keeps the whole block."""
+    """[RNG-10] The first child of a split gets all the parent's keys instead of half."""
 
     def overlapping(metadata: Metadata, _: RangeId, left: RangeId, right: RangeId) -> Metadata:
         ranges = metadata.ranges
@@ -273,7 +270,7 @@ def children_overlap(original: Answering, view: View, request: Command) -> Answe
 
 @defect("D77", "command", "split", 2, "a_range_that_was_listed_keeps_its_block")
 def id_taken_again(original: Answering, view: View, request: Command) -> Answered:
-    """[RNG-8] The lower half of a split goes on under the id of its parent."""
+    """[RNG-8] The first child of a split reuses the id of its parent range."""
 
     def going_on(metadata: Metadata, parent: RangeId, left: RangeId, _: RangeId) -> Metadata:
         ranges = metadata.ranges
@@ -300,7 +297,7 @@ def segments_carried(original: Answering, view: View, request: Command) -> Answe
 def refused_reshape_kept(
     _: object, front: Frontend, range_id: RangeId, tell: CommandFun
 ) -> Commanded:
-    """[RNG-15] A frontend keeps the view that came with a refused split."""
+    """[RNG-15] A frontend keeps the view that came with the refusal of its split."""
     request = SplitRange(range_id)
     view, reply = tell(front.view, request)
     return keep_view(front, view, request), reply
@@ -317,7 +314,7 @@ def refused_reshape_kept(
 def split_seals_itself(
     original: Callable[..., Commanded], front: Frontend, range_id: RangeId, tell: CommandFun
 ) -> Commanded:
-    """[RNG-14] A split seals its range's head at the frontend's own counter, and nobody fences."""
+    """[RNG-14] A split seals the range's head at the frontend's offset counter, without a fence."""
     listed = active_segment(metadata_of(front.view, range_id.topic), range_id)
     if listed is not None:
         length = Count(front.offsets.get(range_id, Offset(0)) - listed[1].start_offset)
@@ -338,5 +335,5 @@ def refused_applied_locally(
 
 @defect("D115", "bring", "journal", 2, "a_command_changes_the_view_only_by_its_answer")
 def own_view_comes_back(_: object, *given: object) -> View:
-    """[RNG-43] An answer brings the caller's own view in place of the control plane's."""
+    """[RNG-43] A command's answer carries the frontend's own view, not the control plane's."""
     return bring_own(*given)  # type: ignore[arg-type] # as bring is called

@@ -1,4 +1,4 @@
-"""Faults of plans, of answers to batches, and of the brokers that new segments are placed on."""
+"""Defects in how a frontend plans batches, handles their answers, and places new segments."""
 
 from collections.abc import Callable, Iterable
 from functools import wraps
@@ -47,7 +47,7 @@ FAILED = "a_plan_that_fails_changes_nothing"
 def offset_mismatch_fails(
     original: Callable[..., tuple[Frontend, bool]], front: Frontend, sent: Dispatch, last: Offset
 ) -> tuple[Frontend, bool]:
-    """[PRD-31] An answer that differs from the plan fails the batch."""
+    """[PRD-31] A batch fails if it is stored at other offsets than the frontend expected."""
     return original(front, sent, last)[0], last == sent.last
 
 
@@ -61,7 +61,7 @@ def offset_mismatch_fails(
 def adopt_unguarded(
     _: object, front: Frontend, range_id: RangeId, _segment_id: SegmentId, last: Offset
 ) -> Frontend:
-    """[PRD-24] An answer is adopted whichever segment it names."""
+    """[PRD-24] A batch's answer raises the offset counter even if its segment is not the head."""
     raised = producing.raise_counter(front, range_id, Offset(last + 1))
     return replace(raised, unrecovered=front.unrecovered - {range_id})
 
@@ -70,7 +70,7 @@ def adopt_unguarded(
 def adopt_for_any_segment(
     _: object, front: Frontend, range_id: RangeId, _segment_id: SegmentId, last: Offset
 ) -> Frontend:
-    """An answer sets the counter, whichever segment it names."""
+    """A batch's answer sets the offset counter even if its segment is not the head."""
     return with_counter(front, range_id, Offset(last + 1))
 
 
@@ -78,7 +78,7 @@ def adopt_for_any_segment(
 def adopt_sets(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, last: Offset
 ) -> Frontend:
-    """[PRD-23] An answer sets the counter in place of raising it."""
+    """[PRD-23] A batch's answer sets the offset counter even if that lowers it."""
     adopted = original(front, range_id, segment_id, last)
     head = front.heads.get(range_id)
     if head is None or head.id != segment_id:
@@ -88,25 +88,27 @@ def adopt_sets(
 
 @defect("D32", "adopt_offsets", "roll", 7, "an_adopted_answer_ends_the_wait")
 def unrecovered_blocks_writes(original: Moving, front: Frontend, *given: object) -> Frontend:
-    """[PRD-25] An adopted answer does not end the wait for a recovery."""
+    """[PRD-25] A range's end stays marked as unknown after the primary acknowledges a batch."""
     return replace(original(front, *given), unrecovered=front.unrecovered)
 
 
 @defect("D42", "give_up", "roll", 2, "a_failed_batch_gives_no_offsets_back")
 def offsets_given_back(_: object, front: Frontend, range_id: RangeId, count: Count) -> Frontend:
-    """[PRD-18, PRD-28] A batch that failed lowers the counter."""
+    """[PRD-18, PRD-28] When a batch fails, the frontend lowers its offset counter by the batch's
+    size.
+    """
     return with_counter(front, range_id, Offset(counter_of(front, range_id) - count))
 
 
 @defect("D131", "is_planned_again", "roll", 5, "a_refused_batch_is_held_once_behind_an_own_fence")
 def own_refusal_handed_on(_: object, _is_own: bool, _is_again: bool) -> bool:
-    """[PRD-29] A batch that the frontend's own fence refused fails at once."""
+    """[PRD-29] A batch refused because of the frontend's own fence fails, and is not retried."""
     return False
 
 
 @defect("D28", "produce_plan", "roll", 1, "a_range_stays_writable_while_it_owes_a_roll")
 def roll_is_a_barrier(original: Planning, front: Frontend, *given: object) -> Plan:
-    """[ROL-12] A head is closed as soon as its roll is owed."""
+    """[ROL-12] A frontend drops its cached head as soon as a roll is due, before the fence."""
     planned, reply = original(front, *given)
     for roll in rolling.due_rolls(planned):
         planned = rolling.evict_head(planned, roll.range_id)
@@ -117,7 +119,7 @@ def roll_is_a_barrier(original: Planning, front: Frontend, *given: object) -> Pl
 def plan_leaks(
     original: Planning, front: Frontend, topic: TopicName, records: Records, *given: object
 ) -> Plan:
-    """[PRD-17] A plan that fails keeps its reservation."""
+    """[PRD-17] A frontend keeps the offsets that it reserved for a batch whose planning failed."""
     planned, reply = original(front, topic, records, *given)
     groups = producing.route(front, topic, records)
     if isinstance(reply, Planned) or isinstance(groups, Refusal):
@@ -130,7 +132,7 @@ def plan_leaks(
 
 @change("produce_plan", "roll", "a_plan_raises_the_counter_by_its_batch")
 def plan_without_reserving(original: Planning, front: Frontend, *given: object) -> Plan:
-    """A plan leaves the counter where it was."""
+    """A frontend plans a batch without advancing its offset counter."""
     planned, reply = original(front, *given)
     return replace(planned, offsets=front.offsets), reply
 
@@ -144,7 +146,7 @@ def lost_race_view_kept(
     tell: CommandFun,
     *given: object,
 ) -> Plan:
-    """[PRD-12] A registration that lost its race leaves the view that came with the refusal."""
+    """[PRD-12] A frontend that loses the race to register a segment keeps the refusal's view."""
     brought = [front.view]
 
     def listen(view: View, command: Command) -> tuple[View, CommandReply]:
@@ -161,14 +163,17 @@ def lost_race_view_kept(
 def unopened_is_unknown(
     original: Planning, front: Frontend, topic: TopicName, *given: object
 ) -> Plan:
-    """[PRD-5] A topic on whose vnode no segment is listed is answered as unknown."""
+    """[PRD-5] A frontend answers that a topic is unknown if the topic's vnode lists no segment."""
     if not metadata_of(front.view, topic).segments:
         return front, NoSuchTopic()
     return original(front, topic, *given)
 
 
 def by_options(change: Callable[[Options], Options]) -> Planning:
-    """Plan as if the options of the frontend were others."""
+    """Turn a function that changes a frontend's options into a defect of `produce_plan`.
+
+    The defect plans a batch with the changed options, and then restores the old ones.
+    """
 
     @wraps(change)
     def plan(original: Planning, front: Frontend, *given: object) -> Plan:
@@ -181,7 +186,7 @@ def by_options(change: Callable[[Options], Options]) -> Planning:
 @defect("D70", "produce_plan", "merge", 3, "a_record_lies_in_the_range_that_owns_its_key")
 @by_options
 def key_hashed_elsewhere(options: Options) -> Options:
-    """[PRD-3] A frontend places keys by another function than everybody else."""
+    """[PRD-3] A frontend maps keys to ranges with a different hash function than the others."""
 
     def mirrored(key: bytes | None, size: int) -> Position:
         return Position(size - 1 - options.position_fun(key, size))
@@ -192,14 +197,14 @@ def key_hashed_elsewhere(options: Options) -> Options:
 @defect("D82", "produce_plan", "policy", 2, "a_new_segment_is_placed_on_brokers_that_are_there")
 @by_options
 def brokers_as_opened(options: Options) -> Options:
-    """[PLC-15] New segments are placed on the brokers that the frontend was opened with."""
+    """[PLC-15] A frontend places new segments on the brokers that it knew at its start."""
     return replace(options, brokers=COMMANDED["policy"].options.brokers)
 
 
 @defect("D83", "produce_plan", "policy", 2, "a_new_segment_spans_as_many_domains_as_it_can")
 @by_options
 def racks_as_opened(options: Options) -> Options:
-    """[PLC-15] New segments are spread by the attributes that the frontend was opened with."""
+    """[PLC-15] A frontend spreads replicas by the broker attributes that it knew at its start."""
     return replace(options, broker_attributes=COMMANDED["policy"].options.broker_attributes)
 
 
@@ -212,40 +217,42 @@ def racks_as_opened(options: Options) -> Options:
 )
 @by_options
 def one_replica_more(options: Options) -> Options:
-    """[PLC-6] A new segment is kept by one broker more than was asked for."""
+    """[PLC-6] A new segment gets one replica more than the replication factor."""
     return replace(options, replication_factor=options.replication_factor + 1)
 
 
 @defect("D86", "produce_plan", "policy", 3, "a_hard_policy_places_nothing_thinly")
 @by_options
 def hard_is_soft(options: Options) -> Options:
-    """[PLC-10] A hard policy places what spans too few domains."""
+    """[PLC-10] A hard placement policy accepts replicas that span too few failure domains."""
     return replace(options, placement_policy="soft")
 
 
 @defect("D87", "produce_plan", "policy", 1, "a_placement_is_refused_only_where_domains_are_missing")
 @by_options
 def one_domain_more(options: Options) -> Options:
-    """[PLC-10] A segment is refused that spans exactly as many domains as were asked for."""
+    """[PLC-10] A segment is refused although it spans exactly the required failure domains."""
     return replace(options, min_domains=(options.min_domains or 0) + 1)
 
 
 @defect("D84", "produce_plan", "policy", 3, "a_hard_policy_places_nothing_thinly")
 def policy_ignored(original: Planning, front: Frontend, *given: object) -> Plan:
-    """[PLC-14] The policy that a topic is bound to is not looked up."""
+    """[PLC-14] A frontend ignores the topic's own placement policy."""
     *plan, _policy = given
     return original(front, *plan)
 
 
 @defect("D81", "set_brokers", "policy", 1, "what_the_membership_says_is_taken_over")
 def members_ignored(_: object, front: Frontend, _brokers: Iterable[Broker]) -> Frontend:
-    """[PLC-15] A frontend stays with the brokers that it was opened with."""
+    """[PLC-15] A frontend ignores updates to the list of brokers."""
     return front
 
 
 @defect("D88", "domain_violations", "policy", 3, "thin_segments_are_counted")
 def own_topics_counted(_: object, front: Frontend) -> Map[TopicName, Count]:
-    """[PLC-18] Thin segments are counted only in topics that the frontend writes to."""
+    """[PLC-18] Segments in too few failure domains are counted only for topics that the frontend
+    writes to.
+    """
     own = {range_id.topic for range_id in front.heads}
     counted = placing.domain_violations(front)
     return Map((topic, count) for topic, count in counted.items() if topic in own)

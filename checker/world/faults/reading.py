@@ -1,4 +1,4 @@
-"""Faults of reads, pages and histories."""
+"""Defects in how a frontend reads records: single reads, consumers' pages and histories."""
 
 from collections.abc import Callable
 
@@ -38,24 +38,24 @@ BETWEEN = "a_page_delivers_what_is_stored_between_its_cursors"
 
 
 def place_of(cursor: ConsumeCursor) -> Cursor:
-    """Where a page begins."""
+    """Return the position at which a page begins; `START` is offset 0 of the first range read."""
     return Cursor(0, Offset(0)) if cursor == START else cursor
 
 
 def sources_of(front: Frontend, range_id: RangeId) -> tuple[RangeId, ...]:
-    """The ranges whose records a page of a range may have."""
+    """Return the ranges that a consumer of a range reads: its ancestors, then the range itself."""
     block = metadata_of(front.view, range_id.topic).ranges.get(range_id)
     return () if block is None else (*block.parents, range_id)
 
 
 def seeing(front: Frontend, range_id: RangeId, change: Callable[[Metadata], Metadata]) -> Frontend:
-    """The frontend, whose view lists something else of the topic of a range."""
+    """Return a copy of the frontend, with `change` applied to its view of a range's topic."""
     metadata = change(metadata_of(front.view, range_id.topic))
     return replace(front, view=listing(front.view, range_id.topic, metadata))
 
 
 def keeping(front: Frontend, range_id: RangeId, kept: set[SegmentId]) -> Frontend:
-    """The frontend, whose view lists only these segments of a range."""
+    """Return a copy of the frontend whose view lists only the `kept` segments of a range."""
 
     def without_others(metadata: Metadata) -> Metadata:
         segments = metadata.segments
@@ -68,13 +68,13 @@ def keeping(front: Frontend, range_id: RangeId, kept: set[SegmentId]) -> Fronten
 
 @defect("D30", "read_consume", "read-holes", 3, "a_range_whose_end_is_unknown_serves_no_page")
 def unknown_end_served(original: Paging, front: Frontend, *given: object) -> Answer:
-    """[RDG-16] A range whose end was never learned answers a page."""
+    """[RDG-16] A frontend serves a page of a range without knowing where the range ends."""
     return original(replace(front, unrecovered=frozenset[RangeId]()), *given)
 
 
 @defect("D120", "read_consume", "recover", 3, "an_unrecovered_range_is_not_read")
 def unrecovered_range_served(original: Paging, front: Frontend, *given: object) -> Answer:
-    """[RDG-16] A range that waits for its recovery is read up to its counter."""
+    """[RDG-16] A frontend serves a range up to its offset counter before it learns the real end."""
     return unknown_end_served(original, front, *given)
 
 
@@ -82,7 +82,7 @@ def unrecovered_range_served(original: Paging, front: Frontend, *given: object) 
 def hole_wedges(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
-    """[RDG-4] A page finds nothing above a hole."""
+    """[RDG-4] A page finds no records after a gap between two segments."""
     at, narrow = place_of(cursor), front
     for place, source in enumerate(sources_of(front, range_id)):
         narrow = up_to_a_hole(narrow, source, at.offset if place == at.source else Offset(0))
@@ -90,7 +90,7 @@ def hole_wedges(
 
 
 def up_to_a_hole(front: Frontend, range_id: RangeId, offset: Offset) -> Frontend:
-    """The frontend, whose view lists nothing of a range beyond the first hole above an offset."""
+    """Return a copy of the frontend whose view of a range ends at the first gap after `offset`."""
     kept: set[SegmentId] = set()
     at = offset
     for each, segment in segments_of(metadata_of(front.view, range_id.topic), range_id):
@@ -107,7 +107,7 @@ def up_to_a_hole(front: Frontend, range_id: RangeId, offset: Offset) -> Frontend
 def zero_length_wedges(
     original: Callable[..., ReadReply], front: Frontend, range_id: RangeId, *given: object
 ) -> ReadReply:
-    """[RDG-5] Among segments with one start a read asks the first alone."""
+    """[RDG-5] If several segments start at the same offset, a read asks only the first."""
     listed = segments_of(metadata_of(front.view, range_id.topic), range_id)
     starts = [segment.start_offset for _, segment in listed]
     # Compared one by one, so that it runs on offsets that nobody knows.
@@ -123,7 +123,7 @@ def zero_length_wedges(
 def page_leads_back(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
-    """[RDG-11] A later page leads its consumer back to the start."""
+    """[RDG-11] Every page after the first returns a cursor that points to the start."""
     page = original(front, range_id, cursor, *given)
     return replace(page, cursor=START) if isinstance(page, Page) and cursor != START else page
 
@@ -132,7 +132,7 @@ def page_leads_back(
 def count_from_request(
     original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
 ) -> Answer:
-    """[RDG-11] The cursor is where the page was asked plus how many records came."""
+    """[RDG-11] The next cursor is the requested offset plus the record count, ignoring gaps."""
     page, at = original(front, range_id, cursor, *given), place_of(cursor)
     if isinstance(page, Refusal) or not isinstance(page.cursor, Cursor) or not page.records:
         return page
@@ -146,14 +146,17 @@ def reading_by(
     given: tuple[object, ...],
     change: Callable[..., ReadReply],
 ) -> Answer:
-    """Make a call that asks the stores otherwise."""
+    """Call `original`, but pass each of its reads from a store through `change`.
+
+    The last item of `given` is the function that reads. `change` takes it, then its arguments.
+    """
     *before, stores = given
     return original(*before, lambda *asked: change(stores, *asked))
 
 
 @defect("D55", "read_consume", "read-overrun", 1, BETWEEN)
 def no_clamp(original: Paging, *given: object) -> Answer:
-    """[RDG-6] A sealed segment is asked for more than its length."""
+    """[RDG-6] A read asks a sealed segment for records beyond its recorded length."""
     most = given[-2]
     return reading_by(
         original, given, lambda stores, broker, each, offset, _: stores(broker, each, offset, most)
@@ -169,7 +172,7 @@ def page_overfull(
     most: Count,
     *stores: object,
 ) -> Answer:
-    """[RDG-9] Each segment is asked for a whole page, whatever the page holds already."""
+    """[RDG-9] A read asks each segment for a full page, even if the page already has records."""
     segments = segments_in(front)
 
     def whole(
@@ -183,13 +186,13 @@ def page_overfull(
 
 
 def segments_in(front: Frontend) -> dict[SegmentId, Segment]:
-    """All segments that a frontend's view lists."""
+    """Return all segments in a frontend's view, by id."""
     return {each: one for part in front.view.vnodes.values() for each, one in part.segments.items()}
 
 
 @defect("D57", "read_consume", "read", 3, "a_failed_read_fails_the_page")
 def error_is_eof(original: Paging, *given: object) -> Answer:
-    """[RDG-8] A failed read counts as the end of its source."""
+    """[RDG-8] A frontend treats a failed read from a store as the end of the data."""
 
     def hidden(stores: Stores, *asked: object) -> ReadReply:
         reply = stores(*asked)
@@ -200,7 +203,7 @@ def error_is_eof(original: Paging, *given: object) -> Answer:
 
 @defect("D67", "read_consume", "read", 3, "a_page_asks_primaries_alone")
 def last_replica_asked(original: Paging, front: Frontend, *given: object) -> Answer:
-    """[RDG-7] A read asks the last replica of a segment."""
+    """[RDG-7] A read asks the last replica of a segment instead of its primary."""
     segments = segments_in(front)
 
     def last(stores: Stores, _: Broker, each: SegmentId, *asked: object) -> ReadReply:
@@ -218,7 +221,7 @@ def self_source_ends(
     most: Count,
     *given: object,
 ) -> Answer:
-    """[RDG-18] A page that is caught up answers a cursor past the last source."""
+    """[RDG-18] A page that reaches the end of the log returns a cursor past the range itself."""
     page = original(front, range_id, cursor, most, *given)
     if isinstance(page, Refusal) or len(page.records) >= most:
         return page
@@ -227,14 +230,14 @@ def self_source_ends(
 
 @defect("D73", "read_consume", "read", 6, "a_page_lists_what_it_passed_and_is_no_longer_stored")
 def skips_unsaid(original: Paging, *given: object) -> Answer:
-    """[RDG-20] A page steps over what has expired and does not say so."""
+    """[RDG-20] A page skips expired records without reporting them."""
     page = original(*given)
     return page if isinstance(page, Refusal) else replace(page, skips=())
 
 
 @defect("D79", "read_consume", "read", 6, "a_skip_covers_nothing_that_is_stored")
 def skip_too_long(original: Paging, *given: object) -> Answer:
-    """[RDG-21] A skip counts the record that was read as lost."""
+    """[RDG-21] A page reports one skipped offset too many, so a stored record counts as lost."""
     page = original(*given)
     if isinstance(page, Refusal):
         return page
@@ -251,7 +254,7 @@ def skip_listed_ahead(
     most: Count,
     *given: object,
 ) -> Answer:
-    """[RDG-20] A page lists the hole that lies behind its cursor, and so does the next one."""
+    """[RDG-20] A page reports a gap that its cursor has not passed, so the next page repeats it."""
     page = original(front, range_id, cursor, most, *given)
     if isinstance(page, Refusal) or len(page.records) < most:
         return page
@@ -263,7 +266,7 @@ def skip_listed_ahead(
 def page_moves_the_counter(
     _: object, front: Frontend, range_id: RangeId, answer: Answer
 ) -> Frontend:
-    """[RDG-34] A frontend takes the end of a page that it served for the end of the range."""
+    """[RDG-34] A frontend sets its offset counter to the end of a page that it served."""
     if not isinstance(answer, Page) or not answer.records or answer.cursor == START:
         return front
     return with_counter(front, range_id, answer.cursor.offset)
@@ -278,7 +281,7 @@ def empty_page_loops(
     most: Count,
     stores: Stores,
 ) -> History:
-    """[RDG-27, RDG-28] A history page without records keeps its cursor."""
+    """[RDG-27, RDG-28] An empty page of a range's history does not advance the cursor."""
     found: list[ReadReply] = []
 
     def listen(*asked: object) -> ReadReply:
@@ -296,7 +299,7 @@ def empty_page_loops(
 def history_unfiltered(
     original: Callable[..., History], front: Frontend, range_id: RangeId, *given: object
 ) -> History:
-    """[RDG-13] A history delivers an ancestor's records of all keys."""
+    """[RDG-13] A range's history includes an ancestor's records with keys of other ranges."""
 
     def whole(metadata: Metadata) -> Metadata:
         block = metadata.ranges[range_id]
@@ -310,7 +313,9 @@ def history_unfiltered(
     "D150", "read_consume", "read-empty", 8, "a_page_lists_what_it_passed_and_is_no_longer_stored"
 )
 def empty_seal_hides_a_loss(original: Paging, front: Frontend, *given: object) -> Answer:
-    """[RDG-22] What an ancestor has lost is counted from the edge of an empty last segment."""
+    """[RDG-22] If an ancestor range ends in an empty segment, expired records before it are not
+    reported.
+    """
     page = original(front, *given)
     if not isinstance(page, Page):
         return page
@@ -319,7 +324,10 @@ def empty_seal_hides_a_loss(original: Paging, front: Frontend, *given: object) -
 
 
 def behind_empty_segments(front: Frontend, skip: Skip) -> Skip:
-    """A skip at the end of an ancestor, without what lies below the empty segments there."""
+    """Return a skip without the offsets before an ancestor range's final empty segments.
+
+    A skip reports expired offsets to a consumer. All other skips are returned unchanged.
+    """
     listed = segments_of(metadata_of(front.view, skip.range_id.topic), skip.source_range_id)
     above = [each for _, each in listed if each.start_offset > skip.from_offset]
     if (

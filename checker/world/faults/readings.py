@@ -1,6 +1,7 @@
-"""Other readings of the source: what `spec.freedoms` lets a broker do in place of the reference.
+"""The behaviours that `spec.freedoms` allows a frontend, although they differ from the reference.
 
-They are called as faults are: with the function that they take the place of first.
+Each is called a reading: another way to interpret Malachi's documents. Like a defect, a reading
+takes the function that it replaces, and then that function's arguments.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -49,19 +50,19 @@ Paging = Callable[..., Page | Refusal]
 
 
 def listed(front: Frontend, segment_id: SegmentId) -> Segment | None:
-    """What the view says of a segment."""
+    """Return a segment's entry in the frontend's view, or None."""
     return metadata_of(front.view, segment_id.range_id.topic).segments.get(segment_id)
 
 
 def guess_is_an_end(original: Function, front: Frontend, *given: object) -> Any:  # noqa: ANN401
-    """[RFR-35] Take any counter for a learned end."""
+    """[RFR-35] Treat every offset counter as the known end of its range, even a guessed one."""
     return original(replace(front, guessed=frozenset[RangeId]()), *given)
 
 
 def heal_leaving_what_was_refused(
     original: Function, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
-    """[HEA-2, HEA-5] Change what is cached only for commands that took."""
+    """[HEA-2, HEA-5] Apply a heal, but update the frontend's cache only for successful commands."""
     answer: CommandReply = Ok()
     for command in commands:
         healed, reply = original(front, (command,), tell)
@@ -72,14 +73,14 @@ def heal_leaving_what_was_refused(
 
 
 def sweep_believed(original: Moving, front: Frontend, *given: object) -> Frontend:
-    """[ROL-15] Owe the roll of whatever the sweep calls active."""
+    """[ROL-15] Start a roll of every requested segment, without checking it against the view."""
     return replace(original(replace(front, view=vnodes.single()), *given), view=front.view)
 
 
 def sealed_head_named(
     original: Callable[..., Roll | None], front: Frontend, range_id: RangeId
 ) -> Roll | None:
-    """[ROL-24] Name the cached head wherever the view lists no active segment."""
+    """[ROL-24] If the view lists no active segment, fence the cached head, even a sealed one."""
     if active_segment(metadata_of(front.view, range_id.topic), range_id) is None:
         front = replace(front, view=vnodes.single())
     return original(front, range_id)
@@ -88,7 +89,7 @@ def sealed_head_named(
 def counter_set_under_a_head(
     original: Moving, front: Frontend, range_id: RangeId, segment_id: SegmentId, end: Offset
 ) -> Frontend:
-    """[ROL-29] Set the counter whenever the owed roll is cleared."""
+    """[ROL-29] Set the offset counter whenever a refused batch clears a pending roll."""
     after = original(front, range_id, segment_id, end)
     if after.rolling == front.rolling:
         return after
@@ -98,7 +99,7 @@ def counter_set_under_a_head(
 def counter_healed_under_a_head(
     original: Function, front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> tuple[Frontend, CommandReply]:
-    """[HEA-4] The same where a heal seals the segment."""
+    """[HEA-4] Set the offset counter to the sealed end whenever a heal clears a pending roll."""
     answer: CommandReply = Ok()
     for command in commands:
         owed = front.rolling
@@ -113,7 +114,7 @@ def counter_healed_under_a_head(
 def refusal_left_to_the_caller(
     original: Function, front: Frontend, *given: object
 ) -> tuple[Frontend, object]:
-    """[PRD-22] Answer `sealed` like any other error, and keep the head."""
+    """[PRD-22] Return `sealed` to the caller like any other error, and keep the cached head."""
     after, reply = original(front, *given)
     for range_id, head in front.heads.items():
         if isinstance(reply, Sealed) and range_id not in after.heads:
@@ -127,7 +128,7 @@ def refusal_left_to_the_caller(
 
 
 def keeping_heads(original: Moving, front: Frontend, *, where: State) -> Frontend:
-    """Keep the heads that the view does not call sealed, in ranges of one state."""
+    """Call `original`, but keep the unsealed cached heads of ranges in the state `where`."""
     kept = {
         range_id: head
         for range_id, head in front.heads.items()
@@ -141,23 +142,23 @@ def keeping_heads(original: Moving, front: Frontend, *, where: State) -> Fronten
 
 
 def retired_head_kept(original: Moving, front: Frontend) -> Frontend:
-    """[RFR-13] Keep the head of a retired range until the view calls the segment sealed."""
+    """[RFR-13] Keep a split or merged range's cached head until the view lists it as sealed."""
     return keeping_heads(original, front, where=State.SEALED)
 
 
 def unlisted_head_kept(original: Moving, front: Frontend) -> Frontend:
-    """[RFR-36] Keep a head that the view lacks, whatever else it lists."""
+    """[RFR-36] Keep a cached head that the view lacks, even if the view has a later segment."""
     return keeping_heads(original, front, where=State.ACTIVE)
 
 
 def owing_again(after: Frontend, before: Frontend, roll: Roll) -> Frontend:
-    """The frontend with a roll, and the wait for its fence, as they were."""
+    """Return `after` with `roll` pending again, and its fence awaited as in `before`."""
     waits = {each: one for each, one in before.fencing.items() if each == roll.range_id}
     return replace(rolling.owe_roll(after, roll), fencing=after.fencing.update(waits))
 
 
 def cached_roll_kept(original: Moving, front: Frontend) -> Frontend:
-    """[RFR-15] Keep the roll of a head that stays cached."""
+    """[RFR-15] At a refresh, keep the pending roll of a head that stays cached."""
     after = original(front)
     for roll in rolling.due_rolls(front):
         if any(head.id == roll.segment_id for head in after.heads.values()):
@@ -166,7 +167,7 @@ def cached_roll_kept(original: Moving, front: Frontend) -> Frontend:
 
 
 def no_head_without_replicas(original: Moving, front: Frontend) -> Frontend:
-    """[RFR-17] Let a later head overtake a roll only if it has a replica."""
+    """[RFR-17] At a refresh, let a later head cancel a pending roll only if it has a replica."""
     after = original(front)
     for roll in rolling.due_rolls(front):
         head = active_segment(metadata_of(front.view, roll.range_id.topic), roll.range_id)
@@ -187,7 +188,7 @@ def heads_follow_the_listing(original: Moving, front: Frontend) -> Frontend:
 
 
 def cursor_left(original: Paging, front: Frontend, *given: object) -> Page | Refusal:
-    """[RDG-19] Stay in front of what has expired until a record is read behind it."""
+    """[RDG-19] Keep the cursor before expired offsets until a record after them is read."""
     page = original(front, *given)
     if not isinstance(page, Page) or not page.skips or page.skips[-1].source is not Source.SELF:
         return page
@@ -206,7 +207,10 @@ def whole_pages_asked(
     most: Count,
     read_fun: ReadFun,
 ) -> Page | Refusal:
-    """[RDG-11] Ask an ancestor for whole pages, and pass the other keys that follow a full one."""
+    """[RDG-11] Ask the segments of an ancestor range for full pages, even if fewer records fit.
+
+    If all the records that did not fit have keys of other ranges, the cursor moves past them.
+    """
     block = metadata_of(front.view, range_id.topic).ranges.get(range_id)
     rest: dict[SegmentId, tuple[Record, ...]] = {}
 
@@ -236,7 +240,7 @@ def whole_pages_asked(
 def waiting_for_ancestors(
     original: Paging, front: Frontend, range_id: RangeId, *given: object
 ) -> Page | Refusal:
-    """[RDG-41] Refuse every page of a range that has an unrecovered ancestor."""
+    """[RDG-41] Refuse to serve a range while the end of one of its ancestors is unknown."""
     block = metadata_of(front.view, range_id.topic).ranges.get(range_id)
     if block is not None and not front.unrecovered.isdisjoint(block.parents):
         return MetadataUnavailable()
@@ -245,13 +249,13 @@ def waiting_for_ancestors(
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """One way to use a freedom."""
+    """One allowed behaviour that differs from the reference, and the calls that it affects."""
 
     freedom: freedoms.Freedom
     calls: tuple[str, ...]
     function: Function
     needs: str = ""
-    """The field of a frontend that has to hold something, or the reading changes nothing."""
+    """The field of `Frontend` that must not be empty for this behaviour to have any effect."""
 
 
 HEALS = ("apply_heal", "apply_heal_reply")
@@ -273,11 +277,11 @@ READINGS = (
     Reading(freedoms.WAITING, ("read_consume",), cursor_left),
     Reading(freedoms.WAITING, ("read_consume",), waiting_for_ancestors, "unrecovered"),
 )
-"""Where a broker takes several in one call, a later one is wrapped around an earlier one."""
+"""All allowed alternatives to the reference. If several apply, later ones wrap earlier ones."""
 
 
 def choices(call: str, front: Frontend) -> Iterator[tuple[Function, ...]]:
-    """Every selection of readings that may change what a call does to this frontend."""
+    """Yield every combination of allowed alternatives that may affect a call on this frontend."""
     found = [
         each.function
         for each in READINGS
@@ -288,7 +292,7 @@ def choices(call: str, front: Frontend) -> Iterator[tuple[Function, ...]]:
 
 
 def together(chosen: tuple[Function, ...]) -> Function:
-    """Several readings as one."""
+    """Combine several alternative behaviours into one function; later ones wrap earlier ones."""
     return lambda original, *given: reduce(
         lambda inner, outer: partial(outer, inner), chosen, original
     )(*given)

@@ -1,6 +1,6 @@
-"""The smallest rules that close findings, each in the place of another. None is on by default.
+"""The remedies: small changes of a rule that each remove a finding. All are off by default.
 
-They are called as faults are: with the function that they take the place of first.
+Like a defect, a remedy takes the function that it replaces, and then that function's arguments.
 """
 
 from collections.abc import Callable, Iterable
@@ -66,10 +66,10 @@ Reply = TypeVar("Reply")
 def journaling_what_took(
     original: Callable[..., Called], front: Frontend, *given: object
 ) -> Called:
-    """[RFR-6] Keep of a call only the commands that were answered with success.
+    """[RFR-6] Run a call, but add only its successful commands to the frontend's journal.
 
-    A command that was refused was not done, whatever view came with the answer, and there is
-    nothing in it to be done again.
+    A refused command had no effect, even if its answer carried a new view. So a refresh must not
+    replay it.
     """
     *before, tell = given
     assert callable(tell), "a call is given its command_fun last"
@@ -89,18 +89,24 @@ def journaling_what_took(
 
 
 def overtaken_read_dropped(original: Moving, front: Frontend, view: View) -> Frontend:
-    """[RFR-4] Install no read once an answer has come since the last one: its view is newer."""
+    """[RFR-4] Discard a refresh's read if a command was answered since the last refresh.
+
+    The view that came with that answer is newer than the read.
+    """
     taken, emptied = refreshing.take_journal(front)
     return refreshing.drop_stale_active_segments(emptied) if taken else original(front, view)
 
 
 def unknown_vnode_awaited(original: Moving, front: Frontend, begun: PendingRead) -> Frontend:
-    """[RFR-2] Install no read that lacks a vnode of which nothing is held: topics moved there."""
+    """[RFR-2] Discard a refresh's read if a vnode that is not in the view did not answer.
+
+    Topics may have moved to that vnode (a shard of the control plane).
+    """
     return original(front, begun) if begun.unread <= set(front.view.vnodes) else front
 
 
 def install_no_reshape(original: Moving, front: Frontend, view: View) -> Frontend:
-    """[RFR-3] Install a read, and replay what was journaled but for splits and merges."""
+    """[RFR-3] Refresh the view, but do not replay the splits and merges in the journal."""
     if front.journal is None:
         return original(front, view)
     kept = (each for each in front.journal if not isinstance(each, SplitRange | MergeRanges))
@@ -110,14 +116,17 @@ def install_no_reshape(original: Moving, front: Frontend, view: View) -> Fronten
 def replay_since_the_read(
     original: Moving, front: Frontend, begun: PendingRead, *given: object
 ) -> Frontend:
-    """[RFR-8] Replay what was commanded since this read began and took, and nothing older."""
+    """[RFR-8] At a refresh, replay only the commands that succeeded since its read began."""
     return original(replace(front, journal=begun.since), begun, *given)
 
 
 def untaken_replay_dropped(
     original: Moving, front: Frontend, begun: PendingRead, *given: object
 ) -> Frontend:
-    """[RFR-9] Install no read on which something is refused that took: what is held is newer."""
+    """[RFR-9] Discard a refresh's read if replaying a successful command on it is refused.
+
+    The refusal shows that the frontend's current view is newer than the read.
+    """
     _, emptied = refreshing.take_journal(front)
     view = refreshing.put_cache(emptied, begun.view, begun.unread).view
     for command in begun.since:
@@ -128,7 +137,7 @@ def untaken_replay_dropped(
 
 
 def replayed_as_it_is(_: object, front: Frontend, commands: Iterable[Command]) -> Frontend:
-    """[RFR-10] Apply a commit like any other command, also where it is lower than the view's."""
+    """[RFR-10] Replay every command, even a commit whose position is lower than the view's."""
     for command in commands:
         front = replace(front, view=vnodes.command(front.view, command)[0])
     return front
@@ -140,17 +149,17 @@ def replayed_as_it_is(_: object, front: Frontend, commands: Iterable[Command]) -
 def bring_what_took(
     _: object, _newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
-    """[RNG-43] Apply to the own view only what the log answered with success."""
+    """[RNG-43] Apply a command to the frontend's view only if the control plane accepted it."""
     return held if isinstance(reply, Refusal) else vnodes.command(held, request, NOW)[0]
 
 
 def bring_what_is_listed(
     _: object, newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
-    """[RNG-43] Apply to the own view what took, and behind a refusal take over what is listed.
+    """[RNG-43] Apply an accepted command to the view; after a refusal, take the newest view.
 
-    A refusal alone does not say which segment is open or where the last one ends. A frontend that
-    only left its view as it was would be refused again until it refreshed, and wrote nothing.
+    A refusal alone does not say which segment is active, or where the last one ends. With its old
+    view, the frontend would be refused again, and could not write until its next refresh.
     """
     return newest if isinstance(reply, Refusal) else vnodes.command(held, request, NOW)[0]
 
@@ -158,7 +167,10 @@ def bring_what_is_listed(
 def take_what_the_log_took(
     _: object, _newest: View, held: View, request: Command, reply: CommandReply
 ) -> View:
-    """[RNG-43] In the mode raft: apply a command where the own view agrees with the log."""
+    """[RNG-43] Apply a command to the view only if the view answers as the control plane did.
+
+    This remedy is for the mode `raft`.
+    """
     applied, own = vnodes.command(held, request, NOW)
     return applied if own == reply else held
 
@@ -166,7 +178,10 @@ def take_what_the_log_took(
 def reshapes_by_refresh(
     _: object, _newest: View, held: View, request: Command, _reply: CommandReply
 ) -> View:
-    """[RNG-43] In the mode raft: show a split or a merge with the next refresh, with all else."""
+    """[RNG-43] Apply no split or merge to the view; the next refresh brings it.
+
+    This remedy is for the mode `raft`.
+    """
     is_reshape = isinstance(request, SplitRange | MergeRanges)
     return held if is_reshape else vnodes.command(held, request, NOW)[0]
 
@@ -177,7 +192,7 @@ def reshapes_by_refresh(
 def seated_behind_no_later_head(
     original: Callable[..., Called], front: Frontend, roll: Roll, *given: object
 ) -> Called:
-    """[ROL-6] Leave the counter where it is while the head of a later segment is cached."""
+    """[ROL-6] Record a seal, but keep the offset counter if a later segment is cached as head."""
     after, reply = original(front, roll, *given)
     head = front.heads.get(roll.range_id)
     if head is None or head.id <= roll.segment_id:
@@ -188,7 +203,7 @@ def seated_behind_no_later_head(
 def sequence_raised_by_a_seal(
     original: Callable[..., Called], front: Frontend, roll: Roll, *given: object
 ) -> Called:
-    """[ROL-37] Raise the sequence past a segment whose seal was recorded."""
+    """[ROL-37] After a successful seal, raise the next segment number past the sealed segment."""
     after, reply = original(front, roll, *given)
     if isinstance(reply, Ok):
         after = rolling.raise_sequence(after, roll.range_id, Sequence(roll.segment_id.seq + 1))
@@ -196,20 +211,27 @@ def sequence_raised_by_a_seal(
 
 
 def refusal_seals_the_view(original: Moving, front: Frontend, *given: object) -> Frontend:
-    """[RFR-30] List a head that a refusal has dropped as sealed, in the own view alone."""
+    """[RFR-30] When a refused batch drops a cached head, mark that segment as sealed in the view.
+
+    Only the frontend's view changes. No command goes to the control plane.
+    """
     return with_dropped_heads_sealed(front, original(front, *given))
 
 
 def refused_produce_seals_the_view(
     original: Callable[..., Called], front: Frontend, *given: object
 ) -> Called:
-    """[RFR-30] The same where a produce hears the refusal itself."""
+    """[RFR-30] Run a produce; if it drops a cached head, mark it as sealed in the view."""
     after, reply = original(front, *given)
     return with_dropped_heads_sealed(front, after), reply
 
 
 def with_dropped_heads_sealed(before: Frontend, after: Frontend) -> Frontend:
-    """Seal each dropped head at the counter, unless an own fence still has to record it."""
+    """Return `after`, with each head that it dropped since `before` sealed in its view.
+
+    The segment ends at the offset counter. It is left alone if the frontend still waits for the
+    answer to its own fence of that range.
+    """
     for range_id, head in before.heads.items():
         if range_id not in after.heads and range_id not in after.fencing:
             length = Count(after.offsets[range_id] - head.start_offset)
@@ -222,10 +244,10 @@ def with_dropped_heads_sealed(before: Frontend, after: Frontend) -> Frontend:
 def seated_recovery(
     original: Moving, front: Frontend, range_id: RangeId, end: Offset, floor: Sequence
 ) -> Frontend:
-    """[RFR-29] Sit at the edge of the last segment that is known, where it is sealed.
+    """[RFR-29] After a recovery, set the offset counter to the last listed segment's sealed end.
 
-    A frontend that has had a later segment knows better than the view that it has read, and one
-    that caches a head writes to it.
+    There are two exceptions. A frontend that has seen a later segment knows more than its view
+    does, and a frontend that caches a head still writes to it.
     """
     seeded = original(front, range_id, end, floor)
     listing = segments_of(metadata_of(front.view, range_id.topic), range_id)
@@ -239,7 +261,7 @@ def seated_recovery(
 def ageless_heads_skipped(
     original: Moving, front: Frontend, segments: Iterable[tuple[SegmentId, Segment]]
 ) -> Frontend:
-    """[HEA-24] Roll by age only what has an opening time; a refresh brings it."""
+    """[HEA-24] Roll by age only segments whose opening time is in the view; a refresh brings it."""
     return original(front, [each for each in segments if each[1].opened_at is not None])
 
 
@@ -249,7 +271,7 @@ def head_moved_by_what_took(
     commands: Iterable[Command],
     tell: CommandFun,
 ) -> Called:
-    """[HEA-2] Let the cached head follow a new replica set only where the command took."""
+    """[HEA-2] Give the cached head new replicas only if the command that sets them succeeded."""
     answer: CommandReply = Ok()
     for command in commands:
         healed, reply = original(front, (command,), tell)
@@ -265,7 +287,10 @@ def head_moved_by_what_took(
 def unlearned_is_unrecovered(
     original: Callable[..., Page | Refusal], front: Frontend, range_id: RangeId, *given: object
 ) -> Page | Refusal:
-    """[RDG-16] Refuse a range that lists a segment and has no counter here."""
+    """[RDG-16] Refuse to read a range that has segments but no offset counter here.
+
+    Without the counter, the frontend does not know where the range ends.
+    """
     listing = segments_of(metadata_of(front.view, range_id.topic), range_id)
     if range_id not in front.offsets and listing:
         return MetadataUnavailable()
@@ -275,7 +300,10 @@ def unlearned_is_unrecovered(
 def reading_to_the_listed_edge(
     original: Callable[..., Reply], front: Frontend, range_id: RangeId, *given: object
 ) -> Reply:
-    """[RDG-1] Read each source up to its highest listed edge, if that is above the counter."""
+    """[RDG-1] Read a range and its ancestors at least to the highest sealed ends in the view.
+
+    The reference stops at the frontend's offset counter, which may be lower.
+    """
     metadata = metadata_of(front.view, range_id.topic)
     block = metadata.ranges.get(range_id)
     for source in () if block is None else (*block.parents, range_id):
@@ -287,7 +315,7 @@ def reading_to_the_listed_edge(
 
 
 def acknowledged_alone(_: object, log: Log, acknowledged: Offset) -> Log:
-    """[RDG-35] Show of a log what a majority is known to hold."""
+    """[RDG-35] Return the log with only the records that a majority is known to hold."""
     known = tuple(each for each in log.records if (each.offset or 0) < acknowledged)
     return replace(log, records=known)
 
@@ -296,14 +324,14 @@ def acknowledged_alone(_: object, log: Log, acknowledged: Offset) -> Log:
 
 
 def newest_kept(_: object, sealed: tuple[SegmentId, ...]) -> tuple[SegmentId, ...]:
-    """[HEA-22] Keep the newest sealed segment of a range, however old it is."""
+    """[HEA-22] Return the sealed segment that may expire: the first, unless it is the only one."""
     return sealed[:1] if len(sealed) > 1 else ()
 
 
 def expired_but_the_newest(
     original: Callable[..., tuple[SegmentId, ...]], metadata: Metadata, *given: object
 ) -> tuple[SegmentId, ...]:
-    """[PRD-27] Keep the newest sealed segment of a range, however old it is."""
+    """[PRD-27] Return the expired segments, except the newest sealed segment of each range."""
     newest = {
         segment_id.range_id: segment_id
         for segment_id, segment in sorted(metadata.segments.items())
@@ -315,7 +343,7 @@ def expired_but_the_newest(
 def active_ones_stay(
     original: Answering, view: View, request: Command
 ) -> tuple[View, CommandReply]:
-    """[ROL-32] Give no active segment other replicas."""
+    """[ROL-32] Let the control plane refuse to change the replicas of an active segment."""
     if isinstance(request, SetSegmentReplicas):
         listed = metadata_of(view, request.segment_id.range_id.topic).segments
         segment = listed.get(request.segment_id)
@@ -327,7 +355,7 @@ def active_ones_stay(
 def commits_only_upwards(
     original: Answering, view: View, request: Command
 ) -> tuple[View, CommandReply]:
-    """[RNG-24] Let the control plane refuse what would take a group back."""
+    """[RNG-24] Let the control plane refuse a commit that would lower a group's position."""
     if isinstance(request, CommitOffset):
         key = (request.group, request.topic)
         held: Positions = metadata_of(view, request.topic).committed.get(key, Map())
@@ -342,7 +370,7 @@ def commits_only_upwards(
 def positions_dropped(
     original: Answering, view: View, request: Command
 ) -> tuple[View, CommandReply]:
-    """[RNG-5] Let a new topic begin without what was committed for another of its name."""
+    """[RNG-5] When a topic is created, drop the positions committed for an old one of that name."""
     now, reply = original(view, request)
     if not isinstance(request, CreateTopic) or isinstance(reply, Refusal):
         return now, reply
@@ -359,7 +387,7 @@ def positions_dropped(
 
 
 def ids_go_on(original: Callable[[View, int], View], view: View, bits: int) -> View:
-    """[RNG-8] Give a topic that is made again no range id that it had before."""
+    """[RNG-8] When a topic is deleted and created again, give its range an id not used before."""
     ((topic, before),) = (each for one in view.vnodes.values() for each in one.topics.items())
     made = original(view, bits)
     metadata = metadata_of(made, topic)
@@ -379,14 +407,14 @@ def ids_go_on(original: Callable[[View, int], View], view: View, bits: int) -> V
 
 
 def remove_but_the_latch(_: object, copy: Log | None) -> Log | None:
-    """[ROL-34] Keep of a removed copy that it is closed."""
+    """[ROL-34] Delete the records of a segment's copy, but keep the empty log as fenced."""
     return None if copy is None else store.fence(replace(copy, records=()))[0]
 
 
 def move_behind_own_seal(
     original: Callable[..., Called], front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> Called:
-    """[HEA-26] Send a plan's later commands only where the ones before it took."""
+    """[HEA-26] Send a heal's commands in order, and stop at the first one that fails."""
     reply: CommandReply = Ok()
     for command in commands:
         front, reply = original(front, (command,), tell)
@@ -396,12 +424,12 @@ def move_behind_own_seal(
 
 
 def as_listed_there(_: object, _front: Frontend, newest: View) -> Metadata:
-    """[HEA-18] Take the sealed edges from the control plane itself."""
+    """[HEA-18] Return the topic's metadata from the control plane, not from the frontend's view."""
     return metadata_of(newest, TOPIC)
 
 
 def is_shut(_: object, replica_set: tuple[Broker, ...], held: Map[Broker, Log]) -> bool:
-    """[HEA-14] Take a closed follower for a cause for a failover."""
+    """[HEA-14] Return whether any follower is fenced; this remedy then starts a failover."""
     return any(each in held and held[each].fenced for each in replica_set[1:])
 
 
@@ -412,12 +440,12 @@ def other_replicas_asked(
     broker: Broker,
     *given: object,
 ) -> ReadReply:
-    """[RDG-33] Believe an `eof` only if the other replicas have nothing there either."""
+    """[RDG-33] Ask all replicas for records, and answer `eof` only if none of them returns any."""
     asked = (each for each in (broker, *replica_set) if each in held)
     replies = (original(held, replica_set, each, *given) for each in asked)
     return next((each for each in replies if isinstance(each, Records)), Eof())
 
 
 def removal_repeated(_: object, reply: CommandReply) -> bool:
-    """[HEA-23] Send a removal again that got no answer."""
+    """[HEA-23] Return whether to resend a segment's removal: yes, if its outcome is unknown."""
     return isinstance(reply, Refusal) and not reply.is_definite
