@@ -1,6 +1,6 @@
 """The reference's assumptions about stores, networks and people, and what fails without each.
 
-For each assumption there is a world in which it does not hold. All are listed in
+For each assumption there is a scope in which it does not hold. All are listed in
 `assumptions.toml`. The functions here are not defects of the reference: they do what stores and
 networks promise not to do.
 """
@@ -36,7 +36,7 @@ Storing = Callable[..., Appending]
 
 @dataclass(frozen=True, slots=True)
 class Assumption:
-    """One assumption about the environment, and the world in which it does not hold."""
+    """One assumption about the environment, and the scope in which it does not hold."""
 
     name: str
     """The assumption's id, such as `A1`."""
@@ -64,7 +64,7 @@ class Assumption:
 def append_behind_the_latch(
     original: Storing, copies: Copies, replica_set: Replicas, base: Offset, *given: object
 ) -> Appending:
-    """[ROL-2] The primary has looked at the latch before the fence came, and stores behind it."""
+    """[ROL-2] Append to a fenced primary, as if it had checked for a fence just before one came."""
     primary = copies.get(replica_set[0], Log(base))
     opened = copies.set(replica_set[0], replace(primary, latch=None))
     stored, reply = original(opened, replica_set, base, *given)
@@ -80,9 +80,9 @@ def append_at_followers_first(
     records: tuple[Record, ...],
     reached: frozenset[Broker],
 ) -> Appending:
-    """[ROL-32] A batch is copied to the followers, and reaches the primary's own log last of all.
+    """[ROL-32] Copy a batch to the followers first, and to the primary's own log last.
 
-    Where not all followers are reached, the primary has not stored it yet.
+    If some follower is not reached, the primary does not store the batch.
     """
     stored, reply = original(copies, replica_set, base, records, reached)
     if reached == frozenset(replica_set[1:]) or not isinstance(reply, Appended):
@@ -101,17 +101,17 @@ def acknowledge_alone(
 
 
 def act_on_the_own_view(_: object, front: Frontend, _newest: View) -> Frontend:
-    """[HEA-8] The coordinator begins with what its frontend happens to hold."""
+    """[HEA-8] Give the coordinator its frontend's view, not the control plane's newest state."""
     return front
 
 
 def read_stays(_: object, begun: tuple[PendingRead, ...], _place: int) -> tuple[PendingRead, ...]:
-    """[RFR-4] Keep a read that was installed, so that it can be installed once more."""
+    """[RFR-4] Keep a refresh's read after it has replaced the view, so it can do so again."""
     return begun
 
 
 def with_second_coordinator(model: Model, first: str = "f2", second: str = "f1") -> Model:
-    """The same world with one more coordinator, on another frontend."""
+    """Return the model with one more coordinator, which runs on another frontend."""
     moved = {"coordinator": "coordinator 2", first: second}
 
     def renamed(names: tuple[str, ...]) -> tuple[str, ...]:
@@ -146,17 +146,17 @@ def _by_the_other(step: Step) -> Callable[..., Outcomes]:
 
 
 def without_refreshes(model: Model) -> Model:
-    """Return a model in which no read is installed, without the invariants of a refresh."""
+    """Return a model in which views are never refreshed, without the invariants of a refresh."""
     every, words = all_invariants(), {"a refresh", "a refresh alone"}
     kept = (each for each in model.step_laws if not {*events_of(every[each.name])} <= words)
     return replace(model, step_laws=tuple(kept))
 
 
 def with_duplicates(model: Model) -> Model:
-    """The same world, where the network may deliver a batch once more.
+    """Return a model in which the network may deliver a batch twice.
 
-    Its frontend hears the first of the two answers, and then the second batch comes when it likes;
-    or it hears the second answer alone.
+    Either the frontend gets the answer to the first delivery, and the duplicate arrives at any
+    later time; or it gets only the answer to the second delivery.
     """
     appending = [step for step in model.steps if step.rule_name == "append"]
     doubled = {step.name: _doubled(step) for step in appending}
@@ -168,12 +168,12 @@ def with_duplicates(model: Model) -> Model:
 
 
 def _copy_of(step: Step) -> str:
-    """The part that keeps the second batch, while it is under way."""
+    """Return the name of the state component that holds a batch's duplicate while in transit."""
     return f"{step.reads[0]} once more"
 
 
 def _doubled(step: Step) -> Step:
-    """The first of two deliveries, or the only one."""
+    """Return the step that delivers a batch, changed so that it may also create a duplicate."""
 
     def rule(slot: Hashable, *values: Hashable) -> Outcomes:
         *read, copy = values
@@ -203,7 +203,7 @@ def _doubled(step: Step) -> Step:
 
 
 def _later(step: Step) -> Step:
-    """The second delivery, whose answer nobody waits for any more."""
+    """Return the step that delivers a batch's duplicate, whose answer nobody waits for."""
 
     def rule(copy: Hashable, *values: Hashable) -> Outcomes:
         if not isinstance(copy, Sent):
@@ -235,7 +235,7 @@ FUNCTIONS: Mapping[str, Callable[..., Any]] = {
 
 
 def world_without(entry: Mapping[str, Any]) -> Model:
-    """The world in which an assumption of the list does not hold."""
+    """Build the model in which an assumption does not hold, from its `assumptions.toml` entry."""
     finding = finding_named(entry.get("finding", ""))
     if finding is not None:
         return finding.build()
@@ -248,7 +248,7 @@ def world_without(entry: Mapping[str, Any]) -> Model:
 
 
 def assumption_of(entry: dict[str, Any]) -> Assumption:
-    """An assumption as it stands in the list."""
+    """Build an `Assumption` from its entry in `assumptions.toml`."""
     told = {name: entry[name] for name in entry.keys() & Assumption.__dataclass_fields__.keys()}
     return Assumption(**told, build=lambda: world_without(entry))
 
@@ -262,5 +262,5 @@ ASSUMPTIONS: tuple[Assumption, ...] = tuple(
 
 
 def assumption_named(name: str) -> Assumption | None:
-    """The assumption of that name or title."""
+    """Return the assumption with the given id or title, or None."""
     return next((each for each in ASSUMPTIONS if name.upper() in {each.name, each.title}), None)

@@ -30,8 +30,8 @@ MOST_SHOWN = 3
 class Counts(NamedTuple):
     """How often a search evaluated one invariant, and how often its precondition was met.
 
-    The counts are strings, as in `counts.txt`. `findings` names the known findings that broke the
-    invariant and were tolerated.
+    The counts are strings, as in `counts.txt`. `findings` names the known findings that explain the
+    invariant's violations.
     """
 
     judged: str
@@ -56,10 +56,10 @@ def counts_of(law: LawReport) -> Counts:
 
 
 def counts_in(report: Report) -> dict[str, Counts]:
-    """Return the counts that `counts.txt` records of a search, by invariant or hole.
+    """Return a search's counts in the form of `counts.txt`, by the name of an invariant or hole.
 
     For an invariant, they say how often it was evaluated. For a known hole, they say how many
-    violations were tolerated as that hole's.
+    violations it explained.
     """
     holes = {f"{HOLE}{name}": Counts(str(times), "", ()) for name, times in report.known}
     return {law.name: counts_of(law) for law in report.laws} | holes

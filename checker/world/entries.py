@@ -49,9 +49,9 @@ TABLES: Mapping[str, Table] = {
     "before": OF_LEFT,
     "troubles": {each.name: each.default for each in fields(Troubles)},
 }
-"""For each sub-table of a world's settings in `scopes.toml`, the keys that it allows.
+"""For each sub-table of a scope's settings in `scopes.toml`, the keys that it allows.
 
-Only worlds with a consumer have these sub-tables.
+Only scopes with a consumer have these sub-tables.
 """
 OF_A_WORLD: Table = {
     **{each.name: each.default for each in fields(World) if isinstance(each.default, int)},
@@ -67,9 +67,9 @@ OF_A_WORLD: Table = {
 Where the sample is a tuple, the setting may have the type of any of its items.
 """
 MOST_IN_OPEN = 3
-"""The most frontends in an open search, in which any acts happen in any order.
+"""The maximum number of frontends in an open search (one that follows no fixed script).
 
-That search can name the records of only this many frontends.
+Such a search has names for the records of only this many frontends.
 """
 TYPES = {str: "string", int: "natural number", bool: "boolean", dict: "table", list: "list"}
 
@@ -117,7 +117,7 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
     Callers should use only the first mistake.
     """
     if not isinstance(entry, dict):
-        yield "", "a setting stands above the heading of the first scope"
+        yield "", "a setting comes before the heading of the first scope"
         return
     yield from _mistyped(entry, KEYS)
     yield from _unknown("level", [entry.get("level", Level.QUICK)], [*map(str, Level)])
@@ -150,7 +150,7 @@ def mistakes_in(entry: object) -> Iterator[tuple[str, str]]:
 
 
 def conflicts_in(world: World) -> Iterator[tuple[str, str]]:
-    """Yield each conflict between a world's settings, as (offending word, reason)."""
+    """Yield each conflict between a scope's settings, as (offending word, reason)."""
     if len(world.refreshes) != (count := len(world.frontends)):
         yield "refreshes", f"`refreshes` needs a number for each frontend: `batches` has {count}"
     if not world.segments:

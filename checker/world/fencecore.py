@@ -1,11 +1,11 @@
-"""FenceCore: a model of one range of a log broker, small enough to know its counts exactly.
+"""FenceCore: a model of one range, so small that its exact number of states is known.
 
-Frontends append records to segments of a store, a control plane lists the segments, and a frontend
-seals a segment by fencing it at the store. The network is unordered and may lose anything.
+Frontends append records to the segments of a store, and a control plane lists the segments. A
+frontend seals a segment by fencing it at the store. The network may reorder or lose any message.
 
-Segments and frontends count from 0 here. An appended record is identified by its index in its
-segment, since a segment never moves. A refusal or a fence's answer always carries the end of the
-fenced store, so both kinds of message are kept as counts.
+Segments and frontends are numbered from 0. A record is identified by its index in its segment,
+since a segment never moves. Refusals and answers to fences always carry the end of the fenced
+store, so the model only counts these messages.
 """
 
 import re
@@ -44,13 +44,13 @@ Segments = tuple[Segment, ...]
 Cached = int | None
 """The number of the segment that a frontend has cached, or None."""
 Pending = tuple[int | None, ...]
-"""For each record of a segment, the frontend to which its acknowledgement is under way."""
+"""For each record of a segment, the frontend to which an acknowledgement is in transit."""
 Acked = frozenset[int]
 """The indices of a segment's records that were acknowledged to clients."""
 
 
 def replaced(pending: Pending, place: int, owner: int | None) -> Pending:
-    """Return the acknowledgements under way, with that of record `place` addressed to `owner`."""
+    """Return a copy of `pending` in which record `place` is being acknowledged to `owner`."""
     return (*pending[:place], owner, *pending[place + 1 :])
 
 
@@ -72,7 +72,7 @@ class Size:
 def fencecore(frontends: int, segments: int, batches: int, *, has_defect: bool = False) -> Model:
     """Return the FenceCore model for the given numbers of frontends, segments and batches.
 
-    `segments` is a maximum, and `batches` counts for each frontend.
+    `segments` is the maximum number of segments. `batches` is the number for each frontend.
     """
     size = Size(frontends, segments, batches, has_defect)
     return Model(
@@ -126,7 +126,7 @@ def _renamed(first: int, part: str, value: Hashable) -> Hashable:
 
 
 OF_FRONTENDS = {"view": (), "cached": None, "next": 0, "owed": None, "sent": 0}
-"""The state parts of each frontend, named like `view f0`, with their initial values."""
+"""The state components of each frontend, named like `view f0`, with their initial values."""
 OF_CHANNELS = ("requests", "refusals", "fences", "ends")
 """The message counters between each frontend and each segment, named like `fences f0 s1`."""
 
@@ -186,7 +186,10 @@ def _steps(size: Size) -> Iterator[Step]:
 
 
 def _step(f: int, s: int, name: str, rule_name: str, reads: str, writes: str, rule: Rule) -> Step:
-    """Return a step of frontend `f`, segment `s` or both, expanding the short part names."""
+    """Build a step of frontend `f`, of segment `s`, or of both.
+
+    `reads` and `writes` name state components in short form, such as `view` for `view f0`.
+    """
 
     def parts(names: str) -> tuple[str, ...]:
         return tuple(map(whole, names.split()))
@@ -262,7 +265,7 @@ def send(
 ) -> list[Outcome]:
     """Let frontend `f` send an append to its cached segment.
 
-    The outcome holds the new values of the state parts sent, next and requests.
+    The outcome has new values for the state components `sent`, `next` and `requests`.
     """
     if cached != s or sent >= batches:
         return []
@@ -274,7 +277,7 @@ def adopt(
 ) -> list[Outcome]:
     """Let frontend `f` cache the segment that its view lists as active.
 
-    The outcome holds the new values of the state parts cached and next.
+    The outcome has new values for the state components `cached` and `next`.
     """
     active = [s for s, segment in enumerate(view) if not segment.is_sealed]
     if cached is not None or sent >= batches or not active:
@@ -294,7 +297,8 @@ def register(
 ) -> list[Outcome]:
     """Let frontend `f` register a new segment if its view lists no active one.
 
-    The outcome holds the new values of the state parts cp (the control plane), view and cached.
+    The outcome has new values for the state components `cp` (the control plane), `view` and
+    `cached`.
     """
     batches, most = limits
     if cached is not None or sent >= batches or not all(segment.is_sealed for segment in view):
@@ -326,7 +330,8 @@ def append(
 ) -> list[Outcome]:
     """Let the store of segment `s` take an append, or refuse it if the store is fenced.
 
-    The outcome holds the new values of the state parts requests, store, pending and refusals.
+    The outcome has new values for the state components `requests`, `store`, `pending` and
+    `refusals`.
     """
     if not requests:
         return []
@@ -343,7 +348,7 @@ def acknowledge(
 ) -> list[Outcome]:
     """Deliver an append's acknowledgement to its frontend.
 
-    The outcome holds the new values of the state parts pending, acked and next.
+    The outcome has new values for the state components `pending`, `acked` and `next`.
     """
     return [
         Outcome(
@@ -367,7 +372,7 @@ def refuse(
 ) -> list[Outcome]:
     """Deliver to a frontend the answer that its append was refused by a fenced segment.
 
-    The outcome holds the new values of the state parts refusals, cached, owed and next.
+    The outcome has new values for the state components `refusals`, `cached`, `owed` and `next`.
     """
     if not refusals:
         return []
@@ -384,7 +389,7 @@ def refuse(
 def request_roll(f: int, cached: Cached, owed: Cached) -> list[Outcome]:
     """Mark the frontend's cached segment as due for a roll.
 
-    The outcome holds the new value of the state part owed.
+    The outcome has a new value for the state component `owed`, which holds the pending roll.
     """
     if cached is None or owed is not None:
         return []
@@ -392,9 +397,9 @@ def request_roll(f: int, cached: Cached, owed: Cached) -> list[Outcome]:
 
 
 def send_fence(f: int, s: int, owed: Cached, fences: int, answers: int) -> list[Outcome]:
-    """Send the fence for a pending roll, unless that fence or its answer is under way.
+    """Send the fence for a pending roll, unless that fence or its answer is in transit.
 
-    The outcome holds the new value of the state part fences.
+    The outcome has a new value for the state component `fences`.
     """
     if owed != s or fences or answers:
         return []
@@ -402,9 +407,9 @@ def send_fence(f: int, s: int, owed: Cached, fences: int, answers: int) -> list[
 
 
 def fence(f: int, s: int, fences: int, store: Store, answers: int) -> list[Outcome]:
-    """Deliver a fence to a store, which then takes no more appends and answers.
+    """Deliver a fence to a store, which answers it and refuses all later appends.
 
-    The outcome holds the new values of the state parts fences, store and answers.
+    The outcome has new values for the state components `fences`, `store` and `answers`.
     """
     if not fences:
         return []
@@ -425,7 +430,8 @@ def seal(
 ) -> list[Outcome]:
     """Seal a segment at the control plane when its fence's answer arrives.
 
-    The outcome holds the new values of the state parts answers, cp, view, cached, owed and next.
+    The outcome has new values for the state components `answers`, `cp`, `view`, `cached`, `owed`
+    and `next`.
     """
     if not answers:
         return []
@@ -443,7 +449,7 @@ def seal(
 def refresh(f: int, view: Segments, cp: Segments, cached: Cached, offset: int) -> list[Outcome]:
     """Refresh a frontend's view from the control plane.
 
-    The outcome holds the new values of the state parts view, cached and next.
+    The outcome has new values for the state components `view`, `cached` and `next`.
     """
     is_stale = cached is not None and cp[cached].is_sealed
     if view == cp and not is_stale:
@@ -459,9 +465,9 @@ def lose(what: str, count: int) -> list[Outcome]:
 
 
 def lose_acknowledgement(s: int, pending: Pending) -> list[Outcome]:
-    """Lose any one acknowledgement under way from segment `s`.
+    """Lose any one acknowledgement that is in transit from segment `s`.
 
-    Each outcome holds the new value of the state part pending.
+    Each outcome has a new value for the state component `pending`.
     """
     return [
         Outcome(

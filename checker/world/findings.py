@@ -1,7 +1,7 @@
 """The findings: runs in which the documented protocol fails, or guarantees less than it seems.
 
-Each finding is an invariant that breaks in a world of the unchanged reference, with a recorded
-shortest trace. If one no longer occurs, the reference or the world has changed. All are listed in
+In each finding the unchanged reference breaks an invariant in some scope, and the shortest trace is
+recorded. If a finding no longer occurs, the reference or the scope has changed. All are listed in
 `findings.toml`, and the rules that fix them are in `faults/remedies.py`.
 """
 
@@ -35,7 +35,7 @@ class Fallen:
     law: str
     """The name of the invariant."""
     reason: str
-    """Why the remedy gives up the invariant, or what else breaks it."""
+    """Why the invariant fails: the remedy gives it up on purpose, or another flaw breaks it."""
     scope: str = ""
     """The scope in which the invariant fails, if that is not the finding's own scope."""
 
@@ -55,13 +55,13 @@ class Remedy:
     The model checks the scope's usual invariants, and also the invariant that the finding broke.
     """
     states: int
-    """The number of states of the finding's own scope with the remedy in it."""
+    """The number of states in the finding's scope when the remedy is applied."""
     without: Callable[[str], Model]
     """Builds a scope's model without the remedy, with the same invariants as `build`."""
     amends: tuple[str, ...] = ()
     """The ids of the clauses of the specification that the remedy contradicts."""
     elsewhere: tuple[str, ...] = ()
-    """The other scopes in which the remedy was tried, and breaks nothing either."""
+    """The other scopes in which the remedy was tried and broke no invariant."""
     gives_up: tuple[Fallen, ...] = ()
     """The invariants that hold without the remedy and fail with it."""
     leaves: tuple[Fallen, ...] = ()
@@ -72,7 +72,7 @@ class Remedy:
     It is empty if the remedy only restricts what callers may do.
     """
     is_of_any_call: bool = False
-    """Whether the remedy applies to every call with effects of the same kind, not to just one."""
+    """Whether the remedy covers all calls that have the same kind of effect, or only one call."""
 
     def falling_in(self, scope: str, own: str) -> frozenset[str]:
         """Return the invariants known to fail in `scope` with this remedy.
@@ -140,7 +140,7 @@ class Finding:
 def whole(
     law: str, mode: Mode, changes: Changes, bounds: Mapping[str, Any], scope: str, **also: object
 ) -> Model:
-    """Return a scope's model with some rules replaced, checked by its invariants and by `law`."""
+    """Return a scope's model with some rules replaced, and with the extra invariant `law`."""
     model = world_with(scope, {**changes, **also}, tempting=law, is_raft=mode == "raft", **bounds)
     return replace(model, goals=())
 
@@ -221,7 +221,7 @@ class Closed:
 
     scope: str
     states: int
-    """The number of states searched, with every invariant that is not known to fail."""
+    """The number of states that were searched, checking all invariants not known to fail."""
     problems: tuple[str, ...]
     """One sentence for each result that differs from what `findings.toml` says of the remedy."""
 
@@ -232,7 +232,7 @@ def worlds_of(finding: Finding) -> tuple[str, ...]:
 
 
 def closing(finding: Finding) -> Model:
-    """Return a finding's model with its remedy in it, checked only by the finding's invariant."""
+    """Return a finding's model with its remedy applied, checking only the finding's invariant."""
     assert finding.remedy is not None, f"{finding.name} has a remedy"
     return judged_by(finding.remedy.build(finding.scope), {finding.law})
 

@@ -1,4 +1,4 @@
-"""Formats the parts of a world's state in a few words each, for people who read a trace."""
+"""Formats each component of a model's state in a few words, for people who read a trace."""
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import fields
@@ -47,11 +47,11 @@ from malachi_model.spec.truth import Acknowledged, Expired, edge_of
 from malachi_model.spec.vocabulary import Millis, Page, RangeId, Record, Segment, SegmentId, State
 
 Words = Iterator[tuple[str, Hashable]]
-"""The (heading, description) pairs that describe one part of a state."""
+"""The (heading, description) pairs that describe one component of a state, such as a frontend."""
 
 
 def _formatted(words: Callable[[str, Hashable], Words]) -> Callable[[Parts], Parts]:
-    """Return a function that formats a whole state by applying `words` to each part."""
+    """Return a function that formats a state by applying `words` to each of its components."""
 
     def formatted(parts: Parts) -> Parts:
         return {key: said for name, value in parts.items() for key, said in words(name, value)}
@@ -64,7 +64,7 @@ def _some(words: Iterable[str], nothing: str, comma: str = ", ") -> str:
 
 
 def short(segment_id: SegmentId) -> str:
-    """Return a segment's short name, such as `s1`, for a world with only one range."""
+    """Return a segment's short name, such as `s1`, for a scope with only one range."""
     return f"s{segment_id.seq}"
 
 
@@ -222,7 +222,7 @@ def _clients(name: str, value: Hashable) -> Words:
 def _entries(name: str, view: View) -> Words:
     """Yield the (heading, description) pairs of a view, with each segment described separately.
 
-    Worlds with several ranges have too many segments for one line.
+    Scopes with several ranges have too many segments for one line.
     """
     active = (f"r{each.seq}" for each, block in blocks_of(view) if block.state is State.ACTIVE)
     yield f"{name} calls active", _some(active, "no range")
@@ -232,9 +232,9 @@ def _entries(name: str, view: View) -> Words:
 
 
 def of_one_range(parts: Parts) -> Parts:
-    """Format the state of a world with one range, for a trace.
+    """Format the state of a model with one range, for a trace.
 
-    The state parts that remain from a frontend's restart or a segment's expiry come last.
+    Components that only record a frontend's restart or a segment's expiry come last.
     """
     left = {
         name: value

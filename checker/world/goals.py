@@ -1,7 +1,7 @@
-"""The coverage goals: states that a world must reach, so that no invariant holds vacuously.
+"""The coverage goals: states that a scope must reach, so that no invariant holds vacuously.
 
-Each goal is a predicate whose name describes the state. Its decorator `goal` says which parts of
-the state it takes as arguments, and in which worlds it must be reached. Parts of one kind, such as
+Each goal is a predicate whose name describes the state. The decorator `goal` says which components
+of the state it takes as arguments, and which scopes must reach it. Components of one kind, such as
 all frontends, are passed as one argument.
 """
 
@@ -47,7 +47,7 @@ from malachi_model.spec.vocabulary import Cursor, Offset, Page, SegmentId, State
 from malachi_model.spec.words import shows
 
 CROWD = 2
-"""The count that coverage goals about three frontends, segments or batches must exceed."""
+"""A goal about three frontends, segments or batches needs a count greater than this."""
 SEVERAL: Mapping[str, str] = {
     "frontends": r"(f\d+)",
     "readers": r"(f\d+)\.reads?",
@@ -58,17 +58,17 @@ SEVERAL: Mapping[str, str] = {
     "works": r"(f\d+\.work)",
     "first copies": r"(b\d+\.s0)",
 }
-"""For each kind of state part of which a world has several, a regex for those parts' names."""
+"""For each kind of state component that can occur several times, a regex for their names."""
 Fronts = tuple[Frontend, ...]
 Slots = tuple[Hashable, ...]
 When = Callable[[World], object]
-"""A predicate on a world's settings: whether a goal must be reached in that world."""
+"""A predicate on a scope's settings: whether a goal must be reached in that scope."""
 Reached = Callable[..., bool]
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A registered goal, with the parts that it reads and the worlds that must reach it."""
+    """A coverage goal, with the state components that it reads and the scopes it applies to."""
 
     name: str
     reached: Reached
@@ -82,8 +82,8 @@ GOALS: list[Row] = []
 def goal(*kinds: str, name: str = "", **when: When) -> Callable[[Reached], Reached]:
     """Return a decorator that registers a predicate as a coverage goal: a state to reach.
 
-    The arguments say which kinds of state parts the predicate takes, and which worlds must reach
-    it.
+    The arguments say which components of the state the predicate takes, and which scopes must reach
+    the goal.
     """
 
     def marked(reached: Reached) -> Reached:
@@ -94,7 +94,7 @@ def goal(*kinds: str, name: str = "", **when: When) -> Callable[[Reached], Reach
 
 
 def kind_of(world: World) -> str:
-    """Return the name of a world's kind, which decides the coverage goals that it must reach.
+    """Return the name of a scope's kind, which decides the coverage goals that it must reach.
 
     The kinds are `reshaped` (ranges split or merge), `copied` (each broker is modelled), `consumed`
     (a consumer reads pages), `called` (nothing is stored), `scripted` (clients follow a script),
@@ -111,7 +111,7 @@ def kind_of(world: World) -> str:
 
 
 def goals(world: World, initial: Parts) -> tuple[Goal, ...]:
-    """Return the goals that a world must reach, given its kind and its settings."""
+    """Return the coverage goals (states to reach) that apply to a scope with these settings."""
     kind = kind_of(world)
     rows = [row for row in GOALS if kind in row.when and row.when[kind](world)]
     return tuple(_goal(row, world, initial) for row in rows)
@@ -140,7 +140,7 @@ def _named(kind: str, initial: Parts) -> tuple[str, ...]:
 
 
 def always(_: World) -> bool:
-    """Return True: the goal applies whatever the world's settings are."""
+    """Return True: the goal applies whatever the scope's settings are."""
     return True
 
 
@@ -152,7 +152,7 @@ def every_batch_is_acknowledged(slots: tuple[Hashable, ...]) -> bool:
 
 @goal("world", "control", shared=always)
 def every_segment_is_opened(world: World, view: View) -> bool:
-    """Return whether the world's maximum number of segments is listed."""
+    """Return whether the control plane lists as many segments as the scope allows."""
     return len(listing_of(view)) == world.segments
 
 
@@ -170,13 +170,13 @@ def a_cached_head_is_sealed(view: View, fronts: Fronts) -> bool:
 
 @goal("batches", shared=lambda world: world.roll_at)
 def a_batch_waits_behind_its_own_fence(slots: Slots) -> bool:
-    """[PRD-29] Return whether a batch is held because its frontend's own fence refused it."""
+    """[PRD-29] Return whether a frontend holds a batch that was refused due to its own fence."""
     return any(isinstance(slot, Held) for slot in slots)
 
 
 @goal("frontends", "fences", shared=lambda world: world.roll_at)
 def an_answer_comes_to_a_cleared_roll(fronts: Fronts, fences: tuple[Fence | None, ...]) -> bool:
-    """[ROL-25] Return whether a fence's answer is under way for a roll that is no longer owed.
+    """[ROL-25] Return whether a fence's answer is in transit for a roll that is no longer pending.
 
     The frontend dropped the roll when the segment refused one of its batches.
     """
@@ -202,7 +202,7 @@ def another_frontends_successor_is_adopted(fronts: Fronts) -> bool:
 
 @goal("control", "frontends", shared=lambda world: world.roll_at and world.segments > CROWD)
 def a_cached_head_is_two_behind(view: View, fronts: Fronts) -> bool:
-    """[ROL-7] Return whether a frontend still writes to a segment two or more before the newest."""
+    """[ROL-7] Return whether a frontend's cached head is at least two segments out of date."""
     newest = max((segment_id.seq for segment_id, _ in listing_of(view)), default=0)
     heads = (front.heads.get(RANGE) for front in fronts)
     return any(head is not None and head.id.seq + 1 < newest for head in heads)
@@ -224,7 +224,7 @@ def three_heads_are_cached(fronts: Fronts) -> bool:
     shared=lambda world: world.roll_at and world.readers and world.may(Fault.FAILOVER),
 )
 def a_conflict_converges(view: View, fronts: Fronts) -> bool:
-    """[ROL-8] Return whether a frontend sent a seal with another length than the one recorded.
+    """[ROL-8] Return whether a frontend sent a seal whose length differs from the recorded one.
 
     The seal is looked up in the frontend's journal of the commands that it has sent.
     """
@@ -255,9 +255,9 @@ def a_roll_is_owed_behind_a_stale_head(fronts: Fronts) -> bool:
 
 @goal("frontends", shared=lambda world: len(world.sweepers) > CROWD)
 def two_rolls_are_owed_behind_stale_heads(fronts: Fronts) -> bool:
-    """[ROL-30] Return whether two frontends each owe a roll of a segment they do not write to.
+    """[ROL-30] Return whether two frontends must each roll a segment that is not their cached head.
 
-    A third frontend has opened the segment that they have to roll.
+    A third frontend has opened that segment.
     """
     return stale_rolls(fronts) > 1
 
@@ -414,7 +414,7 @@ def every_child_is_written_to(view: View) -> bool:
 
 
 def is_filled(world: World) -> bool:
-    """Return whether a world has enough batches, over two, to write parent and child ranges."""
+    """Return whether a scope has more than two batches in total."""
     return sum(map(len, world.batches)) > CROWD
 
 
@@ -465,7 +465,7 @@ def every_batch_outlives_every_fault(faults: int, slots: Slots) -> bool:
 
 @goal("control", copied=lambda world: world.does(Duty.FAILOVER))
 def a_failover_moves_the_head(view: View) -> bool:
-    """[HEA-11] Return whether a sealed segment has another primary than it was placed with."""
+    """[HEA-11] Return whether a sealed segment's primary differs from its original primary."""
     first = {segment_of(0): "b3", segment_of(1): "b1", segment_of(2): "b1"}
     listed = listing_of(view)
     is_sealed = any(segment.state is State.SEALED for _, segment in listed)
@@ -484,7 +484,10 @@ def a_pass_is_behind(held: Pass, view: View) -> bool:
 
 
 def beyond_the_edge(view: View, copies: tuple[Log | None, ...]) -> Iterator[int]:
-    """Return how far each copy of the first segment ends past its sealed end, if it is sealed."""
+    """Return how many offsets each copy of the first segment has past the sealed end.
+
+    The number is negative for a shorter copy. The result is empty if the segment is not sealed.
+    """
     segment = entry_of(listing_of(view), segment_of(0))
     edge = None if segment is None else edge_of(segment)
     return (copy.end - edge for copy in copies if copy is not None and edge is not None)
@@ -513,7 +516,7 @@ def page_of(consumer: Consumer) -> Page:
 
 
 def has_room(world: World) -> bool:
-    """Return whether a page may hold two records."""
+    """Return whether the scope's page size allows two records in a consumer's page."""
     return max(world.budgets) > 1
 
 
@@ -596,7 +599,7 @@ def a_commit_is_kept(consumer: Consumer) -> bool:
 
 @goal("batches", called=lambda world: any(world.orders))
 def every_order_is_done(slots: tuple[Told | None, ...]) -> bool:
-    """Return whether the frontends have made every call listed in the world's `orders`."""
+    """Return whether the frontends have made every call that the scope prescribes (`orders`)."""
     return None not in slots
 
 
@@ -645,7 +648,7 @@ def two_vnodes_are_unread(reads: tuple[Reads, ...]) -> bool:
 
 
 def is_silent(world: World) -> bool:
-    """Return whether a world can lose the answer to an applied command, and has refreshes."""
+    """Return whether a scope has refreshes, and can lose the answer to a successful command."""
     return world.may(Fault.UNANSWERED) and bool(world.readers)
 
 

@@ -42,10 +42,10 @@ def witness_of(law: str) -> tuple[str, str]:
 
 
 def witness_for(law: str) -> Iterator[Defect]:
-    """Yield the defect that `harms.toml` gives as the example that breaks an invariant of harm.
+    """Yield the defect that `harms.toml` lists as an example of breaking the invariant `law`.
 
-    The defect is set to the scope named there, and to the length of its counterexample. Nothing is
-    yielded if a search finds no counterexample.
+    The yielded copy has the scope that `harms.toml` names, and the length of the counterexample
+    there. Nothing is yielded if a search finds no counterexample.
     """
     name, scope = witness_of(law)
     fault = replace(FAULTS[name], scope=scope, caught_by=law)
@@ -54,7 +54,7 @@ def witness_for(law: str) -> Iterator[Defect]:
 
 
 def harmed(defect: Defect, scope: str) -> Model:
-    """Return a scope's model with a defect in it, checked only by the invariants of harm."""
+    """Return a scope's model with a defect in it, checking only the promises to clients."""
     return judged_by(defect.put_into(scope), HARMS)
 
 

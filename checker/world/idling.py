@@ -12,7 +12,7 @@ from malachi_model.spec.premises import premises
 
 @cache
 def reasons() -> Mapping[tuple[str, str], str]:
-    """Return, by (scope, invariant), the listed reason why the precondition is never met there."""
+    """Return the reasons in `idle.toml` why preconditions are never met, by (scope, invariant)."""
     found: dict[tuple[str, str], str] = {}
     for each in shipped_toml("malachi_model.checker.world", "idle.toml")["idle"]:
         for pair in ((scope, law) for scope in each["scopes"] for law in each["laws"]):
@@ -22,25 +22,28 @@ def reasons() -> Mapping[tuple[str, str], str]:
 
 
 def why_idle(scope: str, law: str) -> str:
-    """Return the listed reason why an invariant is vacuous in a scope, or an empty string."""
+    """Return why an invariant's precondition is never met in a scope, or an empty string.
+
+    The reason comes from `idle.toml`.
+    """
     return reasons().get((scope, law), "")
 
 
 def may_be_idle(law: str) -> str:
-    """Return why an invariant's precondition need not be met in any scope, or an empty string.
+    """Return why it is acceptable that no scope meets an invariant's precondition.
 
-    The reason is the one declared with the invariant itself.
+    The reason is declared with the invariant. The result is an empty string if there is none.
     """
     premise = premises().get(law)
     return "" if premise is None else premise.never
 
 
 def idle_problems(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield a message for each way in which a search exercised other things than are recorded.
+    """Yield a message for each difference between what a search covered and what is recorded.
 
-    That is a finding that the scope lists and that did not occur; an invariant whose precondition
-    was never met, with no reason in `idle.toml`; or an invariant whose precondition was met
-    although `idle.toml` says that it never is.
+    There are three kinds. A finding that the scope lists did not occur. A precondition was never
+    met, and `idle.toml` gives no reason. A precondition was met, although `idle.toml` says that it
+    never is.
     """
     if report.is_reduced or report.verdict != "holds":
         return

@@ -8,7 +8,10 @@ from malachi_model.checker.search.model import Model, Parts
 
 SMALL_STATES = 50_000
 MODERATE_STATES = 2_000_000
-"""Up to this many states, a search spends most of its time in rules, which run on one core."""
+"""The largest number of states for which a search gains little from several cores.
+
+Such a search spends most of its time in the rules, which run on one core.
+"""
 
 
 class Level(StrEnum):
@@ -52,7 +55,7 @@ class Scope:
     """
 
     roles: Mapping[str, str] = field(default_factory=dict)
-    """The role in a sequence diagram of each state part whose value does not show its role.
+    """The roles of state components in a sequence diagram, where their values do not show them.
 
     A role is `frontend`, `plane` (the control plane), `store`, `coordinator` or `budget`.
     """

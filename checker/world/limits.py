@@ -1,7 +1,7 @@
-"""Predicates that detect states in which only a world's bound prevents a further step.
+"""Predicates that detect states in which only a scope's bound prevents a further step.
 
 A bound is a limit such as the number of batches, segments or faults. Some bounds have no predicate
-here: they are built into the world, and always apply.
+here: they are built into the scope, and always apply.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -24,7 +24,7 @@ from malachi_model.spec.vocabulary import SegmentId
 
 
 def limits(world: World, rules: Rules) -> Iterator[Limit]:
-    """Yield a `Limit` for each bound of a world, such as its number of segments.
+    """Yield a `Limit` for each bound of a scope, such as its number of segments.
 
     Each detects the states in which that bound is reached.
     """
@@ -78,7 +78,7 @@ TROUBLES: Mapping[str, str] = {
     "commits": "commits",
     "restarts of the consumer": "crashes",
 }
-"""The bounds of a world with a consumer, each with the field of `Troubles` that counts it down."""
+"""The bounds of a scope with a consumer, each with the `Troubles` field that holds its budget."""
 
 
 def _of_reader(world: World) -> Iterator[Limit]:
@@ -124,12 +124,12 @@ def no_read_is_left(*readings: Reading) -> bool:
 
 
 def no_read_of_several_is_left(*reads: Reads) -> bool:
-    """Return whether all control plane reads are used up, in a world where reads may overlap."""
+    """Return whether all control plane reads are used up, in a scope where reads may overlap."""
     return all(each.left == 0 and not each.begun for each in reads)
 
 
 def no_try_is_left(work: Reshaping) -> bool:
-    """Return whether a frontend has used up its tries of a split or a merge without success."""
+    """Return whether a frontend has used all its attempts at a split or a merge without success."""
     return not work.left and not work.is_under_way and not work.is_done
 
 
@@ -139,7 +139,7 @@ def no_page_is_left(consumer: Reader) -> bool:
 
 
 def used_up(name: str) -> Callable[[Any], bool]:
-    """Return a predicate: whether the budget in a part's field `name` is used up."""
+    """Return a predicate that tests whether the budget in the field `name` is used up."""
     return lambda held: not getattr(held, name)
 
 

@@ -7,7 +7,7 @@ from malachi_model.checker.inputs import shipped_toml
 
 @dataclass(frozen=True, slots=True)
 class Sound:
-    """A scope that exercises a suspect area of the protocol, and in which every invariant holds."""
+    """A scope that tests an area of the protocol where a flaw was suspected, and finds none."""
 
     scope: str
     what: str
@@ -15,12 +15,12 @@ class Sound:
     closed_by: str = ""
     """The finding whose remedy is applied in this scope, if any."""
     states: int | None = None
-    """The number of states searched: with the remedy if there is one, else the scope's size."""
+    """The number of states that were searched, with the remedy applied if there is one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Searched:
-    """One suspect area of the protocol, with the results of searching it."""
+    """An area of the protocol where a flaw was suspected, with the results of searching it."""
 
     name: str
     sentence: str

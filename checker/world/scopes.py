@@ -49,7 +49,7 @@ SHOWN: tuple[tuple[Callable[[World], bool], Callable[[Parts], Parts]], ...] = (
     (lambda world: world.is_commanded, of_calls),
     (lambda world: world.script is not None, of_clients),
 )
-"""The state formatters, each with a predicate that selects the worlds that it is for."""
+"""The functions that format states, each with a predicate that says which scopes use it."""
 
 
 def fencecore_scope(frontends: int, segments: int, batches: int, size: Size | None = None) -> Scope:
@@ -63,9 +63,9 @@ def fencecore_scope(frontends: int, segments: int, batches: int, size: Size | No
 
 
 def scope_with(name: str, sentence: str) -> Scope | None:
-    """Return a `Scope` for a world's name, or None if the name refers to no world.
+    """Build a `Scope` from its name, or return None if the name is unknown.
 
-    The name need not be in `scopes.toml`: it may carry other bounds, as in `roll:faults=2`.
+    The name need not be in `scopes.toml`: it may give other bounds, as in `roll:faults=2`.
     """
     world = world_named(name)
     if world is None:
@@ -119,9 +119,9 @@ def scope_named(name: str) -> Scope | None:
 
 
 OPEN = "open"
-"""The value of `Beyond.ended` for a search that was stopped with no invariant broken so far.
+"""The value of `Beyond.ended` for a search that was stopped before it found any violation.
 
-Such a search had covered millions of states.
+Each such search had visited millions of states.
 """
 
 
@@ -129,19 +129,19 @@ Such a search had covered millions of states.
 class Beyond:
     """The recorded result of searching a scope with one of its bounds raised by one.
 
-    A bound may be too small to show a flaw. So each bound was raised by one, separately, and the
-    invariants were checked there; whatever broke is a finding. The bounds on fences under way and
-    reads under way were not raised: more than one of them needs another kind of world.
+    A bound may be too small to show a flaw. So each bound was raised in turn, and every violation
+    became a finding. The bounds on concurrent fences and reads were not raised, because that needs
+    another kind of model.
     """
 
     scope: str
     bound: str
     settings: str
-    """The settings that raise the bound, as after the colon in `roll:faults=2`."""
+    """The settings that raise the bound, such as `faults=2` in the name `roll:faults=2`."""
     states: int
     """The number of states searched before the search finished, failed or was stopped."""
     ended: str = ""
-    """The finding that broke an invariant, or `open` if stopped; empty if all invariants hold."""
+    """How the search ended: a finding's id, `open` if it was stopped, or empty if it passed."""
 
     @property
     def name(self) -> str:
@@ -197,9 +197,9 @@ def _settings_of_script(base: str) -> str:
 
 
 def _wrong_setting(base: str, settings: str) -> str:
-    """Return an error sentence on the first of `settings` that the scripted scope `base` rejects.
+    """Return an error message for the first of `settings` that the scope `base` rejects.
 
-    Return an empty string if it accepts all of them.
+    `base` is a scope that follows a script. The result is empty if it accepts all settings.
     """
     for setting in settings.split(","):
         if scope_named(f"{base}:{setting}") is not None:
@@ -216,10 +216,10 @@ def _wrong_setting(base: str, settings: str) -> str:
 
 
 def repaired_scope(scope: Scope, repairs: Collection[str]) -> tuple[str, str]:
-    """Return the name of a scope with `repairs` added, and the repair that was left out.
+    """Return the name of a scope with `repairs` added, and any repair that cannot be added.
 
-    A repair is left out if the scope's `refused_by` in `scopes.toml` names it; otherwise the second
-    value is an empty string.
+    A repair cannot be added if the scope's `refused_by` in `scopes.toml` names it. If all are
+    added, the second value is an empty string.
     """
     refusing = listed_as(scope.name).get("refused_by", "")
     refusing = refusing if refusing in repairs else ""

@@ -24,9 +24,9 @@ RULES = (f"{PROJECT}spec.", f"{PROJECT}reference.")
 Editing such a function invalidates only the searches that ran it.
 """
 MANY = 20
-"""The number of job batches above which a run counts as large.
+"""A run with more groups of jobs than this counts as large.
 
-Several batches of a large run check liveness, and each of their processes would import NumPy.
+In a large run, several groups check liveness, and each of their processes would import NumPy.
 """
 TOGETHER = 6
 """The number of small search jobs that share one process in a large run.
@@ -45,7 +45,7 @@ class Job(NamedTuple):
     The cache assumes that all jobs of a group run the same functions.
     """
     is_small: bool = False
-    """Whether the search will probably end before it needs machine code."""
+    """Whether the search is probably too short to need the compiled search loops."""
 
     def search(self, model: Model) -> Report:
         """Search the job's model on one core."""
@@ -86,7 +86,7 @@ class Searches(ExitStack):
         return self._verdicts
 
     def _say(self, reason: str | None) -> None:
-        """Print a warning, once for each reason, that verdicts are not cached."""
+        """Warn that search results are not being cached; each reason is printed only once."""
         if reason is not None and reason not in self._said:
             self._said.add(reason)
             complain(f"verdicts are not cached: {reason}")
@@ -104,7 +104,7 @@ class Searches(ExitStack):
         return None if stored is None else replace(stored, is_cached=True)
 
     def searched(self, job: Job, how: Callable[[Model], Report]) -> Report:
-        """Run a job that is not in the cache in this process, and cache and return its report."""
+        """Run an uncached job in this process, store its report in the cache, and return it."""
         report, reason = self._searched(job, how)
         self._say(reason)
         return report
@@ -165,7 +165,7 @@ def batches_of(jobs: Sequence[Job], left: Sequence[int]) -> list[list[int]]:
 
 
 def _load_machine_code() -> None:
-    """Load the machine code before forking. If that fails, each search reports the reason."""
+    """Load the compiled search loops before forking. If that fails, each search reports why."""
     with suppress(ImportError, OSError, NoMachineCodeError):
         from malachi_model.checker.search.compiled import kernels, machinecode, search  # noqa: F401, PLC0415 - slow to import
 

@@ -1,8 +1,8 @@
-"""Seeds defects: functions that differ from the reference in one detail, put into a world.
+"""Registers defects, and builds models that contain them.
 
-A defect is called with the function that it replaces, followed by that function's arguments. So one
-defect serves the model, the prover and the defective brokers of the conformance tests: each passes
-its own correct function.
+A defect is a function that differs from the reference in one detail. It is called with the function
+that it replaces, followed by that function's arguments. So the model, the prover and the faulty
+brokers of the conformance tests can share a defect: each passes its own correct function.
 """
 
 import re
@@ -116,7 +116,7 @@ class Defect:
         return dict.fromkeys(self.rule.split(), self.function) | dict(self.beside)
 
     def build(self) -> Model:
-        """Return the defect's model, checked only by `caught_by`; others may catch it too."""
+        """Return the model with this defect in it, checking only the invariant `caught_by`."""
         return judged_by(self.put_into(self.scope), {self.caught_by})
 
     def put_into(self, scope: str) -> Model:

@@ -33,7 +33,10 @@ def recorded_layers(scope: Scope) -> tuple[int, ...]:
 
 
 def first_depth(scope: Scope, report: Report) -> str:
-    """Return a message on the first depth whose state count differs from the record, or `''`."""
+    """Return a message that names the first depth whose number of states differs from the record.
+
+    The record is `layers.txt`. The result is an empty string if no depth differs.
+    """
     recorded = recorded_layers(scope)
     for depth, (old, new) in enumerate(zip_longest(recorded, report.layers, fillvalue=0)):
         if recorded and old != new:

@@ -1,6 +1,6 @@
 """Records whether each hole and finding can happen in today's Malachi: see `today.toml`.
 
-That depends on Malachi's real callers, which differ from the documented ones.
+That depends on how Malachi really calls its frontend, which differs from its documentation.
 """
 
 from collections.abc import Collection, Mapping
@@ -12,9 +12,10 @@ from malachi_model.checker.world.causes import CAUSES, Cause, Likelihood, breach
 
 Verdict = Literal["reachable", "fixed", "impossible"]
 Evidence = Literal["run", "read", "modelled"]
-"""How it is known whether a finding can happen in Malachi, the strongest evidence first.
+"""The kinds of evidence on whether a finding can happen in Malachi, the strongest first.
 
-It was `run` on Malachi's modules, `read` in its source, or only `modelled`.
+`run` means that Malachi's modules were run, `read` that its source was read, and `modelled` that
+only a model was searched.
 """
 EVIDENCE: Mapping[Evidence, str] = {
     "run": "run on its modules",
@@ -56,7 +57,7 @@ class Status:
 
     @property
     def in_words(self) -> str:
-        """A sentence on whether the finding can happen, in which version, and how that is known."""
+        """A sentence on whether the finding can happen, in which version, and the evidence."""
         said = f"{self.verdict} in Malachi {VERSION} ({EVIDENCE[self.evidence]})"
         return f"{said}: {self.note}" if self.note else said
 
@@ -81,9 +82,8 @@ STATUSES: Mapping[str, Status] = {
 def status_of(hole: Cause) -> Status:
     """Return a hole's status in today's Malachi, which is the status of one of its findings.
 
-    If some of its findings can happen today, the one with the strongest evidence is chosen. If none
-    can, the one with the weakest evidence is chosen, since the hole is ruled out no more surely
-    than that finding.
+    If some findings can happen today, the one with the strongest evidence is chosen. Otherwise the
+    one with the weakest evidence is chosen, because ruling out the hole depends on it.
     """
     variants = [STATUSES[each] for each in hole.variants]
     choose = min if any(each.is_reachable for each in variants) else max

@@ -1,17 +1,17 @@
-"""Worlds of frontends, their control plane and their stores, made of behaviours.
+"""The behaviours (producing, rolling, refreshing and so on) from which a scope's model is built.
 
-`settings.World` says what a world is made of, `rules.Rules` which functions its steps run, and
-`model.model_of` makes the model that is searched. Most rules are the reference's own functions; a
-seeded fault or a remedy puts another function in the place of one.
+`settings.World` holds a scope's settings, `rules.Rules` holds the functions that its steps run, and
+`model.model_of` builds the model that is searched. Most rules are the reference's own functions; a
+defect or a remedy replaces one of them. The code calls one component of the state a *part*.
 
 To add a behaviour:
 
-1. give `World` the settings that it needs, absent by default, and say them in `in_words`;
-2. write a module with a function `(world, rules) -> Iterator[Step]`, which yields nothing where
-   the settings do not ask for it. `stepping.step` and `stepping.fault` make a step from a rule and
-   from the conditions of the parts that it reads: the rule is not run where one does not hold;
-3. list that function in `model.BEHAVIOURS`, and its parts in `model.initial_parts`;
-4. what the steps may do wrong, or callers may decide, is a field of `Rules`.
+1. Give `World` the settings that it needs, off by default, and describe them in `in_words`.
+2. Write a module with a function `(world, rules) -> Iterator[Step]`, which yields nothing if the
+   settings turn the behaviour off. `stepping.step` and `stepping.fault` make a step from a rule
+   and from conditions on the components that it reads. The rule runs only if all of them hold.
+3. List that function in `model.BEHAVIOURS`, and its state components in `model.initial_parts`.
+4. Add a field to `Rules` for each thing that a defect may change, or that callers may decide.
 
-Copies of segments are read and written through `storing.Place`, wherever a world keeps them.
+Always read and write the copies of segments through `storing.Place`, which knows where they are.
 """

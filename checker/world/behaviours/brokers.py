@@ -47,11 +47,11 @@ from malachi_model.spec.truth import Delivered
 from malachi_model.spec.vocabulary import Broker, Count, Dispatch, Offset, Page, SegmentId
 
 PAGE = Count(1)
-"""The page size: one record, so that each page is read at a single moment."""
+"""The consumer's page size. It is one record, so that reading a page is atomic."""
 
 
 def storing(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield every step of every broker, in a world where each broker is a part of the state."""
+    """Yield the steps of every storage broker, in a scope that models each broker separately."""
     for slot in world.slots if world.has_brokers else ():
         for seq in range(world.segments):
             yield from _Append(world, rules, slot, segment_of(seq)).steps()
@@ -108,9 +108,9 @@ def _stopping(world: World, rules: Rules, broker: Broker) -> Iterator[Step]:
 class _Append:
     """The steps in which a batch reaches the primary of one segment, and is replicated.
 
-    The append and the copying to any subset of the followers are one atomic step. That hides no
-    state: a fence between the two would see the same logs as a fence that came earlier, with the
-    batch missing that follower.
+    The append and the copying to any subset of the followers are one atomic step. No state is lost
+    by this. A fence between the two has the same effect as an earlier fence that makes the batch
+    miss that follower.
     """
 
     world: World
@@ -120,11 +120,11 @@ class _Append:
 
     @property
     def place(self) -> str:
-        """The short name of the segment."""
+        """The segment's short name for traces, such as `s1`."""
         return f"s{self.segment_id.seq}"
 
     def steps(self) -> Iterator[Step]:
-        """Yield two append steps: the normal one, and a fault in which some followers miss out."""
+        """Yield two append steps: a normal one, and a fault in which followers miss the batch."""
         slot, brokers = self.slot, self.world.brokers
         writes = (slot, *(copy_named(broker, self.segment_id.seq) for broker in brokers))
         reads, name, sent = (*writes, *brokers), f"{slot} reaches {self.place}", {slot: self.takes}
@@ -214,7 +214,7 @@ class _Bounce:
 class _Close:
     """The steps in which a frontend's fence of one segment reaches one broker.
 
-    They apply if the frontend takes that broker for the segment's primary.
+    They apply only if the frontend believes that this broker is the segment's primary.
     """
 
     rules: Rules
@@ -274,9 +274,9 @@ def _has_more(consumer: Reader) -> bool:
 
 
 class _ElsewhereError(Exception):
-    """Raised when a read needs another segment than the one that the running step covers.
+    """Raised when a step for one segment finds that its read needs a different segment.
 
-    The step of that other segment makes the read instead.
+    The step for that other segment then makes the read.
     """
 
 

@@ -1,4 +1,4 @@
-"""The steps of worlds without stores: the frontends' control plane calls, and refreshes."""
+"""The steps of scopes without stores: the frontends' control plane calls, and refreshes."""
 
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
@@ -77,7 +77,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 AGE = Millis(1)
-"""A maximum segment age that no segment opened in this world ever reaches."""
+"""An age limit for segments that is so high that no segment in these scopes reaches it."""
 OTHERS = ("authority_command",)
 CALL_OF: Mapping[type, str] = {
     Create: "create_topic",
@@ -93,7 +93,7 @@ CALL_OF: Mapping[type, str] = {
 
 
 def calling(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps of a world without stores that send commands to the control plane.
+    """Yield the steps of a scope without stores that send commands to the control plane.
 
     These are the frontends' calls, an operator's commands, and commands that arrive after their
     sender gave up.
@@ -137,9 +137,10 @@ class _Call:
     order: Order
 
     def steps(self) -> Iterator[Step]:
-        """Yield the call's steps: its command is answered, lost, applied unanswered, or late.
+        """Yield one step for each thing that can happen to the call's command.
 
-        A call that sends no command has a single step.
+        It may be answered, be lost, be applied without an answer, or arrive late. A call that sends
+        no command has a single step.
         """
         name, slot, may = self.name, self.slot, self.world.may
         told, due = (name, slot, "control"), {slot: is_nothing}
@@ -193,7 +194,7 @@ class _Call:
         return outcomes
 
     def late(self, front: Frontend, _: None, view: View, _late: None) -> Outcomes:
-        """Make the call, and give up on its command, which stays on its way."""
+        """Make the call, but stop waiting for its command, which may still arrive later."""
         values, calls = self._run(front, ControlPlane(self.rules, view, Delivery.LOST))
         if not values[1].heard:
             return ()
@@ -202,7 +203,7 @@ class _Call:
         return [done(label, (*values, command), calls)]
 
     def hear(self, front: Frontend, _: None) -> Outcomes:
-        """Make a call that needs no control plane."""
+        """Make a call that sends no command to the control plane."""
         (called, told, _view), calls = self._run(front, ControlPlane(self.rules, front.view))
         return [done(f"{self.name} {in_words(self.order)}", (called, told), calls)]
 
@@ -247,7 +248,7 @@ def run(  # noqa: PLR0911 - one case for each call
 
 @dataclass(frozen=True, slots=True)
 class _Operate:
-    """The rule in which an operator, not a frontend of this world, sends a command."""
+    """The rule in which an operator sends a command directly to the control plane."""
 
     rules: Rules
     command: Command
@@ -276,7 +277,7 @@ class _Land:
 
 
 def overlapping_refreshes(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield the steps that read the control plane, install a read, or restart a frontend."""
+    """Yield the steps that begin and finish concurrent refreshes, or restart a frontend."""
     for name in world.readers if world.is_commanded else ():
         reads, refresh = f"{name}.reads", _Refresh(rules, name)
         free, seen = {reads: world.may_begin}, (reads, "control")
@@ -307,7 +308,7 @@ class _Refresh:
     name: str
 
     def read(self, reads: Reads, view: View) -> Outcomes:
-        """Begin a read of the control plane; it may be stale by the time it is installed."""
+        """Begin a refresh by reading the control plane; the result may be stale when used."""
         return [Outcome(f"{self.name} reads the control plane", (reads.begin(PendingRead(view)),))]
 
     def part(self, reads: Reads, view: View) -> Outcomes:
@@ -323,7 +324,7 @@ class _Refresh:
         ]
 
     def install(self, front: Frontend, reads: Reads, view: View | None = None) -> Outcomes:
-        """[RFR-2, RFR-3] Install any one of the pending reads as the frontend's view."""
+        """[RFR-2, RFR-3] Finish any one pending refresh: its read becomes the frontend's view."""
         outcomes = []
         for place, begun in enumerate(reads.begun):
             delivery = Delivery.LOST if view is None else Delivery.ANSWERED
@@ -350,7 +351,7 @@ RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), (1 << 32) - 1))
 
 
 def first_calls(world: World) -> dict[str, Hashable]:
-    """Return the initial state of a world without stores, by the name of each part.
+    """Return the initial state of a scope without stores, as a mapping from names to values.
 
     Its control plane has two shards (vnodes), and lists the topic `t`.
     """
@@ -380,9 +381,9 @@ def at(offset: int) -> Commit:
 FAULTS_OF_CALLS = frozenset(
     {Fault.UNTOLD, Fault.UNANSWERED, Fault.LATENESS, Fault.UNREAD, Fault.RESTART}
 )
-"""The kinds of faults that can happen in a world without stores."""
+"""The kinds of faults that can happen in a scope without stores."""
 commanded = partial(World, batches=(), refreshes=(1, 0), kinds=FAULTS_OF_CALLS)
-"""Makes the settings of a world without stores, whose frontends only make listed calls."""
+"""Makes the settings of a scope without stores, whose frontends only make listed calls."""
 
 FOUR = (*BROKERS, Broker("b4"))
 MOVE = SetSegmentReplicas(segment_of(0), BROKERS[1:])
@@ -474,7 +475,7 @@ COMMANDED: Mapping[str, World] = {
         kinds=frozenset({Fault.LATENESS}),
     ),
 }
-"""The worlds without stores, whose frontends only make listed calls, by name.
+"""The scopes without stores, whose frontends only make listed calls, by name.
 
 Each also exists in the mode `raft`.
 """

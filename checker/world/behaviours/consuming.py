@@ -94,7 +94,7 @@ def is_waiting(consumer: Consumer) -> bool:
 
 
 def serving(logs: Logs, fails_at: int | None = None, absent: ReadReply = FAILING) -> ReadFun:
-    """Return a function that reads from the stores, and whose call number `fails_at` fails."""
+    """Return a function that reads from the stores' logs; the read with index `fails_at` fails."""
     places = count()
 
     def read(_: Broker, segment_id: SegmentId, offset: Offset, at_most: Count) -> ReadReply:
@@ -228,8 +228,8 @@ class _Reading:
     ) -> tuple[PageUnderWay, tuple[Consumer | Frontend, ...], Recorder]:
         """Serve one page of records to the consumer.
 
-        Return the page, a tuple of the new consumer and (if it changed) the new frontend, and the
-        recorder of the events.
+        Return three things: the page; a tuple of the updated consumer and, if it can change, the
+        updated frontend; and the recorder that holds the events.
         """
         stores = serving(logs, fails_at, Eof() if self.world.is_absence_eof else FAILING)
         calls = self._recorder()

@@ -4,9 +4,8 @@ It fails over segments whose primary is dead, seals segments that were fenced bu
 truncates copies that extend past the sealed end, replaces dead replicas, and removes expired
 segments.
 
-The coordinator does one pass (one such job on one segment) at a time. A pass begins with a read of
-the control plane, which the coordinator's frontend installs. Changes that others make meanwhile
-leave the pass stale.
+One such job on one segment is a *pass*, and the coordinator runs one pass at a time. A pass begins
+with a refresh of the coordinator's frontend. It does not see what others change after that.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
@@ -66,15 +65,15 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Broker, Dispatch, Millis, SegmentId, State
 
 Decide = Callable[[Any, Frontend], tuple[Command, ...]]
-"""Returns the commands that a coordinator pass has decided on; empty if it has not decided yet."""
+"""A function that returns the commands for the coordinator's job; empty if it is undecided."""
 Finish = Callable[[Any, CommandReply], Pass]
-"""Returns the remaining state of a coordinator pass once its commands were answered."""
+"""A function that returns what remains of the coordinator's job after its commands' answers."""
 KEEPS_NOTHING = RetentionPolicy(max_age_ms=Millis(0))
 """A retention policy under which every sealed segment is too old."""
 IDLE: Conditions = {"coordinator": is_nothing}
 HEAL, DROP = ("apply_heal_reply",), ("store_drop",)
 PLANS: Mapping[type, str] = {FailingOver: "failover_plan", Probed: "orphaned_fence_plan"}
-"""For each kind of coordinator pass, the operation in which it sends its commands."""
+"""For each kind of coordinator job, the name of the operation that plans its commands."""
 BEGIN = (*REFRESH, "failover_candidates")
 
 
@@ -109,30 +108,30 @@ class _Task:
     segment_id: SegmentId
 
     def steps(self) -> Iterator[Step]:
-        """Yield the steps of this duty, in the order in which a pass takes them."""
+        """Yield the steps of this coordinator duty, in the order in which they happen."""
         raise NotImplementedError
 
     @property
     def place(self) -> str:
-        """The short name of the segment."""
+        """The segment's short name for traces, such as `s1`."""
         return f"s{self.segment_id.seq}"
 
     @property
     def copies(self) -> dict[Broker, str]:
-        """For each broker, the name of the state part that holds its copy of the segment."""
+        """For each broker, the name of the state component that holds its copy of the segment."""
         return {each: copy_named(each, self.segment_id.seq) for each in self.world.brokers}
 
     @property
     def own(self) -> tuple[str, str]:
-        """The names of two state parts: the coordinator's work in progress, and its frontend."""
+        """The names of the state components for the coordinator's job and for its frontend."""
         return ("coordinator", self.world.coordinator)
 
     def recorder(self) -> Recorder:
-        """Return a recorder for the frontend that the coordinator runs on."""
+        """Return an event recorder for the frontend that the coordinator runs on."""
         return Recorder(self.rules, self.world.coordinator)
 
     def busy(self, kind: type[Pass]) -> Conditions:
-        """Return the step condition that the coordinator does `kind` of work on this segment."""
+        """Return a step condition: the coordinator has a job of type `kind` on this segment."""
         return {"coordinator": partial(self._is_busy, kind)}
 
     def _is_busy(self, kind: type[Pass], held: Pass) -> bool:
@@ -145,10 +144,10 @@ class _Task:
     def sending(
         self, rule_name: str, kind: type[Pass], decide: Decide, finish: Finish | None = None
     ) -> Iterator[Step]:
-        """Yield the steps that end a coordinator pass by sending its commands.
+        """Yield the two steps that end a coordinator's job by sending its commands.
 
-        In one step all commands are answered; in the other a command or its answer is lost. The
-        next pass finds again whatever did not succeed.
+        In one step all commands are answered. In the other a command or its answer is lost, and a
+        later job finds the unfinished work again.
         """
         name, parts, busy = f"{self.place}: {rule_name}", (*self.own, "control"), self.busy(kind)
         send = _Sending(self.rules, self.world.coordinator, decide, finish)
@@ -169,7 +168,7 @@ class _Task:
 
 @dataclass(frozen=True, slots=True)
 class _Sending:
-    """The rules that send the commands of a coordinator pass through the coordinator's frontend."""
+    """The rules that send the coordinator's commands to the control plane through its frontend."""
 
     rules: Rules
     name: str
@@ -177,13 +176,13 @@ class _Sending:
     finish: Finish | None
 
     def heard(self, held: Pass, front: Frontend, view: View) -> Outcomes:
-        """[HEA-29] Send the pass's commands, and receive every answer."""
+        """[HEA-29] Send the coordinator's commands, and receive every answer."""
         commands = self.decide(held, front)
         plane = ControlPlane(self.rules, view)
         return [self._outcome(held, front, commands, plane)] if commands else ()
 
     def unheard(self, held: Pass, front: Frontend, view: View) -> Outcomes:
-        """Send the pass's commands, and lose one of them or its answer."""
+        """Send the coordinator's commands, and lose one of them or its answer."""
         commands, found = self.decide(held, front), list[Outcome]()
         for missed, command in enumerate(commands):
             for how, fate in (
@@ -222,7 +221,7 @@ class _Failover(_Task):
     """
 
     def steps(self) -> Iterator[Step]:
-        """Yield the steps of this duty, in the order in which a pass takes them."""
+        """Yield the steps of a failover, in the order in which they happen."""
         place, own, brokers = self.place, self.own, self.world.brokers
         reads, busy = (*own, "control", *brokers), self.busy(FailingOver)
         yield step(
@@ -256,7 +255,8 @@ class _Failover(_Task):
     ) -> Outcomes:
         """[HEA-8, HEA-25] Read the control plane, and begin a failover of the segment if possible.
 
-        That needs a majority of the segment's replicas among the `live` brokers that can be fenced.
+        A failover is possible only if the `live` brokers, which can be fenced, hold a majority of
+        the segment's replicas.
         """
         calls = self.recorder()
         installed = calls.install(front, view)
@@ -277,7 +277,7 @@ class _Failover(_Task):
         return self.begin(front, view, self.live(ups))
 
     def find_shut(self, _: None, front: Frontend, view: View, *parts: Hashable) -> Outcomes:
-        """Begin a failover without the primary, because a follower's copy is fenced."""
+        """Begin a failover that leaves out the primary, because a follower's copy is fenced."""
         ups, copies = by_broker(self.world.brokers, parts)
         segment = metadata_of(view, TOPIC).segments.get(self.segment_id)
         there = Map({broker: log for broker, log in copies.items() if log is not None})
@@ -320,7 +320,7 @@ class _Failover(_Task):
         ]
 
     def give_up(self, held: FailingOver, front: Frontend, *ups: bool) -> Outcomes:
-        """End a pass that waits for a broker that is down, or whose segment is sealed by now."""
+        """Give up a failover if it waits for a stopped broker, or its segment is now sealed."""
         down = {*held.asked} - {*self.live(ups)}
         if is_active(front, self.segment_id) and not any(map(held.waits_for, down)):
             return ()
@@ -338,7 +338,7 @@ class _Failover(_Task):
 
 
 class _Replacement(_Task):
-    """[RNG-21] The fault in which somebody gives an active segment another follower or primary."""
+    """[RNG-21] The fault in which somebody replaces a replica of a segment that is still active."""
 
     def steps(self) -> Iterator[Step]:
         """Yield the single step that changes the segment's replicas."""
@@ -378,10 +378,10 @@ class _Replacement(_Task):
 
 
 class _OrphanedFence(_Task):
-    """The duty that seals an active segment if its live primary turns out to be fenced."""
+    """The coordinator's duty to seal an active segment whose primary is up but fenced."""
 
     def steps(self) -> Iterator[Step]:
-        """Yield the steps of this duty, in the order in which a pass takes them."""
+        """Yield the steps that find a fenced primary and seal its segment, in order."""
         own, copies = self.own, tuple(self.copies.values())
         reads, writes = (*own, "control", *self.world.brokers, *copies), (*own, *copies)
         yield step(
@@ -423,7 +423,7 @@ class _OrphanedFence(_Task):
         return self.rules.orphaned_fence_plan(metadata_of(front.view, TOPIC), answers, NOW)
 
     def leave(self, _: Probed, front: Frontend) -> Outcomes:
-        """End the pass if the segment was sealed meanwhile."""
+        """End the coordinator's job if somebody else has sealed the segment meanwhile."""
         if is_active(front, self.segment_id):
             return ()
         return [Outcome(f"the coordinator finds {self.place} sealed", (None,))]
@@ -461,7 +461,7 @@ class _Removal(_Task):
     kind: type[Expiring | Scrubbing]
 
     def removing(self, broker: Broker) -> Conditions:
-        """Return the step condition that this broker's copy is the next to be removed."""
+        """Return a step condition: this broker's copy is the next one to be removed."""
         return {"coordinator": partial(self._is_next, broker)}
 
     def _is_next(self, broker: Broker, held: Pass) -> bool:
@@ -494,15 +494,16 @@ class _Removal(_Task):
 
 
 class _SelfHealing(_Removal):
-    """The duty that replaces a dead replica of a sealed segment.
+    """The coordinator's duty to replace a dead replica of a sealed segment.
 
-    It copies the segment, lists the new replica, and deletes the old copy.
+    It copies the segment to a spare broker, records the new replica at the control plane, and
+    deletes the old copy.
     """
 
     kind = Scrubbing
 
     def steps(self) -> Iterator[Step]:
-        """Yield the steps of this duty, in the order in which a pass takes them."""
+        """Yield the steps that replace a dead replica, in the order in which they happen."""
         place, own, brokers = self.place, self.own, self.world.brokers
         seen = (*own, "control", *brokers)
         yield step(f"{place} is short", "find short", seen, own, self.find, IDLE, makes=REFRESH)
@@ -535,7 +536,7 @@ class _SelfHealing(_Removal):
         return outcomes
 
     def copy(self, held: Healing, *parts: Hashable) -> Outcomes:
-        """[HEA-17] Copy the segment, up to its sealed end, from a live replica to the spare."""
+        """[HEA-17] Copy the segment up to its sealed end from a live replica to a spare broker."""
         holders, (copies, _) = self._holders(held, parts), by_broker(self.world.brokers, parts)
         if held.holders or not holders:
             return ()
@@ -547,21 +548,21 @@ class _SelfHealing(_Removal):
         return [done(label, (after, *(copies | {held.spare: copied}).values()), calls)]
 
     def leave(self, held: Healing, *parts: Hashable) -> Outcomes:
-        """End the pass if there is no live broker to copy from, or to copy to."""
+        """Stop healing if there is no live broker to copy from, or none to copy to."""
         if held.holders or self._holders(held, parts):
             return ()
         return [Outcome(f"the coordinator cannot copy {self.place}", (None,))]
 
     def after_naming(self, held: Healing, reply: CommandReply) -> Pass:
-        """[HEA-7] Return what is left to do after the command that lists the new replica.
+        """[HEA-7] Return the work that remains after the command that records the new replica.
 
-        That is to delete the old copy if `reply` allows it, or else None.
+        If `reply` allows it, the old copy is still to be deleted. Otherwise the result is None.
         """
         may_go = self.rules.may_clear_old_copy(reply)
         return Scrubbing(held.segment_id, held.dead) if may_go else None
 
     def name_replicas(self, held: Healing, _front: Frontend) -> tuple[Command, ...]:
-        """[HEA-17] Return the command that lists the new replica instead of the dead one."""
+        """[HEA-17] Return the command that replaces the dead replica with the new one."""
         if not self.rules.may_name(held):
             return ()
         return (SetSegmentReplicas(self.segment_id, self.rules.healed_set(held)),)
@@ -576,7 +577,7 @@ class _SelfHealing(_Removal):
         return [self.removed(label, None, broker, copy)]
 
     def _holders(self, held: Healing, parts: tuple[Hashable, ...]) -> tuple[Broker, ...]:
-        """Return the live replicas with a full copy, in order; empty while the spare is down."""
+        """Return the live replicas that have a full copy; none if the target broker is down."""
         copies, ups = by_broker(self.world.brokers, parts)
         return tuple(
             each
@@ -587,12 +588,15 @@ class _SelfHealing(_Removal):
 
 
 class _Retention(_Removal):
-    """The duty that removes an expired segment: first its listing, then its copies."""
+    """The coordinator's duty to remove an expired segment.
+
+    It removes the segment from the control plane first, and then deletes the copies.
+    """
 
     kind = Expiring
 
     def steps(self) -> Iterator[Step]:
-        """Yield the steps of this duty, in the order in which a pass takes them."""
+        """Yield the steps that remove an expired segment, in the order in which they happen."""
         place, own, slots = self.place, self.own, self.world.slots
         listed, busy = (*own, "control", "expired"), self.busy(Expiring)
         yield step(
@@ -654,7 +658,7 @@ class _Retention(_Removal):
         return [self.removed(label, held.without(broker), broker, copy)]
 
     def _is_in_it(self, slot: Hashable) -> bool:
-        """Return whether a batch is stored in this segment, and acknowledged or about to be."""
+        """Return whether this segment stores a batch that is, or soon will be, acknowledged."""
         match slot:
             case Acknowledged(segment_id) | Answered(Dispatch(segment_id=segment_id), Appended()):
                 return segment_id == self.segment_id

@@ -35,7 +35,7 @@ from malachi_model.spec.truth import Acknowledged, Expired
 from malachi_model.spec.vocabulary import SegmentId
 
 is_orphan = being(Orphan)
-"""The condition that a batch is under way although its frontend has restarted."""
+"""A step condition: a batch is still in transit, but its frontend has restarted."""
 
 
 def restarting(world: World, rules: Rules) -> Iterator[Step]:

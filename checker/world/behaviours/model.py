@@ -1,8 +1,8 @@
-"""Builds a world's model from the parts and steps of each behaviour, and from the invariants.
+"""Builds a scope's model from each behaviour's state and steps, and from the invariants.
 
-The parts are, in this order: each frontend, the control plane, the copies of segments, each batch,
-each frontend's fence of each segment, its split or merge, its reads; then the remaining budgets of
-faults, restarts and expiries.
+The components of the state are, in this order: each frontend; the control plane; the copies of
+segments; each batch; each frontend's fences, its split or merge, and its reads; and the remaining
+budgets of faults, restarts and expiries.
 """
 
 from collections.abc import Collection, Hashable
@@ -99,7 +99,7 @@ def model_of(
 
 
 def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
-    """Raise an error if a scope's script asks for a fault that can happen in no run.
+    """Raise an error if a scope's script asks for a fault that cannot happen in any run.
 
     A script asks for a fault with a line of the form `..., but FAULT`.
     """
@@ -110,9 +110,10 @@ def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
 
 
 def _watched(step: Step, parts: tuple[str, ...]) -> Step:
-    """Make a step also read the state parts `parts`, if it changes what a consumer would see.
+    """Add `parts` to the state components that a step reads, if it can affect consumers.
 
-    The invariants need these parts to check the step.
+    That is so if it appends or changes the control plane. The invariants need these components to
+    check the step.
     """
     if "control" not in step.writes and step.rule_name != "append":
         return step
@@ -121,7 +122,7 @@ def _watched(step: Step, parts: tuple[str, ...]) -> Step:
 
 
 def initial_parts(world: World, rules: Rules = REFERENCE) -> dict[str, Hashable]:
-    """Return the initial value of every part of a world's state."""
+    """Return the initial value of every component of a scope's state."""
     if world.is_read:
         return first_parts(world, rules)
     if world.is_commanded:

@@ -1,4 +1,4 @@
-"""The calls ("orders") that a world without stores tells its frontends to make, once each."""
+"""The calls that frontends make in a scope without stores. Each call (order) is made once."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -73,7 +73,7 @@ class Heal:
 class Open:
     """A call that a frontend is to make: plan a batch of one record.
 
-    That opens a segment if the frontend has none cached or listed.
+    This opens a segment if the frontend has no active one in its cache or its view.
     """
 
     topic: TopicName = TOPIC
@@ -81,7 +81,7 @@ class Open:
 
 @dataclass(frozen=True, slots=True)
 class Sweep:
-    """A call that a frontend is to make: request a roll of each too old segment in its view."""
+    """A call that a frontend is to make: request a roll of each segment past the age limit."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
-"""The values of a world's state parts: batches and fences under way, copies, and reads.
+"""The values of a scope's state components: batches and fences in transit, copies, and reads.
 
-A part is small on purpose: it drops whatever no rule reads any more, so that two states with the
-same future are the same state.
+Each value drops all data that no rule will read again. So two states with the same future are
+equal, and the search visits only one.
 """
 
 from dataclasses import dataclass
@@ -51,12 +51,12 @@ BROKERS = (Broker("b1"), Broker("b2"), Broker("b3"))
 
 
 def segment_of(seq: int) -> SegmentId:
-    """Return the id of the segment with this sequence number in the world's range."""
+    """Return the id of the segment with this sequence number in the scope's range."""
     return SegmentId(RANGE, Sequence(seq))
 
 
 def stored_at(sent: Dispatch, last: Offset) -> str:
-    """Return `stored at 2`, or `stored at 2 to 4`, for a batch whose last record is at `last`."""
+    """Format a batch's offsets as `stored at 2` or `stored at 2 to 4`; `last` is the highest."""
     # Strings are compared, because comparing symbolic integers would split a path of a proof.
     ends = dict.fromkeys((f"{last - sent.count + 1}", f"{last}"))
     return f"stored at {' to '.join(ends)}"
@@ -78,15 +78,15 @@ class Sent:
 
     dispatch: Dispatch
     is_again: bool
-    """Whether the batch is a retry after its frontend's own fence refused it.
+    """Whether the batch is being resent, after a refusal caused by its frontend's own fence.
 
-    Such a batch is not held for another retry.
+    A batch is resent in this way only once.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """The primary's answer on its way back."""
+    """The primary's answer to a batch, on its way back to the frontend."""
 
     dispatch: Dispatch
     reply: ReplicateReply
@@ -105,7 +105,7 @@ class Held:
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """A batch that the client was told has failed. It may be in the log all the same."""
+    """A batch that the client was told has failed. It may still be stored in the log."""
 
 
 Batch = None | Sent | Answered | Held | Acknowledged | Failed
@@ -128,7 +128,7 @@ class Fence:
 
     @property
     def closing(self) -> Closing:
-        """The fence's answer, in the form that invariants take."""
+        """The fence's answer as a `Closing`, the type that invariants take as an argument."""
         assert self.closed is not None, "the fence is answered"
         return Closing(self.roll.segment_id, self.roll.start_offset, *self.closed)
 
@@ -143,7 +143,7 @@ class Copies:
 
 @Remembering
 def stored_in(copies: Copies) -> Stored:
-    """Return the replicas of a segment as invariants take them."""
+    """Convert a segment's replicas to `Stored`, the type that invariants take as an argument."""
     return Stored(projection.copy_of(copies.primary), projection.copy_of(copies.majority))
 
 
@@ -154,9 +154,9 @@ class Reading:
     left: int
     """The number of reads that the frontend may still begin."""
     view: View | None = None
-    """The view that the frontend has read and not installed yet."""
+    """The result of a read of the control plane that has not replaced the view yet."""
     is_recovering: bool = False
-    """Whether the frontend has installed a new view, and has yet to learn its range's end."""
+    """Whether the frontend has refreshed its view, but not yet learned where its range ends."""
 
 
 def record_of(frontend: str, batch: int, record: int) -> Record:
@@ -167,9 +167,9 @@ def record_of(frontend: str, batch: int, record: int) -> Record:
 Logs = Map[SegmentId, Log]
 """The primary's log of each segment that a batch or a fence has reached."""
 PRIMARY: tuple[Broker, ...] = BROKERS[:1]
-"""The one-broker replica set of worlds that split or merge ranges.
+"""The replica set, with only one broker, in scopes that split or merge ranges.
 
-Other worlds cover what a failover does to a range that was split or merged.
+Other scopes check what a failover does to a range that was split or merged.
 """
 
 
@@ -178,9 +178,9 @@ class Reshaping:
     """The progress of one frontend's split or merge."""
 
     left: int
-    """The number of tries that are left."""
+    """The number of attempts at the split or merge that are left."""
     ready: tuple[RangeId, ...] = ()
-    """The ranges to split or merge that are ready for it: they have no unsealed segment."""
+    """The parent ranges that are ready to be split or merged: all their segments are sealed."""
     fence: Fence | None = None
     """The fence under way for the next range to split or merge: the request, or its answer."""
     is_under_way: bool = False
@@ -200,12 +200,12 @@ def place(segment_id: SegmentId) -> str:
 
 
 def record_with_key(frontend: str, batch: int, key: str) -> Record:
-    """Return a record with a unique value, whose key spells its position in the keyspace."""
+    """Return a record with a unique value, and with its keyspace position as its key."""
     return Record(key=key.encode(), value=f"{frontend}.{batch}".encode())
 
 
 def position_of(key: bytes | None, _size: int) -> Position:
-    """Return a key's position in the keyspace: in these worlds, the key read as an integer."""
+    """Return a key's position in the keyspace: in these scopes, the key read as an integer."""
     assert key is not None, "every record of this world has a key"
     return Position(int(key))
 
@@ -223,7 +223,7 @@ SPARE = Broker("b4")
 
 @dataclass(frozen=True, slots=True)
 class FailingOver:
-    """A failover under way: the copies that are asked, and what they answered."""
+    """A failover in progress: the brokers that it fences, and their answers so far."""
 
     segment_id: SegmentId
     start: Offset
@@ -241,7 +241,7 @@ class FailingOver:
 
     @property
     def asking(self) -> Asking:
-        """The brokers asked and their answers, in the form that invariants take."""
+        """The fenced brokers and their answers, as the type that invariants take."""
         ends = tuple((each.broker, each.end_offset) for each in self.answers)
         return Asking(self.segment_id, self.asked, self.failed, ends)
 
@@ -272,7 +272,7 @@ class Expiring:
     is_listed: bool = True
 
     def without(self, broker: Broker) -> "Expiring | None":
-        """Return this pass after one broker's copy is handled, or None if nothing is left to do."""
+        """Return this removal with one broker's copy done, or None if nothing is left to do."""
         left = tuple(each for each in self.brokers if each != broker)
         return replace(self, brokers=left) if left or self.is_listed else None
 
@@ -290,7 +290,7 @@ class Scrubbing:
         return (self.broker,)
 
     def without(self, _: Broker) -> None:
-        """Return None: the pass is over once its only copy is handled."""
+        """Return None: the coordinator's job is over once its only copy is handled."""
 
 
 Pass = None | FailingOver | Probed | Expiring | Healing | Scrubbing
@@ -309,22 +309,23 @@ class Reader:
 def by_broker(
     brokers: tuple[Broker, ...], values: tuple[Any, ...]
 ) -> tuple[dict[Broker, Any], dict[Broker, Any]]:
-    """Split two consecutive runs of per-broker values into two dicts keyed by broker.
+    """Split `values` into two halves, and return each half as a dict keyed by broker.
 
-    For example, each broker's copy of a segment, and whether each broker is up.
+    For example, the first half has each broker's copy of a segment, and the second says whether
+    each broker is up.
     """
     first, second = values[: len(brokers)], values[len(brokers) :]
     return dict(zip(brokers, first, strict=True)), dict(zip(brokers, second, strict=True))
 
 
 def copy_named(broker: Broker, segment: int) -> str:
-    """Return the name of the state part that holds a broker's copy of a segment: `b1.s0`."""
+    """Return the name of the state component that holds a broker's copy of a segment: `b1.s0`."""
     return f"{broker}.s{segment}"
 
 
 GROUP = Group("g")
 Past = Map[SegmentId, tuple[Record, ...]]
-"""Ghost state: each segment's acknowledged records, kept even after they expire."""
+"""Each segment's acknowledged records, kept even after they expire, for the invariants."""
 
 
 def past_of(past: Past, range_id: RangeId) -> tuple[Record, ...]:
@@ -347,15 +348,15 @@ class Left:
     keys: tuple[int, ...] = ()
     """The keys of the records that are still to be produced, in this order."""
     spares: int = 0
-    """The number of batches that open a head segment and never arrive."""
+    """The number of batches that may still open a head segment and then get lost."""
     rolls: int = 0
     shapes: tuple[tuple[int, ...], ...] = ()
     """The ranges still to be split, or pairs of ranges to be merged, in this order."""
     own: tuple[tuple[int, ...], ...] = ()
-    """The splits and merges that the consumer's frontend runs itself, written as in `shapes`."""
+    """The splits and merges that the consumer's own frontend runs, in the form of `shapes`."""
     expiries: int = 0
     shortages: int = 0
-    """The number of batches that reach their primary but no majority."""
+    """The number of batches that may still reach their primary but not a majority."""
     failovers: int = 0
     deaths: int = 0
     """The number of restarts of the writing frontend."""
@@ -365,7 +366,7 @@ class Left:
 
 @dataclass(frozen=True, slots=True)
 class PageUnderWay:
-    """A page on its way to the consumer, with the requested size and the store reads behind it."""
+    """A page on its way to the consumer, with its requested size and the stores it came from."""
 
     budget: Count
     answer: Page | Refusal
@@ -383,7 +384,7 @@ class Consumer:
     cursor: ConsumeCursor = START
     asked: PageUnderWay | None = None
     promised: ConsumeCursor | None = None
-    """Ghost state: the cursor of the consumer's last confirmed commit."""
+    """The cursor of the consumer's last confirmed commit, kept only for the invariants."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -394,7 +395,7 @@ class Troubles:
     """The number of reads that a store answers with an error."""
     restarts: int = 0
     mutes: int = 0
-    """How often primaries may stay silent when the frontend asks where open segments end."""
+    """How often primaries may fail to answer when the frontend asks where segments end."""
     commits: int = 0
     crashes: int = 0
     """The number of times that the consumer restarts from its committed cursor."""
@@ -404,7 +405,10 @@ Counts = TypeVar("Counts", Left, Troubles)
 
 
 def less(left: Counts, count: str) -> Counts:
-    """Return a budget with the field `count` decremented, or its first item dropped if a tuple."""
+    """Return a copy of the budget `left` with one use of the field named `count` removed.
+
+    A number is decremented, and a tuple loses its first item.
+    """
     value = getattr(left, count)
     fewer: dict[str, Any] = {count: value[1:] if isinstance(value, tuple) else value - 1}
     return replace(left, **fewer)
@@ -412,7 +416,7 @@ def less(left: Counts, count: str) -> Counts:
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """The result of a frontend's call: each command it sent with the reply, and its own reply."""
+    """The result of a frontend's call: the commands that it sent, their replies, and its reply."""
 
     heard: tuple[tuple[Command, CommandReply], ...]
     reply: CommandReply
@@ -428,13 +432,13 @@ class Reads:
     """The reads under way, in the order in which they began."""
 
     def begin(self, begun: PendingRead) -> "Reads":
-        """Return these reads with one more under way, and one fewer left."""
+        """Return a copy with one more read in progress, and one fewer left in the budget."""
         return Reads(self.left - 1, (*self.begun, begun))
 
     def after(self, commands: tuple[Command, ...]) -> "Reads":
-        """Return these reads of the control plane, with `commands` noted in each one under way.
+        """Return a copy in which each read in progress has recorded `commands`.
 
-        They are the frontend's own commands that succeeded after the read began.
+        These are the frontend's own commands that succeeded after the read began.
         """
         later = tuple(replace(each, since=each.since + commands) for each in self.begun)
         return Reads(self.left, later)

@@ -46,15 +46,15 @@ PLAN = ("produce_plan",)
 
 
 def producing(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield every step of every batch that the world produces."""
+    """Yield every step of every batch that the scope produces."""
     for slot, records in world.records.items():
         yield from Producing(world, rules, slot, records).steps()
 
 
 def overflows(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
-    """Yield for each batch a test of whether only the bound on segments keeps it from being sent.
+    """Yield for each batch a test that detects when the bound on segments blocks the batch.
 
-    Each test comes after the names of the state parts that it reads.
+    Each item is a pair: the names of the state components that the test reads, and the test.
     """
     for slot, records in world.records.items():
         batch = Producing(world, rules, slot, records)
@@ -63,7 +63,7 @@ def overflows(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Ove
 
 @dataclass(frozen=True, slots=True)
 class Producing:
-    """The steps of one batch, from its plan to its acknowledgement or failure."""
+    """The steps of one batch, from reserving its offsets to its acknowledgement or failure."""
 
     world: World
     rules: Rules
@@ -77,7 +77,7 @@ class Producing:
 
     @property
     def told(self) -> tuple[str, ...]:
-        """The names of the state parts read by the step that opens a segment for this batch."""
+        """The names of the state components that are read to open a segment for this batch."""
         number = int(self.slot.partition(".")[2])
         before = (f"{self.name}.{number - 1}",) if number > 1 else ()
         return (self.name, self.slot, "control", *before)
@@ -147,7 +147,7 @@ class Producing:
     def open(self, front: Frontend, slot: Batch, view: View, *earlier: Batch) -> Outcomes:
         """Plan the batch, and let the frontend register a new segment at the control plane.
 
-        In worlds that split or merge ranges, this step also covers plans for an existing active
+        In scopes that split or merge ranges, this step also covers plans for an existing active
         segment.
         """
         if not self._is_next(front, slot, earlier):
@@ -215,7 +215,7 @@ class Producing:
         return [done(label, (heard, fate), calls)]
 
     def let_go(self, front: Frontend, slot: Held) -> Outcomes:
-        """[ROL-42] Fail a batch that waits for its segment's seal, if the seal comes too late."""
+        """[ROL-42] Fail a batch that has waited too long for its segment's seal."""
         waits = self._is_waiting(front, slot.segment_id)
         if not self.rules.is_let_go(waits, is_sealed(front, slot.segment_id)):
             return ()

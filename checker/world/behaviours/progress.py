@@ -1,6 +1,6 @@
-"""The progress goals (liveness properties): pending work is done in the end, once faults stop.
+"""The progress goals (liveness properties): once faults stop, pending work is eventually done.
 
-They are checked in small worlds, whose setting `settles` says which goals apply. Fairness is
+They are checked in small scopes, whose setting `settles` says which goals apply. Fairness is
 assumed for the steps that do the work, and never for a loss or a failure.
 """
 
@@ -53,12 +53,12 @@ FAIR: Mapping[str, frozenset[str]] = {
 }
 """For each value of `World.settles`, the names of the rules for which fairness is assumed.
 
-That setting chooses the liveness properties that a world is checked for.
+That setting chooses the liveness properties that a scope is checked for.
 """
 
 
 def with_progress(model: Model, world: World, findings: Collection[str] = ()) -> Model:
-    """Return the model with its world's liveness goals added, tolerating the given findings."""
+    """Return the model with its scope's liveness goals added, tolerating the given findings."""
     if world.settles is None:
         return model
     if world.settles not in FAIR:
@@ -85,7 +85,8 @@ def of_rolls(world: World) -> Iterator[ProgressGoal]:
 def of_held_batches(world: World) -> Iterator[ProgressGoal]:
     """[ROL-42] Yield the liveness goal that no batch waits for ever for its segment's seal.
 
-    A batch waits (is held) after its frontend's own fence refused it, and does so at most once.
+    A batch waits if it was refused because of its frontend's own fence. That happens at most once
+    to each batch.
     """
     yield _inevitable(
         "no_batch_is_held_for_ever",
@@ -166,7 +167,7 @@ def of_reshapes(world: World) -> Iterator[ProgressGoal]:
 
 
 def of_writes(world: World) -> Iterator[ProgressGoal]:
-    """[ROL-39] Yield the goals that no fence or stopped broker closes a range for ever."""
+    """[ROL-39] Yield the liveness goals that no fence or stopped broker blocks writes for ever."""
     segments = range(world.segments)
     copies = (copy_named(broker, seq) for seq in segments for broker in world.brokers)
     writable = ProgressGoal(
@@ -220,7 +221,7 @@ def is_writable(world: World, view: View, *parts: Hashable) -> bool:
 def is_open_at_the_primary_alone(world: World, view: View, *parts: Hashable) -> bool:
     """Return whether all replicas of the active segment are up, and only its followers are fenced.
 
-    That is the state of the finding F36.
+    Finding F36 leads to this state.
     """
     return replicas_of_head(world, view, *parts) == [(True, True), (True, False), (True, False)]
 
@@ -242,7 +243,7 @@ def of_pages(_: World) -> Iterator[ProgressGoal]:
 
 
 def is_at_the_end(front: Frontend, view: View, logs: Logs, _past: Past, consumer: Consumer) -> bool:
-    """[RDG-32] Return whether the consumer's cursor is in its own range, with no record ahead."""
+    """[RDG-32] Return whether the consumer has read its range and all ancestors to the end."""
     cursor, sources = consumer.cursor, sources_of(front, consumer.range_id)
     if not isinstance(cursor, Cursor) or cursor.source < len(sources) - 1:
         return False
@@ -290,7 +291,7 @@ def is_nothing_held(*slots: Batch) -> bool:
 
 
 def is_on_an_open_head(front: Frontend, view: View, _reading: Reading) -> bool:
-    """[RFR-30] Return whether the frontend caches no head that the control plane has sealed."""
+    """[RFR-30] Return whether the control plane has sealed none of the frontend's cached heads."""
     head = front.heads.get(RANGE)
     segment = None if head is None else metadata_of(view, TOPIC).segments.get(head.id)
     return segment is None or segment.state is State.ACTIVE
@@ -312,10 +313,9 @@ def may_recover(_front: Frontend, reading: Reading, faults: int) -> bool:
 
 
 def is_answered(front: Frontend, slot: Batch, _faults: int) -> bool:
-    """[RFR-32] Return whether the frontend has nothing left to learn from the batch's answer.
+    """[RFR-32] Return whether a batch's answer can teach the frontend nothing more.
 
-    That is so if it knows the range's end, or if the batch is not for the segment that it has
-    cached.
+    That is so if the frontend knows the range's end, or if the batch is not for its cached head.
     """
     head = front.heads.get(RANGE)
     return RANGE not in front.unrecovered or head is None or head.id != _segment_of(slot)
@@ -359,16 +359,16 @@ def is_reshaped(view: View, *_parts: Hashable) -> bool:
 
 
 def may_try_again(_view: View, *parts: Hashable) -> bool:
-    """[RNG-15] Return whether one more refresh and one more split or merge try are allowed."""
+    """[RNG-15] Return whether the budgets allow another refresh and another split or merge."""
     tries = sum(part.left for part in parts if isinstance(part, Reshaping))
     reads = sum(part.left for part in parts if isinstance(part, Reading))
     return tries > 0 and reads > 0
 
 
 def is_undisturbed(view: View, *parts: Hashable) -> bool:
-    """[RNG-15] Return whether a try of the split or merge is left, and nothing can disturb it.
+    """[RNG-15] Return whether a split or merge can be tried again without interference.
 
-    No try is under way, and only the reshaping frontend has anything to do.
+    An attempt is left, none is in progress, and no other frontend has anything to do.
     """
     faults = parts[-1]
     works = [part for part in parts if isinstance(part, Reshaping)]

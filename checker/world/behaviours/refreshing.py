@@ -1,4 +1,4 @@
-"""The steps of a refresh: read the control plane, install the read, learn each range's end."""
+"""The steps of a refresh: read the control plane, replace the view, learn where ranges end."""
 
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
@@ -22,9 +22,9 @@ REFRESH, RECOVER = ("refresh",), ("seed_range_state",)
 
 
 def refreshing(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield every step of every refresh.
+    """Yield the steps of every frontend's refreshes.
 
-    A frontend has one read at a time, so they stay in order.
+    A frontend runs one refresh at a time, so its refreshes finish in order.
     """
     for name in () if world.is_commanded else world.readers:
         slot, refresh = f"{name}.read", _Refreshing(world, rules, name)
@@ -70,7 +70,7 @@ def is_free(reading: Reading) -> bool:
 
 
 def has_read(reading: Reading) -> bool:
-    """Return whether a frontend has a read of the control plane that is not installed yet."""
+    """Return whether a frontend has read the control plane, but not yet replaced its view."""
     return reading.view is not None
 
 
@@ -88,12 +88,12 @@ class _Refreshing:
     name: str
 
     def read(self, reading: Reading, view: View) -> Outcomes:
-        """Begin a read of the control plane; it may be stale by the time it is installed."""
+        """Begin a refresh by reading the control plane; the result may be stale when used."""
         label = f"{self.name} reads the control plane"
         return [Outcome(label, (Reading(reading.left - 1, view),))]
 
     def install(self, front: Frontend, reading: Reading) -> Outcomes:
-        """Install the pending read as the frontend's view."""
+        """Replace the frontend's view with its pending read of the control plane."""
         assert reading.view is not None, "it was read"
         calls = Recorder(self.rules, self.name)
         installed = calls.install(front, reading.view)
@@ -101,7 +101,7 @@ class _Refreshing:
         return [done(f"{self.name} installs what it read", (installed, begun), calls)]
 
     def install_all(self, front: Frontend, reading: Reading, *stores: Hashable) -> Outcomes:
-        """Install the pending read, and recover each range at once; every primary answers."""
+        """Replace the view with the pending read, and learn every range's end in one step."""
         assert reading.view is not None, "it was read"
         calls = Recorder(self.rules, self.name)
         installed = calls.install(front, reading.view)

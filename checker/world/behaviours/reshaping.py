@@ -146,11 +146,11 @@ class _Reshaping:
         return [Outcome(f"{self.name}'s {what} of {place} is lost", (Reshaping(work.left),))]
 
     def tell(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
-        """Run `act` against a control plane that answers its command."""
+        """Run the frontend's action `act`; the control plane answers its command."""
         return act(front, work, ControlPlane(self.rules, view))
 
     def fail(self, act: Act, front: Frontend, work: Reshaping, view: View) -> Outcomes:
-        """Run `act`, and lose its command or the control plane's answer."""
+        """Run the frontend's action `act`, and lose its command or the answer."""
         return [
             carried(each, f"{each.label}, {delivery.value}", each.values)
             for delivery in (Delivery.LOST, Delivery.UNANSWERED)
@@ -158,7 +158,7 @@ class _Reshaping:
         ]
 
     def record(self, front: Frontend, work: Reshaping, plane: ControlPlane) -> Outcomes:
-        """[ROL-48] Record the seal that the fence returned, which the split or merge requires."""
+        """[ROL-48] Seal a parent range's head at the end that its fence returned."""
         fence = fence_of(work)
         assert fence.closed is not None, "it is recorded once it is answered"
         end, byte_size = fence.closed
@@ -189,7 +189,7 @@ class _Reshaping:
 
 @dataclass(frozen=True, slots=True)
 class _Heal:
-    """The rule in which a coordinator seals the head segments that are fenced but not recorded."""
+    """The rule in which a coordinator seals the head segments that are fenced but not sealed."""
 
     world: World
     rules: Rules

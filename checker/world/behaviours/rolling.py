@@ -1,4 +1,4 @@
-"""The steps of rolling a segment: request, send a fence, close, record, lose; and failover."""
+"""The steps that roll a segment (request, fence, seal, and their failures), and failover."""
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
@@ -40,7 +40,7 @@ FENCE, RECORD = ("store_fence",), ("record_fence",)
 
 
 def rolling(world: World, rules: Rules) -> Iterator[Step]:
-    """Yield every step of every roll, in worlds where frontends roll segments themselves."""
+    """Yield every step of every roll, in scopes where frontends roll segments themselves."""
     if world.is_reshaped or world.is_commanded:
         return
     places = [(place, segment_of(seq)) for seq, place in enumerate(places_of(world))]
@@ -74,7 +74,7 @@ class _Fencing:
     segment_id: SegmentId
 
     def steps(self, world: World) -> Iterator[Step]:
-        """Yield the steps of the fence, in the order in which it takes them."""
+        """Yield the steps of the fence, in the order in which they happen."""
         name, place = self.name, self.place.part
         slot = f"{name}/{place}"
         both, told = (name, slot), (name, slot, "control")
@@ -221,8 +221,8 @@ def close(
 ) -> tuple[Fence, Closed, Hashable]:
     """Fence a segment's log at its primary.
 
-    Return the `Fence` with its answer filled in, that answer, and the new value of the state part
-    that holds the log.
+    Return the `Fence` with its answer filled in, that answer, and the new value of the state
+    component that holds the log.
     """
     segment_id = fence.roll.segment_id
     copies = place.copies(held, segment_id, fence.roll.start_offset)
@@ -233,7 +233,7 @@ def close(
 
 @dataclass(frozen=True, slots=True)
 class _Sweep:
-    """The rule in which the retention sweep requests a roll of the range's active segment."""
+    """The rule in which the periodic check of segment ages requests a roll of the head."""
 
     rules: Rules
     name: str

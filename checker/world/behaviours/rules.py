@@ -1,4 +1,4 @@
-"""Variants of `Rules` that some scopes run, and the control plane as one step sees it."""
+"""The variants of `Rules` that some scopes use, and the control plane that steps talk to."""
 
 from malachi_model.checker.protocol.recorder import Recorder
 from malachi_model.checker.protocol.rules import NOW, Delivery, Rules
@@ -35,7 +35,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 PAST = Millis(-1)
-"""The send time that marks a fence whose timeout has passed."""
+"""A special value for the time at which a fence was sent: its timeout has passed."""
 
 
 def keep_the_newest(front: Frontend, segment_id: SegmentId) -> bool:
@@ -49,7 +49,7 @@ def keep_the_latch(copies: Copies) -> Copies | None:
 
 
 def register_above_the_listed(view: View, request: Command) -> tuple[View, CommandReply]:
-    """Apply a command, but refuse to register a segment unless its id is its range's highest."""
+    """Apply a command, but register a segment only if its id is above all ids in its range."""
     if isinstance(request, RegisterSegment):
         listing = segments_of(metadata_of(view, request.range_id.topic), request.range_id)
         if listing and request.segment_id <= listing[-1][0]:
@@ -58,7 +58,7 @@ def register_above_the_listed(view: View, request: Command) -> tuple[View, Comma
 
 
 def is_oldest_sealed(view: View, segment_id: SegmentId) -> bool:
-    """Return whether a segment is sealed, and is the first that a view lists for the range."""
+    """Return whether a segment is sealed, and is the oldest segment of its range in the view."""
     listing = listing_of(view)
     return bool(listing) and listing[0][0] == segment_id and edge_of(listing[0][1]) is not None
 
@@ -111,7 +111,7 @@ REMEMBERED = Rules(
     may_expire=keep_the_newest,
     remove_copies=keep_the_latch,
 )
-"""Rules under which the end, the id and the fence of an expired segment are remembered."""
+"""The rules under which an expired segment's end, id and fence are not forgotten."""
 
 
 class ControlPlane:
@@ -162,10 +162,10 @@ def out_of_reach(rules: Rules, held: View) -> ControlPlane:
 
 
 def unmarked(front: Frontend) -> Frontend:
-    """Return the frontend with its field `guessed` cleared, for worlds where all primaries answer.
+    """Return a copy of the frontend with its field `guessed` cleared.
 
-    That field marks the ranges whose offset counter is a guess. No step of such a world reads it
-    (RFR-35), so it would only distinguish equivalent states.
+    That field lists the ranges whose offset counter is a guess. Scopes in which all primaries
+    answer never read it (RFR-35), so keeping it would only make equivalent states differ.
     """
     return replace(front, guessed=frozenset()) if front.guessed else front
 
@@ -179,6 +179,6 @@ def give_up(calls: Recorder, front: Frontend, dispatch: Dispatch) -> Frontend:
 def restart_without_journal(calls: Recorder, front: Frontend, view: View) -> Frontend:
     """[RFR-28] Return a restarted frontend that keeps no journal of the commands that it sends.
 
-    A frontend needs no journal if it installs each read of the control plane at once.
+    A frontend needs no journal if each of its refreshes is one atomic step.
     """
     return replace(calls.restart(front, view), journal=None)

@@ -1,4 +1,4 @@
-"""The settings of a world: who takes part, what they do, how often, and what may go wrong."""
+"""The settings of a scope: who takes part, what they do, how often, and what may go wrong."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -61,7 +61,7 @@ FAULTS_OF_FRONTENDS = frozenset(
         *(Fault.MUTENESS, Fault.SHORTAGE, Fault.FAILOVER),
     }
 )
-"""The kinds of faults in worlds that keep all copies of a segment in one state part."""
+"""The kinds of faults in scopes that do not model each storage broker separately."""
 
 
 class Duty(Enum):
@@ -79,22 +79,24 @@ ON_THREE_BROKERS = Options(brokers=BROKERS, replication_factor=len(BROKERS))
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """The settings and bounds of a finite world.
+    """The settings and bounds of a scope.
 
-    By default two frontends write one record each, which fills a segment, and fence it; everything
-    else is off. Four kinds of worlds store their copies differently, so their behaviours cannot be
-    combined: those in which ranges are split or merged (`reshapes`), brokers stop (`duties`), a
-    consumer reads pages (`budgets`), or nothing is stored (`orders`).
+    By default, two frontends each write one record, which fills a segment, and then fence the
+    segment. Everything else is off.
+
+    Four features cannot be combined, because they store the copies of segments differently: splits
+    and merges (`reshapes`), brokers that stop (`duties`), a consumer that reads pages (`budgets`),
+    and calls without any stores (`orders`).
     """
 
     batches: tuple[tuple[int | str, ...], ...] = ((1,), (1,))
     """The batches of each frontend: each is a number of records, or the key of a single record."""
     segments: int = 2
-    """The maximum number of segments in a range. A plan that would open one more is not made."""
+    """The maximum number of segments in a range. A batch that would need more is not sent."""
     roll_at: int = 1
     """The number of records from one frontend that fill a segment; 0 turns off rolling by size."""
     refreshes: tuple[int, ...] = (0, 0)
-    """For each frontend how often it may read the control plane."""
+    """For each frontend, how often it may refresh its view."""
     sweepers: tuple[str, ...] = ()
     """The frontends that request rolls by age."""
     faults: int = 0
@@ -102,13 +104,13 @@ class World:
     kinds: frozenset[Fault] = FAULTS_OF_FRONTENDS
 
     reshapes: tuple[tuple[int, ...], ...] = ()
-    """For each frontend the range that it splits, or the two that it merges."""
+    """For each frontend, the range that it splits or the two ranges that it merges."""
     tries: int = 1
     """The number of times that each split or merge may be tried."""
     bits: int = 1
     """The keyspace of the topic has `2**bits` positions."""
     splits: tuple[int, ...] = ()
-    """The ranges that are already split, while empty, in the initial state."""
+    """The ranges that are already split in the initial state. They hold no records."""
     is_healed: bool = False
     """Whether a coordinator seals segments that are fenced but still listed as active."""
 
@@ -122,11 +124,11 @@ class World:
     duties: frozenset[Duty] | None = None
     """The duties of the coordinator, which runs on the last frontend; None for no coordinator.
 
-    With a coordinator, each broker and each of its copies is a state part. Without one, all copies
-    of a segment are one part.
+    With a coordinator, each broker and each of its copies is a separate component of the state.
+    Without one, all copies of a segment are one component.
     """
     spares: int = 0
-    """The number of brokers in addition to the three that new segments are placed on."""
+    """The number of spare brokers, beyond the three on which new segments are placed."""
     is_late: bool = False
     """Whether a copy may be removed while a batch for it is still under way."""
     reads: int = 0
@@ -137,13 +139,16 @@ class World:
     budgets: tuple[int, ...] = ()
     """The page sizes that a consumer asks for; empty if no consumer reads pages.
 
-    In a world with such a consumer, each change to the topic, such as a produce or a roll, is one
+    In a scope with such a consumer, each change to the topic, such as a produce or a roll, is one
     atomic step.
     """
     future: Left = field(default_factory=Left)
     """The changes that may happen to the topic while it is read."""
     before: Left = field(default_factory=Left)
-    """The changes to the topic before the initial state, applied in the order of their fields."""
+    """The changes to the topic that are already applied in the initial state.
+
+    They are applied in the order of the fields of `Left`.
+    """
     troubles: Troubles = field(default_factory=Troubles)
     """The budget of faults for the consumer and the frontend that it reads from."""
     is_recovered_at_once: bool = True
@@ -153,14 +158,14 @@ class World:
     is_retention_orderly: bool = True
     """Whether retention removes the oldest sealed segment of a range first.
 
-    Otherwise it removes the newest of several first, as it may when all of them exceed the size
+    Otherwise it removes the newest first, which is allowed when several segments exceed the size
     limit.
     """
 
     orders: tuple[tuple[Order, ...], ...] = ()
-    """For each frontend the calls that it makes, each once and in any order.
+    """For each frontend, the calls that it makes, each once and in any order.
 
-    A world with such calls stores no records, and its control plane has two shards (vnodes).
+    A scope with such calls stores no records, and its control plane has two shards (vnodes).
     """
     operator: tuple[Command, ...] = ()
     """The commands that an operator sends, each once and in any order."""
@@ -173,19 +178,16 @@ class World:
     policies: Map[PolicyName, TopicPolicy] = field(default_factory=Map)
     """The defined topic policies, by name."""
     further: "World | None" = None
-    """A `World` that holds spare `orders` and `operator` commands.
-
-    A setting in the scope's name can add them to this world.
-    """
+    """Extra `orders` and `operator` commands that a setting in the scope's name can add."""
 
     script: Script | None = None
-    """The script of what clients and the cluster do, if this is a world with clients.
+    """The script of what clients and the cluster do, if this is a scope with clients.
 
-    Such a world ignores all other settings except `faults` and `is_sure`.
+    Such a scope ignores all other settings except `faults` and `is_sure`.
     """
 
     idle: frozenset[str] = frozenset()
-    """The names of rules that are expected never to fire in this world.
+    """The names of rules that are expected never to fire in this scope.
 
     `dead_rules` adds those that follow from the other settings.
     """
@@ -201,10 +203,10 @@ class World:
 
     @property
     def is_reshaped(self) -> bool:
-        """Whether the world splits or merges ranges, so that their number is not fixed.
+        """Whether the scope splits or merges ranges, so that their number is not fixed.
 
-        Then one part holds the logs of all segments, frontends fence only for a split or a merge,
-        and a refresh recovers all ranges at once.
+        In such a scope, one state component holds the logs of all segments. Frontends fence only
+        for a split or a merge, and a refresh learns the ends of all ranges at once.
         """
         return bool(self.reshapes)
 
@@ -215,7 +217,7 @@ class World:
 
     @property
     def calls(self) -> Mapping[str, Order]:
-        """The calls listed in `orders`, by the name of the state part that tracks each: `f1.1`."""
+        """The calls in `orders`, by name: `f1.1` is the first call of the frontend f1."""
         return {
             f"{name}.{number}": order
             for name, orders in zip(self.frontends, self.orders, strict=False)
@@ -228,12 +230,12 @@ class World:
 
     @property
     def is_read(self) -> bool:
-        """Whether a consumer pages through a topic that changes meanwhile."""
+        """Whether a consumer reads the topic page by page while the topic changes."""
         return bool(self.budgets)
 
     @property
     def has_brokers(self) -> bool:
-        """Whether each broker, and each of its copies, is a separate part of the state."""
+        """Whether each broker, and each of its copies, is a separate component of the state."""
         return self.duties is not None
 
     def does(self, duty: Duty) -> bool:
@@ -242,7 +244,7 @@ class World:
 
     @property
     def brokers(self) -> tuple[Broker, ...]:
-        """The brokers that are parts of the state, the spare ones last."""
+        """The brokers that the scope models separately, with the spare ones last."""
         return (*BROKERS, SPARE)[: len(BROKERS) + self.spares] if self.has_brokers else ()
 
     @property
@@ -270,7 +272,7 @@ class World:
 
     @property
     def places(self) -> tuple[str, ...]:
-        """The names of the state parts that hold the copies of segments."""
+        """The names of the state components that hold the copies of segments."""
         return ("logs",) if self.is_reshaped else tuple(f"s{seq}" for seq in range(self.segments))
 
     def name_of(self, segment_id: SegmentId) -> str:
@@ -280,12 +282,12 @@ class World:
 
     @property
     def slots(self) -> tuple[str, ...]:
-        """The names of the state parts that hold the batches: f1.1, f1.2, f2.1."""
+        """The names of the state components that hold the batches: f1.1, f1.2, f2.1."""
         return tuple(self.records)
 
     @property
     def records(self) -> Mapping[str, tuple[Record, ...]]:
-        """The records of each batch."""
+        """The records of each batch, by the batch's name."""
         return {
             f"{name}.{number}": _records_of(name, number, batch)
             for name, batches in zip(self.frontends, self.batches, strict=False)
@@ -327,7 +329,7 @@ class World:
             yield "hold"
 
     def in_words(self) -> Mapping[str, str]:
-        """Return a description of each of the world's bounds, for the report."""
+        """Return a description of each of the scope's bounds, for the report."""
         if self.script is not None:
             return self.script.in_words(self.faults)
         if self.is_read:

@@ -1,4 +1,4 @@
-"""Lets the invariants read a world's state parts, and selects the invariants that apply to it."""
+"""Gives the invariants access to a scope's state, and selects those that apply to the scope."""
 # ruff: noqa: D102, ARG002 # `State` describes the methods that `PartsState` overrides
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
@@ -51,21 +51,21 @@ from malachi_model.spec.vocabulary import (
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The names of a scope's state parts, grouped by what they hold."""
+    """The names of a scope's state components, grouped by what they hold."""
 
     rules: Rules
     policies: Mapping[PolicyName, TopicPolicy]
     frontends: tuple[str, ...]
     slots: tuple[str, ...]
-    """The names of the parts that each hold one batch."""
+    """The names of the state components that each hold one batch."""
     places: tuple[str, ...]
-    """For each segment's sequence number, the name of the part that holds its `Copies`."""
+    """The name of the state component with each segment's `Copies`, by segment number."""
     replicas: tuple[Mapping[Broker, str], ...]
-    """For each segment's sequence number, the name of the part that holds each broker's copy."""
+    """The names of the state components with each broker's copy, by segment number."""
 
 
 def layout_of(world: World, rules: Rules, initial: Parts) -> Layout:
-    """Return the names of a scope's state parts, grouped by what they hold."""
+    """Return the names of a scope's state components, grouped by what they hold."""
     segments = range(world.segments if world.has_brokers else 0)
     return Layout(
         rules,
@@ -78,7 +78,7 @@ def layout_of(world: World, rules: Rules, initial: Parts) -> Layout:
 
 
 def parts_by_need(world: World, layout: Layout, initial: Parts) -> dict[Need, tuple[str, ...]]:
-    """Return the names of the state parts that hold each kind of data that invariants ask for.
+    """Return the names of the state components that hold each kind of data that invariants ask for.
 
     The kinds are the values of `Need`, such as `control` or `frontends`. Kinds that the scope lacks
     are left out.
@@ -112,7 +112,7 @@ def _queue_at(view: View, logs: Logs, position: Position) -> Queue:
 
 
 class PartsState(State):
-    """The `State` that invariants query, backed by some parts of a searched model's state.
+    """The `State` that invariants query, built from some components of a searched state.
 
     `State` documents the methods.
     """
@@ -123,7 +123,7 @@ class PartsState(State):
         self.layout = layout
         self.parts: Mapping[str, Any] = parts
         self.earlier: Any = earlier
-        """The values of the state parts before the step that led to this state."""
+        """The values of the state components before the step that led to this state."""
 
     @property
     def plane(self) -> View:  # type: ignore[override]
@@ -268,10 +268,11 @@ def judged(
     names: Collection[str] = (),
     findings: Collection[str] = (),
 ) -> Model:
-    """Return the model with invariants added: all that its state has the data for, and `names`.
+    """Return the model with its invariants added.
 
-    A violation is tolerated if one of `findings` explains it. A world with scripted clients also
-    keeps its invariants of harm, which are checked on what those clients are told.
+    These are all invariants for which the model's state has the data, and those in `names`. A
+    violation is tolerated if one of `findings` explains it. A scope with scripted clients also
+    keeps its invariants of harm, which are checked on the answers to those clients.
     """
     source, left_out = source_of(model, world, rules), exempt(model, world, rules)
     found = [
@@ -287,7 +288,7 @@ def judged(
 
 
 def exempt(model: Model, world: World, rules: Rules) -> frozenset[str]:
-    """Return the invariants that `idle.toml` leaves out of a scope."""
+    """Return the names of the invariants that `idle.toml` excludes from a scope."""
 
     def has(what: str) -> bool:
         kind, _, name = what.removeprefix("no ").partition(" ")

@@ -1,4 +1,4 @@
-"""How a behaviour declares a step, and how the outcomes of a step carry their events."""
+"""Helpers that declare a model's steps, and attach events to the outcomes of a step."""
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -16,9 +16,9 @@ from malachi_model.spec.values import replace
 Outcomes = Sequence[Outcome]
 Function = TypeVar("Function", bound=Callable[..., object])
 Condition = Callable[[Any], bool]
-"""A predicate on the value of one state part."""
+"""A predicate on the value of one state component."""
 Conditions = Mapping[str, Condition]
-"""The conditions that must hold for a step to be enabled, by the name of the part each tests."""
+"""The conditions that enable a step, by the name of the state component that each one tests."""
 ALWAYS: Conditions = MappingProxyType({})
 
 
@@ -34,8 +34,8 @@ def step(
 ) -> Step:
     """Return a step whose rule runs only if the given conditions hold.
 
-    `makes` names the kinds of events that it emits. Invariants of those events are checked on the
-    step.
+    `makes` names the kinds of events that the step emits. The invariants about those events are
+    checked on the step.
     """
     places = tuple((reads.index(part), holds) for part, holds in conditions.items())
     conditional = Conditional(rule, len(reads), places, frozenset(makes))
@@ -52,7 +52,7 @@ def fault(
     *,
     makes: Iterable[str] = (),
 ) -> Step:
-    """Return a step, as `step` does, that uses up one fault of the world's budget.
+    """Return a step, as `step` does, that uses up one fault of the scope's budget.
 
     The rule itself neither reads nor writes the budget.
     """
@@ -64,19 +64,19 @@ def fault(
 
 @dataclass(frozen=True, slots=True)
 class Conditional:
-    """A step's rule, wrapped so that it runs only if some conditions on state parts hold."""
+    """A step's rule, wrapped so that it runs only if some conditions on state components hold."""
 
     rule: Rule
     reads: int
-    """How many of the step's state parts, counted from the first, are passed to the rule.
+    """How many of the state components that the step reads are passed to the rule.
 
-    The step reads the remaining parts only so that invariants can see them.
+    The rule gets the first ones. The step reads the others only so that invariants can see them.
     """
     conditions: tuple[tuple[int, Condition], ...]
-    """Each condition, with the index of its part among the parts read."""
+    """Each condition, with the index of the value that it tests among the step's arguments."""
     makes: frozenset[str]
     is_fault: bool = False
-    """Whether the last part that the rule reads is the remaining budget of faults."""
+    """Whether the last state component that the rule reads is the remaining budget of faults."""
 
     def __call__(self, *values: Any) -> Outcomes:  # noqa: ANN401 - parts of any kind
         """Return the rule's outcomes, or no outcome if a condition does not hold."""
@@ -90,20 +90,20 @@ class Conditional:
 
 
 class Done(Outcome):
-    """An outcome with the events that led to it. The events are not part of the state."""
+    """A step's outcome, with the events that led to it. The events are not part of the state."""
 
     events: Sequence[AnyEvent]
 
 
 def done(label: str, values: tuple[Hashable, ...], calls: Recorder) -> Outcome:
-    """Return an outcome that carries the events of a recorder."""
+    """Return a step's outcome, with the events that the recorder `calls` has collected."""
     outcome = Done(label, values)
     outcome.events = calls.events
     return outcome
 
 
 def carried(outcome: Outcome, label: str, values: tuple[Hashable, ...]) -> Outcome:
-    """Return an outcome with another label and other values, and the same events."""
+    """Return a copy of a step's outcome with a new label and new values, keeping its events."""
     if not isinstance(outcome, Done):
         return Outcome(label, values)
     other = Done(label, values)
@@ -147,7 +147,10 @@ def _guard(conditions: Conditions) -> Guard | None:
 
 
 def owner_of(rule: Callable[..., object]) -> object:
-    """Return the object that a rule is a method of, unwrapping conditions; else the rule itself."""
+    """Return the object of which a step's rule is a method, or else the rule itself.
+
+    A `Conditional` around the rule is unwrapped first.
+    """
     if isinstance(rule, Conditional):
         return owner_of(rule.rule)
     if isinstance(rule, partial):
@@ -156,7 +159,7 @@ def owner_of(rule: Callable[..., object]) -> object:
 
 
 def with_owner(rule: Function, owner: object) -> Function:
-    """Return the same rule as a method of another object, with the same conditions."""
+    """Return a step's rule rebound to the object `owner`, keeping its conditions."""
     if isinstance(rule, Conditional):
         return replace(rule, rule=with_owner(rule.rule, owner))
     if isinstance(rule, partial):
@@ -171,22 +174,22 @@ def is_left(number: int) -> bool:
 
 
 def being(*kinds: type) -> Condition:
-    """Return the condition that a part's value is an instance of one of the given classes."""
+    """Return a step condition that tests whether a value is an instance of the given classes."""
     return lambda value: isinstance(value, kinds)
 
 
 is_up: Condition = bool
-"""The condition, on a broker's part, that the broker is up."""
+"""A step condition: the broker is up."""
 is_down: Condition = not_
 is_nothing = being(NoneType)
 is_unplanned = being(NoneType, Held)
-"""The condition that a batch waits to be planned, for the first time or again."""
+"""A step condition: the batch has yet to be planned and sent, for the first time or again."""
 is_under_way = being(Sent, Answered)
-"""The condition that a batch or its answer is on its way."""
+"""A step condition: the batch or its answer is in transit."""
 
 
 def is_something(value: object) -> bool:
-    """Return whether a part's value is not None."""
+    """Return whether a state component's value is not None."""
     return value is not None
 
 

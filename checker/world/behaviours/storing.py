@@ -1,4 +1,4 @@
-"""The state parts that hold the copies of segments, and the steps that append a batch to them."""
+"""Access to the copies of segments in a state, and the steps that append a batch to them."""
 
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
@@ -35,33 +35,39 @@ def note_append(
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A state part that holds the copies of one segment, or the primaries' logs of all segments."""
+    """A component of the state that holds logs.
+
+    It holds either all copies of one segment, or the primary's log of every segment.
+    """
 
     part: str
     segment_id: SegmentId | None = None
 
     def takes(self, slot: object) -> bool:
-        """Return whether a batch is on its way to a segment that this part holds."""
+        """Return whether a batch is on its way to a segment that this state component holds."""
         return isinstance(slot, Sent) and self.holds(slot.dispatch.segment_id)
 
     def holds(self, segment_id: SegmentId) -> bool:
-        """Return whether this part holds the copies of a segment."""
+        """Return whether this state component holds the copies of a segment."""
         return self.segment_id is None or self.segment_id == segment_id
 
     def copies(self, held: Any, segment_id: SegmentId, start: Offset) -> Copies:  # noqa: ANN401
-        """Return a segment's copies from the part's value; empty logs if it was never written."""
+        """Return a segment's copies from `held`, the value of this state component.
+
+        The logs are empty if the segment was never written.
+        """
         if self.segment_id is None:
             log = held.get(segment_id, Log(start))
             return Copies(log, log)
         return held or Copies(Log(start), Log(start))
 
     def holding(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
-        """Return the part's value after the given copies of a segment are stored in it."""
+        """Return `held`, the value of this state component, with a segment's copies replaced."""
         return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
 
 
 def places_of(world: World) -> tuple[Place, ...]:
-    """Return every state part that holds copies of segments."""
+    """Return every state component that holds copies of segments."""
     if world.is_reshaped:
         return (Place("logs"),)
     return tuple(Place(part, segment_of(seq)) for seq, part in enumerate(world.places))
@@ -91,7 +97,7 @@ def appending(world: World, rules: Rules, slot: str) -> Iterator[Step]:
 
 @dataclass(frozen=True, slots=True)
 class _Append:
-    """Holds the steps' rules for a batch that arrives at the primary of its segment."""
+    """The rules for a batch that arrives at the primary of its segment."""
 
     world: World
     rules: Rules

@@ -1,4 +1,4 @@
-"""Resolves names such as `roll`, `roll-raft` and `roll:faults=2` to worlds. See `scopes.toml`."""
+"""Turns scope names such as `roll` or `roll:faults=2` into settings. See `scopes.toml`."""
 
 import re
 from collections.abc import Callable, Collection, Mapping
@@ -30,9 +30,10 @@ from malachi_model.spec.values import replace
 MODES = ("raft", "authoritative")
 """The modes, which say how a command updates its sender's view; a scope's name may end in one."""
 STORES: Mapping[str, Rules] = {"remembered": REMEMBERED, "latched": LATCHED}
-"""The `Rules` for each name suffix that says what is remembered of expired segments.
+"""The `Rules` for each suffix of a scope's name, such as `-remembered`.
 
-The suffix comes before the mode, as in `expire-remembered-raft`.
+These suffixes say what is remembered of expired segments. They come before the mode, as in
+`expire-remembered-raft`.
 """
 NAME = re.compile(
     rf"(.*?)(?:-({'|'.join(STORES)}))?(?:-({'|'.join(MODES)}))?(-repaired)?(:.*)?", re.DOTALL
@@ -57,9 +58,9 @@ AUTHORITATIVE = frozenset(
         *("twins", "unheard", "unheard-deep", "unread"),
     }
 )
-"""The worlds whose name without a mode suffix means the mode `authoritative`.
+"""The scopes that use the mode `authoritative` if their name has no mode suffix.
 
-They were released that way. For all other worlds such a name means `raft`.
+They were released that way. All other scopes default to `raft`.
 """
 
 
@@ -78,12 +79,12 @@ NUMBERS: Mapping[str, tuple[str, Callable[[World], bool], int]] = {
     "atonce": ("at_once", lambda world: world.is_commanded, 1),
     "reads": ("reads", lambda world: world.has_brokers, 0),
 }
-"""The numeric settings that may follow the colon, as in `roll:faults=2`.
+"""The numeric settings that may follow the colon in a scope's name, as in `roll:faults=2`.
 
-Each has its field of `World`, a predicate for the worlds that have it, and its lowest value.
+Each has its field of `World`, a predicate that says which scopes accept it, and its lowest value.
 """
 SHAPES = ((0,), (1, 2), (3,))
-"""The splits and merges that a world can make, in order, each as its ranges' numbers.
+"""The splits and merges that a scope can make, in order, as the numbers of the parent ranges.
 
 The first range is split, its children are merged, and the result is split again.
 """
@@ -116,7 +117,7 @@ def _unsized() -> Mapping[str, Mapping[str, Any]]:
 
 @cache
 def worlds() -> Mapping[str, World]:
-    """Return the worlds whose settings are listed in `scopes.toml` or `COMMANDED`, by name."""
+    """Return the `World` settings that `scopes.toml` and `COMMANDED` define, by name."""
     found: dict[str, World] = dict(COMMANDED)
     for name, entry in listed().items():
         if "world" in entry:
@@ -132,7 +133,7 @@ def worlds() -> Mapping[str, World]:
                     settings[key] = counts(**settings.get(key, {}))
             like = settings.pop("like", "")
             if like and like not in found:
-                raise mistake(name, "like", f"no world {like!r} stands above this one")
+                raise mistake(name, "like", f"no world {like!r} is defined earlier in the file")
             found[name] = replace(found.get(like, World()), **settings)
             for word, reason in conflicts_in(found[name]):
                 raise mistake(name, word, reason)
@@ -152,7 +153,7 @@ class Name(NamedTuple):
     stores: str
     mode: str
     settings: str
-    """The colon and the settings after it, without the repairs."""
+    """The end of the name from the colon on, such as `:faults=2`, without any repairs."""
     repairs: frozenset[str] = frozenset()
 
 
@@ -192,15 +193,15 @@ def listed_as(name: str) -> Mapping[str, Any]:
 
 
 def mode_of(name: str) -> str:
-    """Return the mode of a world: `raft` or `authoritative`."""
+    """Return the mode of a scope: `raft` or `authoritative`."""
     return parsed(name).mode
 
 
 def rules_of(name: str) -> Rules:
     """Return the `Rules` that a scope's name selects.
 
-    They depend on its mode, its repairs, its suffix for expired segments (`STORES`), and its
-    world's settings for callers and for reads from a majority.
+    They depend on the mode, the repairs, the suffix for expired segments (`STORES`), and the
+    settings for callers and for reads from a majority.
     """
     world, rules = world_named(name), STORES.get(parsed(name).stores, REFERENCE)
     if is_today(world):
@@ -213,9 +214,9 @@ def rules_of(name: str) -> Rules:
 def findings_in(name: str) -> tuple[str, ...]:
     """Return the names of the findings whose violations a scope tolerates.
 
-    Normally those are the ones listed for it in `scopes.toml`. An open search, in which any acts
-    happen in any order, tolerates every hole. A scope whose name gives unlisted bounds tolerates
-    the findings of listed scopes of the same kind and mode.
+    Normally `scopes.toml` lists them. An open search, which follows no fixed script, tolerates
+    every hole. A scope with bounds that are not listed tolerates the findings of the listed scopes
+    of the same kind and mode.
     """
     entry, world = listed_as(name), world_named(name)
     if (
@@ -266,10 +267,10 @@ def world_named(name: str) -> World | None:
 
 
 def _script_resized(world: World, settings: str) -> World | None:
-    """Apply the settings of a scope's name to a scripted world; return None if one is invalid.
+    """Apply the settings in a scope's name to its script; return None if one is invalid.
 
-    Every script accepts `faults` and the keys of `CHOICES`. An open script, whose acts the search
-    chooses, also accepts `acts` and `kinds`.
+    Every script accepts `faults` and the keys of `CHOICES`. An open script, whose actions the
+    search chooses, also accepts `acts` and `kinds`.
     """
     for setting in settings[1:].split(",") if settings else ():
         script, (name, _, value) = world.script or Script(), setting.partition("=")
@@ -291,24 +292,24 @@ def _script_resized(world: World, settings: str) -> World | None:
 
 
 def is_today(world: World | None) -> bool:
-    """Return whether a world models the real callers of today's Malachi (`callers=today`)."""
+    """Return whether a scope models the real callers of today's Malachi (`callers=today`)."""
     return bool(world and world.script and world.script.callers == "today")
 
 
 def is_scripted(name: str) -> bool:
-    """Return whether a name refers to a scripted world: one with clients."""
+    """Return whether a name refers to a scripted scope: one with clients."""
     world = world_named(name)
     return world is not None and world.script is not None
 
 
 def is_written(name: str) -> bool:
-    """Return whether a scope's name means a script with a fixed list of acts, and no repairs."""
+    """Return whether a scope's name refers to a fixed script (not an open one) without repairs."""
     world = world_named(name)
     return bool(world and world.script and not (world.script.acts or parsed(name).repairs))
 
 
 def resized(world: World | None, name: str) -> World | None:
-    """Apply the settings after a name's colon to a world; return None if one does not apply."""
+    """Apply the settings after the colon in a scope's name; return None if one does not apply."""
     settings = parsed(name).settings
     for setting in settings[1:].split(",") if settings else ():
         found = SETTING.fullmatch(setting)
@@ -321,7 +322,7 @@ def resized(world: World | None, name: str) -> World | None:
 def with_setting(  # noqa: C901, PLR0911 - one case for each setting
     world: World, name: str, numbers: tuple[int, ...]
 ) -> World | None:
-    """Return the world with one numeric setting changed, or None if the setting does not apply."""
+    """Return `world` with one numeric setting changed, or None if the setting does not apply."""
     match name, numbers:
         case _, (number,) if world.is_read:
             return _with_count(world, name, number)
@@ -360,9 +361,9 @@ def with_setting(  # noqa: C901, PLR0911 - one case for each setting
 
 
 def _with_count(world: World, name: str, number: int) -> World | None:
-    """Return a consumer's world in which the event `name` may happen `number` times.
+    """Return the settings of a scope with a consumer, with the budget `name` set to `number`.
 
-    Return None if the world has no such budget.
+    Return None if the scope has no such budget.
     """
     listed = {
         "keys": tuple(place % 2 for place in range(number)),
@@ -389,9 +390,9 @@ def _keys(positions: int, keys: tuple[int | str, ...], count: int) -> tuple[str,
 
 
 def model_named(name: str, rules: Rules | None = None, findings: tuple[str, ...] = ()) -> Model:
-    """Return the model for a world's name, run by `rules` or else by those that the name selects.
+    """Return the model for a scope's name, tolerating only the violations of `findings`.
 
-    Only `findings` are tolerated.
+    The model runs `rules` if they are given, and otherwise the rules that the name selects.
     """
     from malachi_model.checker.world.behaviours.model import model_of  # noqa: PLC0415 - a list of scopes does not wait for it
 

@@ -1,6 +1,6 @@
 """The steps that change a topic while a consumer reads it: produce, roll, split, expire.
 
-Each such change (an "act") is one atomic step here; other worlds interleave its stages.
+Each such change (an "act") is one atomic step here; other scopes interleave its stages.
 
 The writing frontend always holds the newest view. It forgets everything else when it restarts.
 """
@@ -61,17 +61,17 @@ JUDGED = {
     "restart": ("restart",),
     "recover": ("seed_range_state",),
 }
-"""For each kind of change to the topic, the kinds of its events that invariants check.
+"""For each kind of change to the topic, the kinds of events that invariants check.
 
-Changes that are not listed go unchecked: they make several calls that modify the control plane or a
-log, and the states between those calls are not kept.
+Other changes are not checked. They make several calls that modify the control plane or a log, and
+the model does not keep the states between those calls.
 """
 
 
 class Topic(NamedTuple):
-    """The state parts that a change to the topic, such as a produce or a roll, works on.
+    """The state that a change to the topic, such as a produce or a roll, works on.
 
-    They are a frontend, the control plane, the logs, and all records that were ever acknowledged
+    It has a frontend, the control plane, the logs, and all records that were ever acknowledged
     (`past`).
     """
 
@@ -101,7 +101,7 @@ def writing(world: World, rules: Rules) -> Iterator[Step]:
 
 
 def first_parts(world: World, rules: Rules) -> dict[str, Hashable]:
-    """Return the initial state of a consumer's world: two frontends, a topic and the consumer.
+    """Return the initial state of a consumer's scope: two frontends, a topic and the consumer.
 
     The changes in `world.before` are already applied to the topic.
     """
@@ -182,7 +182,7 @@ class _Writing:
                 yield done(label, Topic(adopted, after.view, logs, past), calls)
 
     def open(self, topic: Topic, _: Left) -> Iterator[Outcome]:
-        """Open a head segment for a batch that never arrives."""
+        """Open a head segment for a batch that is then lost, so the segment stays empty."""
         for after, sent, calls in self._plan(topic, Record(b"0", b"lost")):
             if after.view != topic.view:
                 logs = after.logs.set(sent.segment_id, Log(sent.base_offset))
@@ -209,7 +209,7 @@ class _Writing:
         return self._reshape(calls, _refreshed(calls, topic), left.shapes[0])
 
     def reshape_here(self, topic: Topic, left: Left) -> Iterator[Outcome]:
-        """Split or merge through the reading frontend, with its possibly stale view."""
+        """Run a split or a merge on the consumer's frontend, whose view may be stale."""
         return self._reshape(Recorder(self.rules, "f1"), topic, left.own[0])
 
     def expire(self, topic: Topic, _: Left) -> Iterator[Outcome]:
@@ -262,7 +262,10 @@ class _Writing:
         yield done("the topic is deleted and created again", Topic(topic.front, view, Map()), calls)
 
     def _plan(self, topic: Topic, record: Record) -> Iterator[tuple[Topic, Dispatch, Recorder]]:
-        """Plan a batch of one record; yield the new state, dispatch and events, unless refused."""
+        """Plan a batch of one record, and yield the new state, the batch to send and the events.
+
+        Nothing is yielded if the frontend refuses the batch.
+        """
         plane, calls = ControlPlane(self.rules, topic.view), Recorder(self.rules, "f2")
         front = _refreshed(calls, topic).front
         planned, reply = calls.produce_plan(front, TOPIC, (record,), plane.tell)
@@ -292,7 +295,7 @@ class _Writing:
 
 
 def _refreshed(calls: Recorder, topic: Topic) -> Topic:
-    """Return the topic after its frontend has installed the newest view."""
+    """Return the `Topic` state after its frontend has refreshed its view."""
     if topic.front.view == topic.view:
         return topic
     return topic._replace(front=calls.install(topic.front, topic.view))
