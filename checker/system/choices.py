@@ -1,7 +1,8 @@
-"""Lists the acts that may begin in a state of the open search, and those of its final audit.
+"""Lists the actions that may begin in a state of the open search, and those of its final audit.
 
-An act is something that a client, an operator or a timer starts. The open search tries the acts in
-every order. The audit then ends all faults and checks that clients are served.
+An action is something that a client, an operator or a timer starts. The open search follows no
+script, but tries the actions in every order. The audit then ends all faults and checks that clients
+are served.
 """
 
 from collections.abc import Iterator
@@ -27,9 +28,10 @@ from malachi_model.spec.vocabulary import (
 
 Lines = Iterator[str]
 LETTERS = ("abcde", "ijklm", "rstuv")
-"""For each frontend, the letters that name the records it produces.
+"""For each frontend, the letters that name the records it produces in an open search.
 
-The fixed acts before the open search use n to q, and its final audit w to z.
+The fixed actions before the search use n to q, and the final check that clients are served uses w
+to z.
 """
 
 
@@ -42,9 +44,9 @@ class Used(NamedTuple):
 
 
 class Situation:
-    """Lists the acts, such as `f1 restarts`, that may begin in one state of the cluster.
+    """Lists the actions (such as `f1 restarts`) that may begin in one state of the cluster.
 
-    Each public method yields the script lines for one kind of act.
+    Each public method yields the script lines for one kind of action.
     """
 
     def __init__(
@@ -81,7 +83,7 @@ class Situation:
         return (each.replace("F", name) for each in acts for name in self.setup.frontends)
 
     def produce(self) -> Lines:
-        """Yield the acts that produce one record to a range."""
+        """Yield the script lines that produce one record to a range."""
         for name, letters, made in zip(
             self.setup.frontends, LETTERS, self.used.records, strict=False
         ):
@@ -89,11 +91,11 @@ class Situation:
                 yield from (f"{name} produces {each}{key}" for each in letters[made : made + 1])
 
     def roll(self) -> Lines:
-        """Yield the acts that roll the head segments by age and send the due fences."""
+        """Yield the script lines that roll head segments by age and send their fences."""
         yield from self._at_each("F rolls") if self._heads else ()
 
     def reshape(self) -> Lines:
-        """Yield the acts that split a range, or merge two buddy ranges."""
+        """Yield the script lines that split a range, or merge two halves of a key range."""
         for each, block in self._active:
             yield from self._at_each(f"F splits r{each.seq}") if is_splittable(block) else ()
         for (one, first), (other, second) in combinations(self._active, 2):
@@ -101,32 +103,38 @@ class Situation:
                 yield from self._at_each(f"F merges r{one.seq} and r{other.seq}")
 
     def refresh(self) -> Lines:
-        """Return the acts in which a frontend refreshes its view and recovers in the same step."""
+        """Return the script lines in which a frontend refreshes and learns where ranges end."""
         return self._at_each("F refreshes")
 
     def recover(self) -> Lines:
-        """Return the acts in which a frontend only refreshes its view, or only recovers."""
+        """Return the script lines in which a frontend only refreshes its view, or only recovers.
+
+        To recover is to ask the primaries where the ranges end.
+        """
         return self._at_each("F refreshes its view", "F recovers")
 
     def restart(self) -> Lines:
-        """Return the acts that restart a frontend."""
+        """Return the script lines that restart a frontend."""
         return self._at_each("F restarts")
 
     def wait(self) -> Lines:
-        """Yield the act that lets a fence's timeout pass, if any segment is open."""
+        """Yield the script line that lets a fence's timeout pass, if any segment is active."""
         yield from ["time passes"] if self._heads else ()
 
     def read(self) -> Lines:
-        """Return the acts in which the consumer continues reading through a frontend."""
+        """Return the script lines in which the consumer continues reading through a frontend."""
         return self._at_each("the consumer reads through F")
 
     def expire(self) -> Lines:
-        """Yield the acts that expire all sealed segments of a range, or all but the last record."""
+        """Yield the script lines that run retention.
+
+        It expires all sealed segments of a range, or everything but the last record.
+        """
         yield from self._at_each("F expires what is more than 0 records") if self._sealed else ()
         yield from self._at_each("F expires what is more than 1 record") if self._sealed[1:] else ()
 
     def stop(self) -> Lines:
-        """Yield the acts that stop a broker or bring it back. At most one is down at a time."""
+        """Yield the script lines that stop or restart a broker. At most one is down at a time."""
         if self.setup.options.replication_factor == 1:
             return
         yield from (f"{each} comes back" for each in sorted(self.down))
@@ -136,9 +144,9 @@ class Situation:
             yield from self._at_each(f"{primary} stops and F fails over") if self._heads else ()
 
     def failover(self) -> Lines:
-        """Yield the acts that fail over from a primary, whether it is dead or only suspected.
+        """Yield the script lines that fail over from a primary that is dead or only suspected.
 
-        Also yield the acts that seal an active segment which has a fenced copy.
+        Also yield those that seal an active segment which has a fenced copy.
         """
         for primary in dict.fromkeys(one.replica_set[:1] for _, one in self._heads):
             if primary and self.setup.options.replication_factor > 1:
@@ -147,7 +155,7 @@ class Situation:
             yield from self._at_each("F looks for orphaned fences")
 
     def heal(self) -> Lines:
-        """Yield the acts that replace a dead replica, or truncate a copy that is too long."""
+        """Yield the script lines that replace a dead replica, or truncate an overlong copy."""
         if any(self.down.intersection(one.replica_set) for _, one in self._sealed):
             yield from self._at_each("F heals")
         if any(
@@ -158,9 +166,10 @@ class Situation:
             yield from self._at_each("F cuts overruns")
 
     def move(self) -> Lines:
-        """Yield the acts that move a segment's replica to a broker that has none.
+        """Yield the script lines that move a replica to a broker without a copy of its segment.
 
-        With the callers of today's Malachi, an active segment is never moved.
+        With the setting `callers=today`, which models today's Malachi, an active segment is never
+        moved.
         """
         for each, one in (*self._sealed[-1:], *self._heads):
             spare = [broker for broker in self._live if broker not in one.replica_set]
@@ -172,12 +181,12 @@ class Situation:
                 yield from self._at_each(f"F tries to move {place(each)} to {replicas}")
 
     def membership(self) -> Lines:
-        """Yield the acts in which a frontend learns that the first broker has left."""
+        """Yield the script lines in which a frontend learns that the first broker has left."""
         if others := self.setup.options.brokers[1:]:
             yield from self._at_each(f"F hears that the brokers are {' '.join(others)}")
 
     def commit(self) -> Lines:
-        """Yield the acts that commit a group's next position, bind a policy, or look up both."""
+        """Yield the script lines that commit a position, bind a policy, or look up both."""
         for each, _ in self._active:
             at = f"r{each.seq} at 0.{self.used.commits + 1}"
             yield from self._at_each(f"F commits {at} for {GROUPS[0]}")
@@ -187,7 +196,7 @@ class Situation:
         yield from self._at_each("F is asked")
 
     def topic(self) -> Lines:
-        """Yield the acts that delete the topic, create it again, or move it to a new vnode."""
+        """Yield the script lines that delete or recreate the topic, or move it to a new vnode."""
         if TOPIC not in self.listed.topics:
             yield from self._at_each("F creates t")
             return
@@ -196,7 +205,7 @@ class Situation:
             yield "t moves to a new vnode"
 
     def audit(self) -> Lines:
-        """Yield the acts that end a run: all faults stop, then each frontend must serve clients."""
+        """Yield the script lines that end a run: faults stop, and clients must be served."""
         names = self.setup.frontends
         first, last = names[0], names[-1]
         keys = [block.key_start for _, block in self._active] or [Position(0)]

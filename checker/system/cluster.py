@@ -1,7 +1,7 @@
-"""The mutable cluster that one step works on, and the decorators that declare acts and messages.
+"""The mutable cluster that one step works on, and the decorators that declare actions and messages.
 
-An act is something that a client, an operator or a timer starts, and a message is a later step of
-an act. A task is either of the two.
+An action is something that a client, an operator or a timer starts, and a message is a later step
+of an action. A task is either of the two.
 """
 
 import re
@@ -50,19 +50,20 @@ Function = TypeVar("Function", bound=Callable[..., None])
 
 TIMEOUT = Failed("timeout")
 TASKS: dict[str, Callable[..., None]] = {}
-"""The function of every act (such as a produce) and of each of its later steps, by name."""
+"""The function of every action (such as a produce) and of each of its later steps, by name."""
 PHRASES: dict[str, str] = {}
-"""For each act, the regular expression of the script lines that name it."""
+"""For each action, the regular expression of the script lines that name it."""
 ARRIVING: set[str] = set()
-"""The messages that go to a store or to the control plane, and so outlive their frontend."""
+"""The messages to a store or the control plane, which arrive even if their sender restarts."""
 CONTROL, DISKS, SURROUNDINGS, CALLERS = range(-len(SHARED), 0)
 NO_COPIES: Copies = Map()
 
 
 def act(phrase: str) -> Callable[[Function], Function]:
-    """Declare a function as the act for script lines that match the pattern `phrase`.
+    """Return a decorator that makes a function run the script lines that match `phrase`.
 
-    The function receives the pattern's groups. `F` in the pattern matches a frontend.
+    Such a function is an action, for example a produce. It receives the groups of the regular
+    expression `phrase`, in which `F` matches a frontend.
     """
 
     def keep(function: Function) -> Function:
@@ -73,47 +74,50 @@ def act(phrase: str) -> Callable[[Function], Function]:
 
 
 def message(function: Function) -> Function:
-    """Declare a function as a later step of an act; it is dropped if its frontend restarts."""
+    """Register a function as a later step of an action, such as the answer to a produce.
+
+    The step is dropped if its frontend restarts first.
+    """
     assert function.__name__ not in TASKS, "each task has a name of its own"
     TASKS[function.__name__] = function
     return function
 
 
 def arrival(function: Function) -> Function:
-    """Declare a message that arrives even if its frontend has restarted."""
+    """Register a function as a message that arrives even if its sender has restarted."""
     ARRIVING.add(function.__name__)
     return message(function)
 
 
 class Cluster:
-    """A mutable copy of the cluster's state, on which one act or message is run."""
+    """A mutable copy of the cluster's state, on which one script line or message is run."""
 
     def __init__(self, setup: Setup, rules: Rules, parts: Sequence[Hashable]) -> None:
         self.setup, self.rules = setup, rules
         self.parts: list[Any] = list(parts)
-        """The state's parts: the frontends, then the parts named in `SHARED`."""
+        """The components of the state: the frontends, and then those named in `SHARED`."""
         self.name, self._own = "", 0
-        """The name and index of the acting frontend."""
+        """The name and index of the frontend that runs the current step."""
         self.is_whole = False
-        """Whether the act and all its messages run as one atomic step."""
+        """Whether the script line and all the messages that it causes run as one atomic step."""
         self.is_stale = False
         """Whether the task's frontend has restarted since it sent this message."""
         self.fault_at: int | None = None
-        """Which of the task's opportunities for a fault gets one, counted from 1; or None."""
+        """The number of the point in this step at which a fault is injected (from 1), or None."""
         self.scripted: list[str] = []
         """The faults that the script requests and that have not happened yet."""
         self.chances = 0
         self.possible: list[str] = []
         self.has_failed = False
         self._has_lost = False
-        """Whether some copy has lost a record in this task."""
+        """Whether some copy of a segment has lost a record in this step."""
         self.following: list[Task] = []
         self.late: list[Task] = []
         """Messages that nobody waits for: late commands and duplicates."""
         self.facts: list[Fact] = []
 
     def perform(self, task: Task) -> None:
-        """Run one task, an act or a message, on this cluster."""
+        """Run one task (a script line, or a message that it caused) on this cluster."""
         self.turn_to(task.front)
         self.is_stale = task.incarnation is not None and not calling.is_heard(
             task.incarnation, self.incarnation
@@ -131,7 +135,7 @@ class Cluster:
                 self.report(facts.Refused(request.records, "restarted", is_excused=True))
 
     def turn_to(self, name: str) -> None:
-        """Make the named frontend the acting one."""
+        """Make the named frontend run the rest of the current step."""
         self.name, self._own = name, self.setup.frontends.index(name)
         self.report(facts.Acting(name))
 
@@ -178,11 +182,11 @@ class Cluster:
         return callers
 
     def surround(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
-        """Set the given fields of `surroundings`: the clocks and the failures of nodes."""
+        """Update the given fields of `surroundings`, which holds the clocks and node failures."""
         self.parts[SURROUNDINGS] = replace(self.surroundings, **changes)
 
     def remember(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
-        """Set the given fields of `callers`, the state of the servers and consumers."""
+        """Update the given fields of `callers`, the state kept outside the frontends."""
         self.parts[CALLERS] = replace(self.callers, **changes)
 
     @property
@@ -209,7 +213,7 @@ class Cluster:
         *given: Given.args,
         **_: Given.kwargs,
     ) -> None:
-        """Queue a message as the next step of the current act. Other acts may run before it."""
+        """Queue a message as the next step of this script line. Other steps may run before it."""
         incarnation = STALE if self.is_stale else self.incarnation
         self.following.append(Task(task.__name__, self.name, given, incarnation=incarnation))
 
@@ -219,14 +223,14 @@ class Cluster:
         *given: Given.args,
         **_: Given.kwargs,
     ) -> None:
-        """Queue a late message, which the current act does not wait for."""
+        """Queue a message that nobody waits for, such as a duplicate or a delayed command."""
         incarnation = None if task.__name__ in ARRIVING else self.incarnation
         self.late.append(Task(task.__name__, self.name, given, incarnation=incarnation))
 
     def goes_wrong(self, kind: str, phrase: str) -> bool:
         """Return whether a fault is injected at this point.
 
-        A search runs the task once more for each point that calls this.
+        The search repeats the step once for each call of this method, with the fault at that call.
         """
         self.possible.append(phrase)
         if phrase in self.scripted:
@@ -245,16 +249,16 @@ class Cluster:
         return self.chances == self.fault_at
 
     def report(self, fact: Fact) -> None:
-        """Report a fact to the observer."""
+        """Report a fact to the observer, which tracks what clients were told."""
         self.facts.append(fact)
 
     def happen(self, happening: Happening) -> None:
-        """Check whether an internal event triggers known holes, and report them to the observer."""
+        """Report to the observer each known hole that an internal event triggers."""
         for hole in opened_in(self, happening):
             self.report(facts.HoleOpened(hole))
 
     def disturb(self) -> None:
-        """Report that a fault has a lasting effect, so requests may fail until things settle."""
+        """Report a fault with a lasting effect; requests may fail until the cluster settles."""
         self.report(facts.Disturbed())
 
     def say(self, phrase: str) -> None:
@@ -264,7 +268,7 @@ class Cluster:
     def detail(self, phrase: str) -> None:
         """Add a phrase about a single message to the trace.
 
-        It is left out if the act and all its messages run as one atomic step.
+        The phrase is left out if the script line and all its messages run as one atomic step.
         """
         if not self.is_whole:
             self.say(phrase)
@@ -280,9 +284,9 @@ class Cluster:
     # The control plane
 
     def was_read(self, view: View) -> View:
-        """Return a view that was just read, unchanged.
+        """Return `view` unchanged; this hook is called after each read of the control plane.
 
-        The simulator overrides this to note the time.
+        The simulator overrides it to record the time.
         """
         return view
 
@@ -365,7 +369,7 @@ class Cluster:
         return self.disks.get(segment_id, NO_COPIES)
 
     def records_of(self, segment_id: SegmentId, view: View) -> tuple[Record, ...]:
-        """Return the records in any copy of a segment, below the sealed end that a view lists."""
+        """Return the records in any copy of a segment, up to its sealed end in `view`."""
         segment = listed_in(view, segment_id)
         edge = None if segment is None else edge_of(segment)
         held = (each for _, log in sorted(self.copies(segment_id).items()) for each in log.records)
@@ -448,7 +452,7 @@ class Cluster:
 def command_lands(cluster: Cluster, command: Command) -> None:
     """Apply a delayed command whose sender no longer waits for the reply.
 
-    If an operator sent it, the observer treats it as a new, unconfirmed request.
+    If an operator sent the command, the observer treats it as a new request without an answer.
     """
     reply = cluster.apply(command)
     cluster.disturb()
@@ -468,7 +472,10 @@ def listed_in(view: View, segment_id: SegmentId) -> Segment | None:
 
 
 def dated(view: View, segment_id: SegmentId, now: Millis) -> View:
-    """Return the view with a new segment's opening time set to `now`; the rules set it to 0."""
+    """Return the view with a new segment's opening time set to `now`.
+
+    The control plane's rules have no clock, and give every segment the time 0.
+    """
     vnode, segment = vnodes.route(view, segment_id.range_id.topic), listed_in(view, segment_id)
     if vnode is None or segment is None or segment.opened_at != NOW:
         return view

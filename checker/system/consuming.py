@@ -1,4 +1,4 @@
-"""The acts of consumers: each way to read a topic, page by page."""
+"""The script actions of consumers: each way to read a topic, page by page."""
 
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -33,7 +33,7 @@ PAGE = Count(2)
 CONSUMER = "the consumer"
 
 Answers = Iterator[Page | Refusal]
-"""The replies that a consumer gets when it reads pages until nothing is left."""
+"""The replies that a consumer gets as it reads a range page by page to the end."""
 Paging = Callable[[RangeId, ConsumeCursor], Answers]
 
 
@@ -128,7 +128,7 @@ def read_at(cluster: Cluster, name: str, offset: str, budget: str) -> None:
 
 @act(rf"{RANGE} is read in pages of (\d) through F")
 def ask_for_a_page(cluster: Cluster, name: str, budget: str) -> None:
-    """Request a first page through each read call, to check whether the request is accepted."""
+    """Request a first page with each kind of read call, to check that it is accepted."""
     rules, asked = cluster.rules, (cluster.front, range_named(name))
     most, serve = Count(int(budget)), partial(read_copy, cluster)
     cluster.respond(rules.read_consume(*asked, START, most, serve), what="the page")
@@ -184,10 +184,10 @@ def _read(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> None:
 
 
 def _read_here(cluster: Cluster, asked: facts.Consuming, paging: Paging) -> set[str]:
-    """Read each range that the acting frontend serves, and report the pages.
+    """Read each range that the current frontend serves, and report the pages to the observer.
 
-    The consumer's cursors advance. Returns the frontends to which it is redirected for the other
-    ranges.
+    The consumer's cursors advance. Returns the frontends to which the consumer is redirected for
+    the other ranges.
     """
     found, most, leaders = [], cluster.setup.most_pages, set[str]()
     for range_id in ranges.active_range_ids(cluster.front, asked.topic):

@@ -1,6 +1,6 @@
-"""The acts of brokers and of the coordinator: stops, failovers, healing and retention.
+"""The script actions of brokers and the coordinator: stops, failovers, healing and retention.
 
-The coordinator runs on a frontend, which refreshes at the beginning of each pass.
+The coordinator runs on a frontend, which refreshes its view before each of these jobs.
 """
 
 from malachi_model.checker.invariants import facts
@@ -154,9 +154,9 @@ def seal_orphans(cluster: Cluster) -> None:
 
 
 def _fence_if_shut(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> None:
-    """Fence the primary of an active segment whose followers' copies call for closing it.
+    """Fence an active segment's primary if `rules.is_shut` says that the segment must close.
 
-    `rules.is_shut` decides that from the copies on the brokers that are up.
+    That rule looks at the copies on the brokers that are up, for example for a fenced follower.
     """
     live = Map(pair for pair in cluster.copies(segment_id).items() if cluster.is_up(pair[0]))
     if cluster.rules.is_shut(segment.replica_set, live):
@@ -180,7 +180,7 @@ def cut_overruns(cluster: Cluster) -> None:
 
 @act("F heals")
 def heal(cluster: Cluster) -> None:
-    """[HEA-17, HEA-27] Re-replicate each sealed segment that lacks a replica; list the new copy."""
+    """[HEA-17, HEA-27] Copy each sealed segment that lacks a replica, and record the new one."""
     metadata, live = _begin(cluster), cluster.live
     listed = () if vnodes.merged(cluster.control).migrating else sorted(metadata.segments.items())
     healable = [pair for pair in listed if _is_healable(cluster, *pair)]
@@ -204,7 +204,7 @@ def replace_replica(cluster: Cluster, old: Broker, new: Broker, *name: str) -> N
 
 
 def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> bool:
-    """Return whether a sealed segment has lost one replica, and a live replica is complete."""
+    """Return whether a sealed segment has lost one replica, and a live one has a full copy."""
     edge, copies = edge_of(segment), cluster.copies(segment_id)
     live = [each for each in segment.replica_set if cluster.is_up(each)]
     wanted = cluster.setup.options.replication_factor
@@ -216,7 +216,7 @@ def _is_healable(cluster: Cluster, segment_id: SegmentId, segment: Segment) -> b
 def _replace(
     cluster: Cluster, segment_id: SegmentId, segment: Segment, dead: Broker, spare: Broker
 ) -> None:
-    """[HEA-7, HEA-17] Copy a sealed segment to `spare`, list that copy, and delete the old one."""
+    """[HEA-7, HEA-17] Copy a sealed segment to `spare`, record that, and delete the old copy."""
     rules, copies, start = cluster.rules, cluster.copies(segment_id), segment.start_offset
     work = Healing(segment_id, segment.replica_set, dead, spare, start, edge_of(segment) or start)
     logs = {each: copies.get(each, Log(start)) for each in filter(cluster.is_up, work.replica_set)}
@@ -274,7 +274,7 @@ def _remove(cluster: Cluster, segment_id: SegmentId) -> None:
 
 
 def _begin(cluster: Cluster) -> Metadata:
-    """Refresh the acting frontend within this step, and return the metadata in its new view."""
+    """Refresh the coordinator's frontend within this step, and return its new metadata."""
     refresh_quietly(cluster)
     return ranges.metadata(cluster.front)
 

@@ -27,7 +27,7 @@ from malachi_model.spec.truth import Asking
 from malachi_model.spec.vocabulary import Broker, ByteSize, Dispatch, Offset, SegmentId
 
 ABORTED = object()
-"""The placeholder for the reply of a call that did not return."""
+"""The value that an event has as its reply if the call did not return."""
 
 
 class Happened(NamedTuple):
@@ -36,7 +36,7 @@ class Happened(NamedTuple):
     event: AnyEvent
     after: Moment
     also: Sequence[AnyEvent] = ()
-    """Events for the coordinator's decisions, such as a failover, that `event` carries out."""
+    """Further events, for the coordinator's decisions (a failover, say) that `event` executes."""
 
 
 class Traced(Cluster):
@@ -68,12 +68,12 @@ class Traced(Cluster):
 
     @property
     def events(self) -> list[Happened]:
-        """The events so far."""
+        """The events that this cluster has recorded so far."""
         self._flush()
         return self._events
 
     def perform(self, task: Task) -> None:
-        """Run one task, and remember its name for the events that it causes."""
+        """Run a script line or a message, and remember its name for the events that it causes."""
         self._task = task.name
         super().perform(task)
 
@@ -132,7 +132,7 @@ class Traced(Cluster):
         return after, reply
 
     def _deliveries(self, made: Iterable[Effected]) -> Iterator[frozenset[Broker] | None]:
-        """Yield for each batch of a call the followers that it reached; None if it was lost."""
+        """Yield, for each batch of a call, the followers that got it, or None if it was lost."""
         reached = {it.segment_id: it.reached for it in self._inner if it.action == "append"}
         return (reached.get(each.asked[0].segment_id) for each in made if each.kind == "replicate")
 
@@ -184,13 +184,13 @@ class Traced(Cluster):
     # The control plane and the stores
 
     def tell(self, held: View, command: Command) -> tuple[View, CommandReply]:
-        """Send a command, and record it as an effect of the call that is under way."""
+        """Send a command to the control plane, and record it as an effect of the current call."""
         answer = super().tell(held, command)
         self._commands.append(Effected("command", (held, command), answer))
         return answer
 
     def enter(self, applied: Applied) -> None:
-        """Apply a command's result, and record an event if no frontend's call is under way."""
+        """Update the control plane after a command. Outside a frontend's call, record an event."""
         self._flush()
         super().enter(applied)
         if not self._depth:

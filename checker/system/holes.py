@@ -1,8 +1,8 @@
 """Detects the moment at which a run triggers a hole: a known flaw of the documented protocol.
 
-Each function here looks at one kind of internal event, and returns whether it does what a repair
-forbids. A violation is attributed to a hole only after that moment, and only while that repair is
-not in use.
+Each detector looks at one kind of internal event, and returns whether a repair would have prevented
+it. A violation is attributed to a hole only if the hole was triggered earlier in the run, and that
+repair is off.
 """
 
 from collections.abc import Callable, Hashable, Iterator
@@ -53,13 +53,13 @@ class Cluster(Protocol):
 
     @property
     def callers(self) -> Callers:
-        """The state of servers and consumers."""
+        """The state kept outside the frontends: waiting produces, pending reads and cursors."""
 
     def copies(self, segment_id: SegmentId) -> Copies:
         """Return each broker's copy of a segment."""
 
     def is_up(self, broker: Broker) -> bool:
-        """Return whether a broker runs."""
+        """Return whether a broker is up."""
 
 
 class Opening(NamedTuple):
@@ -76,7 +76,10 @@ OPENINGS: list[tuple[type, Opening]] = []
 
 
 def opens(hole: str, repair: str) -> Callable[[Notices], Notices]:
-    """Declare a function that detects a trigger of `hole`, unless `repair` is in use."""
+    """Return a decorator that registers a detector for a trigger of `hole`.
+
+    The detector is not used if the repair `repair` is on.
+    """
 
     def keep(function: Notices) -> Notices:
         kind = get_type_hints(function)["it"]
@@ -107,7 +110,7 @@ def opened_in(cluster: Cluster, happening: object) -> Iterator[str]:
 
 @opens("refused-command", "fetch-topic")
 def refusal_is_believed(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a caller applied a refused command to its view, which is now wrong.
+    """Return whether a frontend has applied a refused command to its view, making it wrong.
 
     That is, the command changed the view, and the view differs from the control plane.
     """
@@ -117,15 +120,16 @@ def refusal_is_believed(it: Replied, cluster: Cluster) -> bool:
 
 @opens("split-ids", "fetch-topic")
 def children_are_misnamed(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a split or merge left the caller with wrong key bounds for some range."""
+    """Return whether a split or merge left wrong key bounds for a range in its sender's view."""
     return isinstance(it.command, RESHAPES) and _has_other_blocks(it.came, cluster.control)
 
 
 @opens("stale-end", "fetch-topic")
 def parent_lacks_segments(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a split or merge left the caller with wrong segments for a parent range.
+    """Return whether a split or merge left a parent range's segments wrong in its sender's view.
 
-    The caller's view applied the command, but lists other segments than the control plane does.
+    The frontend applied the command to its view, but lists other segments than the control plane
+    does.
     """
     if not isinstance(it.command, RESHAPES) or it.came == it.held:
         return False
@@ -136,7 +140,7 @@ def parent_lacks_segments(it: Replied, cluster: Cluster) -> bool:
 
 @opens("partial-view", "fetch-topic")
 def view_has_a_gap(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a registration or seal succeeded while the caller's view lacks a segment."""
+    """Return whether a registration or seal succeeded while its sender's view lacks a segment."""
     if not isinstance(it.command, commands.RegisterSegment | commands.SealSegment):
         return False
     range_id = it.command.segment_id.range_id
@@ -146,16 +150,16 @@ def view_has_a_gap(it: Replied, cluster: Cluster) -> bool:
 
 @opens("partial-view", "fetch-topic")
 def view_lacks_the_parent(it: Replied, _cluster: Cluster) -> bool:
-    """Return whether a split or merge succeeded, but the caller's view could not apply it."""
+    """Return whether a split or merge succeeded, but could not be applied to its sender's view."""
     return isinstance(it.command, RESHAPES) and isinstance(it.reply, Created) and it.came == it.held
 
 
 @opens("stale-replay", "no-replay")
 def replay_invents(it: Installed, cluster: Cluster) -> bool:
-    """Return whether a refresh gave a topic a state that came from nowhere.
+    """Return whether a refresh produced metadata for a topic that matches no real state.
 
-    After the frontend's own commands were replayed on the read, the topic matches neither the read
-    nor the control plane.
+    A refresh reads the control plane, and replays the frontend's own commands on the result. Here
+    the outcome matches neither that read nor the control plane.
     """
     topics = {vnodes.topic_of(each) for each in it.replayed}
     return any(
@@ -166,9 +170,9 @@ def replay_invents(it: Installed, cluster: Cluster) -> bool:
 
 @opens("stale-replay", "no-replay")
 def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a `bind_topic_policy` succeeded during a refresh and left the view as it was.
+    """Return whether a `bind_topic_policy` succeeded during a refresh without changing the view.
 
-    The frontend's journal keeps only commands that change its view, so the refresh undoes this one.
+    A refresh replays only the commands that changed the frontend's view, so it loses this one.
     """
     is_silent = isinstance(it.command, commands.BindTopicPolicy) and it.came == it.held
     return is_silent and it.reply == Ok() and cluster.name in cluster.callers.refreshes
@@ -176,9 +180,10 @@ def command_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
 
 @opens("stale-replay", "no-replay")
 def commit_is_not_journaled(it: Replied, cluster: Cluster) -> bool:
-    """Return whether a commit for a range that the view lacks succeeded during a refresh.
+    """Return whether a commit succeeded during a refresh, for a range that is not in the view.
 
-    The view drops that position. If nothing else changes there, the journal omits the commit.
+    The view drops that position. If the commit changes nothing else in the view, the refresh does
+    not replay it.
     """
     if not isinstance(it.command, commands.CommitOffset) or it.came != it.held:
         return False
@@ -217,10 +222,10 @@ def refusal_is_forgotten(it: TurnedAway, cluster: Cluster) -> bool:
 
 @opens("counter-off-edge", "open-at-edge")
 def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
-    """Return whether a refused segment registration contradicts the caller's own view.
+    """Return whether a refused registration of a segment contradicts its sender's own view.
 
-    Either the new segment does not start where the last listed one was sealed, or its id is not
-    higher.
+    Either the new segment does not start at the sealed end of the view's last segment, or its id is
+    not higher.
     """
     if not isinstance(it.command, commands.RegisterSegment) or not isinstance(it.reply, Refusal):
         return False
@@ -233,7 +238,7 @@ def registration_misses_the_edge(it: Replied, _cluster: Cluster) -> bool:
 
 @opens("late-message", "steady-horizon")
 def counter_falls_back(it: Turned, cluster: Cluster) -> bool:
-    """Return whether a frontend's offset counter fell below the records of a later segment."""
+    """Return whether a frontend's offset counter moved back below a later segment's records."""
     if it.after.offsets is it.before.offsets:
         return False
     return any(
@@ -246,7 +251,7 @@ def counter_falls_back(it: Turned, cluster: Cluster) -> bool:
 
 @opens("moved-head", "listed-replicas")
 def head_moves_alone(it: Turned, cluster: Cluster) -> bool:
-    """Return whether a cached head segment got replicas that the control plane does not list."""
+    """Return whether a cached head's replicas changed to a set that the control plane lacks."""
     return it.after.heads is not it.before.heads and any(
         listed.replica_set != head.replica_set
         for range_id, head in it.after.heads.items()
@@ -367,7 +372,7 @@ def removal_is_unanswered(it: Replied, _cluster: Cluster) -> bool:
 
 @opens("forgotten-fence", "keep-latch")
 def deleted_copy_is_begun_again(it: Copied, cluster: Cluster) -> bool:
-    """Return whether a primary starts a new copy of a segment that is sealed or not listed."""
+    """Return whether a primary creates a new log for a segment that is sealed or not listed."""
     if it.action != "append" or it.before is not None:
         return False
     listed = _listed(cluster.control, it.segment_id)

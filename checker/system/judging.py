@@ -40,7 +40,7 @@ class Tolerance(NamedTuple):
 
 
 class Way(NamedTuple):
-    """One outcome of a step, both as the general search sees it and as the cluster's `Move`."""
+    """One outcome of a step, in two forms: the general search's `Outcome` and a `Move`."""
 
     outcome: Outcome
     move: Move
@@ -49,7 +49,8 @@ class Way(NamedTuple):
 class JudgedRule:
     """The function that computes a step's outcomes, and remembers the latest ones.
 
-    The invariants need the answers that clients got in each outcome, and no state holds those.
+    It remembers them because the invariants need the answers that clients got in each outcome, and
+    states do not hold those answers.
     """
 
     def __init__(self, space: Space, step: int) -> None:
@@ -118,7 +119,7 @@ class _Judge:
         return [self.weighed(each.move[2]) for each in self._rules[step.name].ways_from(values)]
 
     def weighed(self, verdict: Verdict) -> Verdicts:
-        """Return a verdict in which the violations that a known hole explains are tolerated."""
+        """Return a copy of a step's verdict that tolerates violations explained by a known hole."""
         if verdict not in self._known:
             holes = {
                 name: self._tolerance.hole_of(name, verdict.holes)

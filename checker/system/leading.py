@@ -25,14 +25,15 @@ INVALID_POSITION = Failed("invalid_position")
 
 
 def frontend_of(broker: Broker) -> str:
-    """Return the frontend on the node of a broker."""
+    """Return the frontend that runs on the same node as a broker: `f1` for `b1`."""
     return f"f{broker[1:]}"
 
 
 def leader_of(front: Frontend, range_id: RangeId) -> str | None:
-    """Return the frontend on the node that is primary of a range's active segment.
+    """Return the frontend that shares a node with the primary of a range's active segment.
 
-    The answer is what `front` believes. It is None if `front` knows no active segment.
+    The primary is the one that `front` knows. The result is None if `front` knows no active
+    segment.
     """
     listed = active_segment(metadata_of(front.view, range_id.topic), range_id)
     head = front.heads.get(range_id) or (listed and listed[1])

@@ -1,8 +1,8 @@
 """Memoises a function on only those values of a state that it actually read.
 
-A state is a row of numbers, one for each value. While a function runs, `Reads` records the
-positions that it reads. Its result goes into a decision tree that branches on just those positions,
-so it is found again in every state that agrees there.
+A state is a tuple of numbers, one for each value. While a function runs, `Reads` records the
+positions that it reads. Its result is stored in a decision tree that branches only on those
+positions. So the result is reused for every state with the same numbers at those positions.
 """
 
 from collections.abc import Hashable, Iterable, Mapping, Sequence
@@ -12,10 +12,10 @@ Result = TypeVar("Result")
 Changes = tuple[tuple[int, int], ...]
 """The changes to a state, as pairs of a position and the interned number of its new value."""
 Tree = dict[int | None, Any]
-"""A decision tree of memoised results. Its root, a result or a branch, is under the key None.
+"""A decision tree of memoised results. Its root, a result or a branch, has the key None.
 
-A branch is a list: the position that is read next, and a dictionary with a result or a branch for
-each number found there.
+A branch is a list of two items: the position in the state to read next, and a dictionary that maps
+each number seen there to a result or a branch.
 """
 
 
@@ -74,8 +74,8 @@ class Reads:
     def changes(self, touched: Iterable[tuple[int, Hashable]]) -> Changes:
         """Return the values that the call changed, as (position, interned number) pairs.
 
-        `touched` has the final value at each position that was read or set. A value that is still
-        the one that was read is left out.
+        `touched` has the final value at each position that was read or set. Unchanged values are
+        left out.
         """
         seen, number = self.seen, self.values.number
         return tuple([(at, number(last)) for at, last in touched if seen.get(at, seen) is not last])

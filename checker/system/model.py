@@ -1,4 +1,4 @@
-"""Builds a searchable model from a script: a list of acts such as `f1 produces a0`."""
+"""Builds a searchable model from a script: a list of actions such as `f1 produces a0`."""
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -29,7 +29,7 @@ def scripted(
 
 
 class ScriptSpace(Space):
-    """The state space of a script, whose actors (lists of acts) run concurrently.
+    """The state space of a script, whose actors (lists of actions) run concurrently.
 
     Besides the cluster, a state holds each actor's remaining tasks and the number of faults left.
     """
@@ -38,14 +38,15 @@ class ScriptSpace(Space):
         actors = actors_of(script)
         super().__init__(stepper, {**actors, **({"faults": faults} if faults else {})})
         self._doers: list[tuple[int, bool]] = []
-        """For each step of the model, which list of acts it advances, and whether with a fault."""
+        """For each step, the index of the action list that it runs, and whether it has a fault."""
         self.steps = tuple(self._steps(tuple(actors), faults))
 
     def _steps(self, actors: tuple[str, ...], faults: int) -> Iterator[tuple[str, str, Guard]]:
         """Yield the model's steps as (name, rule name, guard).
 
-        Each actor, a list of acts in the script, has a step that runs its next task. If faults are
-        allowed, each concurrent actor has a second step that runs the task with a fault.
+        An actor is one list of actions in the script. Each actor has a step that runs its next
+        action or message. If faults are allowed, each concurrent actor has a second step that does
+        so with a fault.
         """
         for place, name in enumerate(actors):
             earlier = actors[:place] if name == "last" else tuple({"first"} & {*actors[:place]})
@@ -57,7 +58,7 @@ class ScriptSpace(Space):
                 yield f"{name} meets a fault", "act with a fault", guard
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return the tasks that may run next: the first of each list of acts that can proceed."""
+        """Return what may run next: the first item of each action list that is not blocked."""
         named = dict(zip(self.names, parts, strict=False))
         return [
             Option(
@@ -80,10 +81,10 @@ def _may_go_wrong(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ...]) 
 
 
 def _after(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
-    """Return the remaining tasks and faults after one actor (list of acts) has run a task.
+    """Return the remaining work and fault budget after one list of actions has taken a step.
 
-    The messages that the task sent come next for that actor. Those that nobody waits for go after
-    its last act.
+    The messages that the step sent go to the front of that list. Messages that nobody waits for go
+    to its end.
     """
     after: list[Any] = [sent.outdated(each) if isinstance(each, tuple) else each for each in parts]
     after[actor] = sent.following + after[actor][1:] + sent.late
@@ -110,7 +111,7 @@ def events_in(step: Step, before: Mapping[str, Hashable], label: str) -> list[Ha
 def unmet_faults(script: Script, faults: int, rules: Rules) -> dict[Task, set[str]]:
     """Find the script lines that ask for a fault (`..., but FAULT`) which can never happen.
 
-    Returns the task of each such line, with the faults that could happen there instead.
+    Returns the parsed `Task` of each such line, with the faults that could happen there instead.
     """
     space = ScriptSpace(script, faults, Stepper(script.setup, rules))
     unmet = {task: set[str]() for each in actors_of(script).values() for task in each if task.fault}

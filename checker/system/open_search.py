@@ -1,7 +1,8 @@
-"""The open search: after some fixed acts, any act may begin at any time, up to a given number.
+"""The open search, which follows no script: any action may begin at any time, up to a limit.
 
-An act is something that a client, an operator or a timer starts. Whenever no message is under way,
-a final audit lets the cluster settle and checks that it serves clients.
+An action is something that a client, an operator or a timer starts. A few fixed actions come first.
+Whenever no message is in transit, a final audit lets the cluster settle and checks that it serves
+clients.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
@@ -30,31 +31,31 @@ from malachi_model.checker.system.stepping import (
 
 Tasks = tuple[Task, ...]
 AUDIT, MESSAGE, ACT, START = range(4)
-"""The indices of the model's four steps."""
+"""The indices of the model's four steps: final check, message, new action, and fixed start."""
 _seen = itemgetter(PLANE, COPIES, DOWN)
 """Extracts the control plane, the disks and the stopped brokers from an encoded state.
 
-These decide which acts are possible.
+These three decide which actions may begin.
 """
 
 
 class Budget(NamedTuple):
-    """How many acts and faults an open search may still use, and the record names it has used."""
+    """How many more actions and faults a search may use, and the record names that it has used."""
 
     acts: int
     faults: int
     used: Used
     start: Tasks = ()
-    """The acts of the fixed start that have not happened yet."""
+    """The fixed actions at the start of the script that have not run yet."""
     begun: tuple[str, ...] = ()
-    """The acts begun so far, sorted, if the search is split among machines.
+    """The actions begun so far, sorted; used only if the search is split among machines.
 
     They are kept only until there are enough to decide which machine searches the run.
     """
 
 
 class Audit(NamedTuple):
-    """The remaining tasks of the audit, which ends a run by checking that clients are served.
+    """The remaining steps of the audit, which ends a run by checking that clients are served.
 
     It is a linked list, and each link caches its results.
     """
@@ -62,7 +63,7 @@ class Audit(NamedTuple):
     work: Work
     rest: "Audit | None"
     found: dict[tuple[Node, Notes], tuple[Node, Notes, Verdict]]
-    """The cached result for each starting state: the state where the audit ends, and its verdict.
+    """For each state in which the audit began, the state in which it ended, and the verdict.
 
     The audit ends early at the first state in which an invariant breaks.
     """
@@ -85,10 +86,10 @@ def _has_acts(_messages: Tasks, budget: Budget | None) -> bool:
 
 
 class OpenSpace(Space):
-    """The state space of the open search, in which any act may begin at any time.
+    """The state space of the open search, in which any action may begin at any time.
 
-    Besides the cluster, a state holds the messages under way and the number of acts and faults left
-    (`Budget`). The budget is None once an invariant is broken.
+    Besides the cluster, a state holds the messages in transit and a `Budget` of actions and faults.
+    The budget is None once an invariant is broken.
     """
 
     def __init__(self, script: Script, faults: int, stepper: Stepper) -> None:
@@ -115,19 +116,20 @@ class OpenSpace(Space):
         self._is_own: Callable[[tuple[str, ...]], bool] = bool
 
     def narrow(self, acts: int, is_own: Callable[[tuple[str, ...]], bool]) -> None:
-        """Restrict the search to one share of the runs; call this before the search begins.
+        """Restrict the search to one machine's share of the runs; call this before it begins.
 
-        A run is kept if `is_own` accepts the sorted script lines of its first `acts` acts.
+        A run is kept if `is_own` accepts its first script lines, sorted. `acts` is the number of
+        these lines.
         """
         self._deciding, self._is_own = acts, is_own
 
     # Acts and messages
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return the tasks that may run next, apart from new acts.
+        """Return what may run next, apart from new actions that the search chooses.
 
-        While the script's fixed first acts last, that is the next of them. Afterwards it is each
-        message under way.
+        At first that is the next of the script's fixed actions. After these, it is any message in
+        transit.
         """
         messages, budget = parts
         if _is_starting(*parts):
@@ -141,7 +143,7 @@ class OpenSpace(Space):
         ]
 
     def options(self, agenda: Agenda, node: Node) -> Sequence[Option]:
-        """Return all tasks that may run next: each pending message, and each possible new act."""
+        """Return all that may run next: each pending message, and each possible new action."""
         fixed = super().options(agenda, node) if agenda.options is None else agenda.options
         messages, budget = agenda.parts
         if budget is None or not budget.acts or budget.start:
@@ -177,18 +179,19 @@ class OpenSpace(Space):
         return self._ways(ACT, task, messages, after)
 
     def _ways(self, step: int, task: Task, messages: Tasks, budget: Budget) -> Iterator[Option]:
-        """Yield the ways to run a task: without a fault and, if a fault is left, with one.
+        """Yield the options to run an action or message: without a fault, and with one.
 
-        An act that changes nothing does not count against the allowed number of acts.
+        The second option needs a fault left in the budget. An action that changes nothing does not
+        count against the allowed number of actions.
         """
         for is_faulty in (False, True)[: 1 + bool(budget.faults)]:
             left = partial(self._after, messages, budget._replace(faults=budget.faults - is_faulty))
             yield Option(step, self.stepper.work(task, is_faulty=is_faulty), left, step == ACT)
 
     def _after(self, messages: Tasks, budget: Budget, sent: Sent) -> Parts:
-        """Return the messages under way after a task, and the acts and faults that are left.
+        """Return the messages in transit after a step, and the remaining budget.
 
-        The messages are sorted, as their order is irrelevant.
+        The messages are sorted, because their order does not matter.
         """
         under_way = sent.outdated(messages) + sent.following + sent.late
         return tuple(sorted(under_way, key=self._rank)) if under_way[1:] else under_way, budget
@@ -199,10 +202,10 @@ class OpenSpace(Space):
     # The audit
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
-        """Return every transition out of a state, or those of one step.
+        """Return every transition out of a state, or only those of the step with index `step`.
 
-        If no message is under way, one of them is the final audit of the cluster, which leads back
-        to the same state unless it finds a violation.
+        If no message is in transit, one transition is the final audit, which checks that clients
+        are served. It leads back to the same state unless it finds a violation.
         """
         agenda, node, notes = state
         found = super().moves(state, step)
@@ -226,10 +229,10 @@ class OpenSpace(Space):
         return self._audits[lines]
 
     def _audited(self, audit: Audit, node: Node, notes: Notes) -> tuple[Node, Notes, Verdict]:
-        """Run the rest of the final audit; return the cluster, the observer's state and a verdict.
+        """Run the remaining steps of the final check (audit) that clients are served.
 
-        Results are cached after every task, since audits from different states soon reach the same
-        one.
+        Returns the cluster, the observer's state and a verdict. Results are cached after every
+        step, since audits that begin in different states soon reach the same state.
         """
         found = audit.found.get((node, notes))
         if found is None:
@@ -245,7 +248,7 @@ class OpenSpace(Space):
         return found
 
     def _steps_of_audit(self, state: State) -> Iterator[tuple[Task, str]]:
-        """Yield the tasks of an audit with their labels, up to the one that breaks an invariant."""
+        """Yield the labelled steps of a run's final check, until one breaks an invariant."""
         _, node, notes = state
         audit: Audit | None = self._audit_at(node)
         while audit is not None:
@@ -255,7 +258,7 @@ class OpenSpace(Space):
             audit = None if verdict.broken else audit.rest
 
     def label(self, state: State, move: Move) -> str:
-        """Return the description of a move for a trace."""
+        """Return the description of a transition for a trace."""
         if move[0] != AUDIT:
             return super().label(state, move)
         if not move[2].broken:
@@ -264,9 +267,10 @@ class OpenSpace(Space):
         return "the audit: " + " / ".join([*(each for each in earlier if ": " in each), last])
 
     def doings(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the tasks that a transition runs, in order, each with where a fault hits it.
+        """Return the actions and messages that a transition runs, each with its fault's position.
 
-        That place is a number counted from 1, or None for no fault.
+        The position says which possible point gets the fault, counted from 1. It is None for no
+        fault.
         """
         if move[0] != AUDIT:
             return super().doings(state, move)

@@ -1,4 +1,4 @@
-"""The acts of operators and groups: topics, policies, positions, membership, and lookups."""
+"""The script actions on topics, policies, group positions and brokers, and their lookups."""
 
 from collections.abc import Hashable, Iterator, Mapping
 
@@ -39,11 +39,11 @@ SEGMENT = r"(r\d+)\.s(\d+)( of \w)?"
 BROKERS = r"(b\d(?: b\d)*|nobody)"
 AT = r" at (?:start|\d+\.\d+)"
 POSITIONS = "|".join(rf"r\d+{of}{AT}(?:, r\d+{of}{AT})*" for of in ("(?: of t)?", " of u"))
-"""The pattern for the positions of one commit, which are all in one topic."""
+"""The regex for a commit's positions in a script line. All of them are in one topic."""
 
 
 def segment_named(name: str, seq: str, topic: str | None = None) -> SegmentId:
-    """Return the segment id for the groups that the pattern `SEGMENT` matched."""
+    """Return the segment id for the groups that the regex `SEGMENT` matched in a script line."""
     return SegmentId(range_named(name + (topic or "")), Sequence(int(seq)))
 
 
@@ -114,9 +114,9 @@ def delete_segment(cluster: Cluster, *name: str) -> None:
 
 @act(f"F (moves|tries to move) {SEGMENT} to {BROKERS}")
 def move_segment(cluster: Cluster, verb: str, *given: str) -> None:
-    """Change a segment's replica set. An empty set counts as a fault.
+    """Change a segment's replica set. Moving it to no broker at all counts as a fault.
 
-    With the verb `tries to move`, the request is allowed to fail.
+    If the script line says `tries to move`, the request is allowed to fail.
     """
     segment_id, brokers = segment_named(*given[:-1]), brokers_named(given[-1])
     reply = _command(cluster, commands.SetSegmentReplicas(segment_id, brokers))
@@ -150,7 +150,10 @@ def hear_of_racks(cluster: Cluster, names: str) -> None:
 
 @act("([tu]) (begins to move|moves|does not move) to a new( first)? vnode")
 def move_topic(cluster: Cluster, moved: str, stage: str, is_first: str | None) -> None:
-    """[RNG-44] Move a topic by splitting its vnode. Requests may fail until things have settled."""
+    """[RNG-44] Move a topic to a new vnode (a shard of the control plane) by splitting its vnode.
+
+    Requests may fail until the cluster has settled.
+    """
     view = cluster.control
     new = (VnodeId("v3"), hashing.position_of(moved.encode(), 1 << view.ring_bits))
     if is_first:
@@ -179,7 +182,7 @@ def hold_topic(cluster: Cluster, topic: TopicName, stage: str) -> None:
 
 
 def mark(cluster: Cluster, holder: VnodeId, command: commands.Command) -> None:
-    """Send a command of a migration to one vnode."""
+    """Send a command about a topic's migration directly to the vnode `holder`."""
     before = cluster.control
     after, reply = vnodes.submit_to(before, holder, command)
     cluster.enter(Applied(command, reply, "", before, after))
@@ -213,7 +216,7 @@ def _command(cluster: Cluster, command: commands.Command) -> CommandReply:
 
 
 def _set(cluster: Cluster, reply: CommandReply, values: Mapping[Setting, Hashable]) -> None:
-    """Report to the observer the reply to a request that sets keyspaces, policies or positions.
+    """Tell the observer the reply to a request that sets a keyspace, policy or position.
 
     The new `values` are reported too, unless the request certainly failed.
     """

@@ -1,4 +1,4 @@
-"""The acts of producers: `produce_plan` followed by messages, and the blocking `produce`."""
+"""The script actions of producers, with `produce_plan` and messages or the blocking `produce`."""
 
 from collections.abc import Iterator
 
@@ -34,7 +34,10 @@ from malachi_model.spec.vocabulary import (
 )
 
 RECORDS = r"([a-z]+[0-9_-](?: [a-z]+[0-9_-])*)(?: to (\w+))?"
-"""The pattern for a list of records and a topic, such as `a0 b3 to u`: see `record_named`."""
+"""The regex for records and their topic in a script line, such as `a0 b3 to u`.
+
+`record_named` explains the names of records.
+"""
 
 
 @act(f"F produces {RECORDS}")
@@ -83,7 +86,7 @@ def _send_and_wait(cluster: Cluster, request: Request) -> None:
 def plan(cluster: Cluster, request: Request) -> None:
     """Call `produce_plan` to reserve offsets for a request, and send the planned batches.
 
-    If a successful plan leaves records out of every batch, they are acknowledged at once.
+    If the call succeeds but puts some records in no batch, these records are acknowledged at once.
     """
     cluster.front, reply = cluster.rules.produce_plan(
         cluster.front, request.topic, request.records, cluster.tell, POLICIES.get
@@ -173,7 +176,7 @@ def _hold(cluster: Cluster, segment_id: SegmentId, request: Request) -> None:
 
 @message
 def release(cluster: Cluster) -> None:
-    """[ROL-42] Retry or fail each produce that was waiting for a fence and need wait no more."""
+    """[ROL-42] Retry or fail each produce whose wait for the frontend's own fence is over."""
     rules = cluster.rules
     for held in cluster.callers.held:
         name, segment_id, request = held
@@ -196,8 +199,9 @@ def release(cluster: Cluster) -> None:
 def _requests(cluster: Cluster, names: str, topic: str | None) -> Iterator[Request]:
     """Yield the produce requests for the named records, for the caller to run one by one.
 
-    Normally there is one. Clients of today's Malachi send one for each key, to the node that leads
-    the key's range; that node is the acting frontend when the request is yielded.
+    Normally there is one request. Clients of today's Malachi send one for each key, to the node
+    that leads the key's range. That node becomes the cluster's current frontend before its request
+    is yielded.
     """
     request = Request(TopicName(topic or TOPIC), tuple(map(record_named, names.split())))
     if not cluster.setup.is_today:

@@ -1,4 +1,4 @@
-"""The acts by which a frontend catches up: refreshes, recoveries and restarts."""
+"""The script actions that bring a frontend up to date: refreshes, recoveries and restarts."""
 
 from collections.abc import Collection
 from itertools import count
@@ -18,22 +18,22 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Offset, RangeId, Sequence
 
 AT_ONCE = -1
-"""The number given to a recovery that is answered in the same step in which it begins."""
+"""The id of a recovery whose question and answer (where do ranges end?) are one step."""
 
 
 @act("F refreshes")
 def refresh(cluster: Cluster) -> None:
-    """Begin a refresh: read the control plane now, and install the result in a later step.
+    """Begin a refresh: read the control plane now, and replace the view in a later step.
 
-    That step also recovers the ends of the ranges from their primaries. In today's Malachi the
-    recovery is a further step, and pages may be served before it.
+    That step also asks the primaries where the ranges end. In today's Malachi, asking is a further
+    step, and pages may be served before it.
     """
     if not _is_reading(cluster):
         cluster.then(install, begin_read(cluster), True)
 
 
 def refresh_quietly(cluster: Cluster) -> None:
-    """Refresh the frontend's view within this step, as the coordinator does before a pass.
+    """Refresh the frontend's view within this step, as the coordinator does before each job.
 
     The trace mentions the refresh only if a fault hit it.
     """
@@ -45,9 +45,9 @@ def refresh_quietly(cluster: Cluster) -> None:
 
 @act("F refreshes its view")
 def refresh_view(cluster: Cluster) -> None:
-    """Read the control plane now, and install the read later without a recovery.
+    """Begin a refresh that only replaces the view, and does not ask where the ranges end.
 
-    The frontend may thus serve pages before it has recovered.
+    The frontend may thus serve pages before it knows these ends.
     """
     if not _is_reading(cluster):
         cluster.then(install, begin_read(cluster), False)
@@ -83,7 +83,7 @@ def begin_read(cluster: Cluster) -> int:
 
 @message
 def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
-    """[RFR-3, RFR-4] Install a control plane read as the view, unless a later one is installed."""
+    """[RFR-3, RFR-4] Replace the view with a read of the control plane, unless a later read did."""
     rules, name, refreshes = cluster.rules, cluster.name, cluster.callers.refreshes
     journal = cluster.front.journal or ()
     (own,) = (each for each in refreshes[name] if each.number == number)
@@ -115,9 +115,9 @@ def install(cluster: Cluster, number: int, is_recovering: bool) -> None:
 
 
 def _with_journal(refresh: Refresh, journal: tuple[Command, ...]) -> PendingRead:
-    """Return a pending control plane read, with the commands sent since it began added.
+    """Return a pending read of the control plane, with the commands sent since it began.
 
-    They come from the frontend's journal, and are replayed when the read is installed.
+    They come from the frontend's journal, and are replayed when the read replaces the view.
     """
     assert refresh.read is not None, "it may still be installed"
     return replace(refresh.read, since=refresh.read.since + journal[refresh.journaled :])
@@ -154,7 +154,10 @@ def probes_are_answered(cluster: Cluster, number: int, ends: Ends, marks: Ends) 
 
 @message
 def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
-    """Set the ranges' counters from the primaries' answers; a range with no segment gets 0."""
+    """Set each range's offset counter to the end that its primary answered.
+
+    A range without segments gets 0.
+    """
     cluster.detail(f"{cluster.name} hears where its ranges ended")
     cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
     listed = {each.range_id for each, _ in ends}
@@ -167,9 +170,9 @@ def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
 
 @act("F restarts")
 def restart(cluster: Cluster) -> None:
-    """[RFR-28] Restart a frontend: fail its held produces, read the control plane, and recover.
+    """[RFR-28] Restart a frontend, which then reads the control plane and learns where ranges end.
 
-    The frontend keeps only its options.
+    Its waiting produces fail, and it keeps only its options.
     """
     name, callers = cluster.name, cluster.callers
     for who, _, request in callers.held:

@@ -1,4 +1,4 @@
-"""The acts that close segments: rolls by size and by age, splits, merges, and passing time."""
+"""The script actions that close segments: rolls by size and age, splits, merges, and timeouts."""
 
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.protocol.rules import RangeIds
@@ -49,7 +49,7 @@ def fence_arrives(cluster: Cluster, roll: Roll) -> None:
 
 @message
 def fence_is_answered(cluster: Cluster, roll: Roll, end: Offset, size: ByteSize) -> None:
-    """[ROL-46] Record the seal that a fence returned, and resume the produces held for it."""
+    """[ROL-46] Seal a segment at the end that its fence returned, and resume waiting produces."""
     cluster.say(f"{cluster.name} records that {place(roll.segment_id)} ends at {end}")
     record = cluster.rules.record_fence
     cluster.front, _ = record(cluster.front, roll, end, size, cluster.now, cluster.tell)
@@ -163,7 +163,10 @@ def jump(cluster: Cluster, by: str) -> None:
 
 @act("things settle")
 def settle(cluster: Cluster) -> None:
-    """Let the cluster settle: run all frontends' timers. Earlier faults then excuse no failure."""
+    """Let the cluster settle by running all frontends' timers.
+
+    After that, no request may fail because of an earlier fault.
+    """
     pass_time(cluster)
     for task in (send_fences, refresh):
         for name in cluster.setup.frontends:
@@ -174,5 +177,5 @@ def settle(cluster: Cluster) -> None:
 
 @message
 def has_settled(cluster: Cluster) -> None:
-    """Report that the cluster has settled: there was time for all pending work."""
+    """Tell the observer that the cluster has had time to finish all pending work."""
     cluster.report(facts.Settled(cluster.surroundings.now))

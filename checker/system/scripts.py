@@ -1,4 +1,4 @@
-"""Parses the lines of a script into acts, and refuses a line that would not do what it says."""
+"""Parses the lines of a script into actions, and rejects lines that would not do what they say."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -12,17 +12,17 @@ from malachi_model.checker.system.settings import Script
 from malachi_model.checker.system.state import Task
 
 LINE = re.compile(r"(?P<act>.+?)(?P<whole> at once)?(?P<wrong> in vain)?(?:, but (?P<fault>.+))?")
-"""The pattern of a script line: an act, and its optional modifiers.
+"""The regex for a script line: an action, and its optional modifiers.
 
-`at once` makes the act one step, `in vain` says that it must be refused, and `, but` names a fault
-by its phrase.
+`at once` makes the action one atomic step. `in vain` says that it must be refused. `, but` is
+followed by the description of a fault.
 """
 
 Tasks = tuple[Task, ...]
 
 
 def audit(frontends: Sequence[str]) -> tuple[str, ...]:
-    """Return the script lines for `the audit`.
+    """Return the script lines that the single line `the audit` expands to.
 
     They let the cluster settle, and then check that each frontend accepts records and that every
     record is served.
@@ -43,7 +43,7 @@ def _patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
 
 @lru_cache(1 << 14)
 def task_of(line: str, *, is_whole: bool) -> Task:
-    """Return the task that a line names. Raises a ValueError if it names no act."""
+    """Parse a script line into a `Task`. Raises a ValueError if it matches no known action."""
     said = LINE.fullmatch(" ".join(line.split()))
     for name, pattern in _patterns():
         if said and (found := pattern.fullmatch(said["act"])):
@@ -75,9 +75,9 @@ def _spelled_out(line: str, script: Script) -> tuple[str, ...]:
 
 
 def actors_of(script: Script) -> Mapping[str, Tasks]:
-    """Return the tasks of each actor of a script, by the actor's name.
+    """Return the parsed lines of each actor of a script, by the actor's name.
 
-    An actor is a list of acts that run in order: `first`, each list in `together`, and `last`.
+    An actor is a list of actions that run in order: `first`, each list in `together`, and `last`.
     """
     together = {f"actor {number}": lines for number, lines in enumerate(script.together, 1)}
     return {

@@ -26,13 +26,13 @@ from malachi_model.checker.system.space import Move, Space, State
 from malachi_model.checker.system.stepping import PLANE, Verdict
 
 WATCHED = "control"
-"""The name of the control plane's part of a state.
+"""The name of the state component that holds the control plane.
 
-In this search, only the invariants of harm may depend on anything else.
+This search requires that all invariants, except those of harm, read only this component.
 """
 
 Case = tuple[int, Verdict, int, int]
-"""A class of transitions that are judged alike.
+"""A group of transitions on which all invariants give the same verdicts.
 
 It has the step's index, the verdict of the invariants of harm, and the interned numbers of the
 control plane before and after.
@@ -42,7 +42,7 @@ control plane before and after.
 def search_of(
     model: Model, limits: Limits, space: Space, weighed: Callable[[Verdict], Verdicts]
 ) -> "ClusterSearch | None":
-    """Return the fast search of a model, or None if the model needs the general search."""
+    """Return the search specialised for clusters, or None if the model needs the general one."""
     if model.goals or model.limits or progress_goals(model):
         return None
     if any(law.reads != (WATCHED,) for law in model.laws):
@@ -63,7 +63,7 @@ class ClusterSearch:
         self.parents: dict[State, State | None] = {first: None}
         self.layer = [first]
         self.starts = [0]
-        """How many states there are before each layer."""
+        """For each depth of the search, the number of states found at smaller depths."""
         self.stopped_by: str | None = None
         self._cases: Counter[Case] = Counter()
         self._said: dict[Case, Verdicts] = {}
@@ -128,7 +128,7 @@ class ClusterSearch:
             run_rule(step, self.space.values_of(state))
 
     def _judge(self, states: list[State], cases: list[Case]) -> None:
-        """Count the moves out of the given states; record the first that breaks an invariant."""
+        """Count the transitions out of `states`, and record the first that breaks an invariant."""
         known = len(self._cases)
         self._cases.update(cases)
         if len(self._cases) == known:
@@ -217,7 +217,7 @@ class ClusterSearch:
         return self._place(parent, state)
 
     def _place(self, state: State, after: State) -> tuple[int, int]:
-        """Return a move's rank in the search order: its state's index, then its own index."""
+        """Return a transition's sort key: the index of its source state, then its own index."""
         for at, each in enumerate(self.parents):
             if each == state:
                 return at, [*map(itemgetter(1), self.space.moves(state))].index(after)

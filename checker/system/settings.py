@@ -1,4 +1,4 @@
-"""A script: the settings of a small cluster, and the acts that happen in it."""
+"""A script: the settings of a small cluster, and the actions that happen in it."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -20,15 +20,18 @@ UNRELIABLE = (
 )
 """The kinds of faults that can hit a message."""
 IN_OPEN = tuple(each for each in UNRELIABLE if each != "stray answers")
-"""The kinds of faults in the open search that allows the most.
+"""All kinds of faults that an open search (one without a fixed script) can use.
 
-It leaves out `stray answers`, since no caller in Malachi passes such answers to the coordinator.
+`stray answers` is left out, since no caller in Malachi passes such answers to the coordinator.
 """
 KINDS_OF_ACTS = (
     *("produce", "roll", "reshape", "refresh", "recover", "restart", "wait", "read", "expire"),
     *("stop", "failover", "heal", "move", "membership", "commit", "topic"),
 )
-"""The kinds of acts that an open script may allow. Each is a method of `choices.Situation`."""
+"""The kinds of actions that the search may choose freely, such as `produce` or `restart`.
+
+Each is a method of `choices.Situation`.
+"""
 CHOICES = {"callers": ("documented", "today"), "leaders": ("first", "alternating")}
 """The settings of a script that take one of a few words, each with the allowed words."""
 RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
@@ -37,14 +40,14 @@ RING = ((VnodeId("v1"), 1 << 31), (VnodeId("v2"), 1))
 
 @dataclass(frozen=True, slots=True)
 class Script:
-    """A scenario: the acts of clients, operators and timers, and the settings of the cluster."""
+    """A script: what clients, operators and timers do, and the settings of the cluster."""
 
     first: tuple[str, ...] = ()
     together: tuple[tuple[str, ...], ...] = ()
-    """Lists of acts that run concurrently: their messages interleave in every order."""
+    """Lists of actions that run concurrently: their messages interleave in every order."""
     last: tuple[str, ...] = ("the audit",)
     unreliable: tuple[str, ...] = ()
-    """The kinds of faults, from `UNRELIABLE`, that may hit the acts in `together`."""
+    """The kinds of faults, from `UNRELIABLE`, that may hit the actions in `together`."""
     brokers: int = 1
     replicas: int = 1
     roll_at: int = 0
@@ -56,19 +59,19 @@ class Script:
     """Whether a segment is refused if its replicas cannot have different racks."""
     frontends: int = 2
     acts: int = 0
-    """If not 0, up to this many arbitrary acts may follow those in `first`.
+    """How many actions the search may choose freely after the fixed ones in `first`.
 
-    They may begin at any time. Such a script is called open.
+    They may begin at any time. If this is not 0, the script is called open.
     """
     anytime: tuple[str, ...] = ()
-    """The kinds of arbitrary acts that `acts` allows; empty for all of `KINDS_OF_ACTS`."""
+    """The kinds of actions that the search may choose; empty for all of `KINDS_OF_ACTS`."""
     callers: str = "documented"
-    """Which code calls the frontends: the `documented` protocol, or `today` for Malachi's.
+    """Which code calls the frontends: `documented` as specified, or `today` as in Malachi.
 
     `today` includes Malachi's fixes and its redirects to the leader: see `leading`.
     """
     leaders: str = "first"
-    """Which broker leads a new segment: the first, or with `alternating` b1 and b2 in turns."""
+    """Which broker is a new segment's primary: always b1, or with `alternating` b1 and b2."""
 
     @property
     def broker_names(self) -> tuple[Broker, ...]:

@@ -1,7 +1,7 @@
-"""The states of a search of the cluster, and the moves between them.
+"""The states of a search of the cluster, and the transitions between them.
 
-A state is an agenda (what may still happen), the cluster, and the observer's notes. A script and
-the open search differ only in their agendas.
+A state has the cluster, the observer's history, and an agenda of what may still happen. The search
+of a script and the open search differ only in their agendas.
 """
 
 from abc import ABC, abstractmethod
@@ -25,21 +25,21 @@ from malachi_model.checker.system.stepping import (
 
 @dataclass(slots=True, eq=False)
 class Option:
-    """A task (an act or a message) that may run next, with the model's step that runs it."""
+    """An action or a message that may run next, with the model's step that runs it."""
 
     step: int
-    """The index of the model's step that runs the task."""
+    """The index of the model's step that runs this action or message."""
     work: Work
     leaves: Callable[[Sent], Parts]
-    """Computes the work that remains after the task, from the messages that the task sent."""
+    """Computes the work that remains after this option has run, from the messages it sent."""
     is_free: bool = False
-    """Whether the task uses up none of the allowed acts if it changes nothing."""
+    """Whether this option is not counted against the allowed actions if it changes nothing."""
     agendas: dict[Sent, "Agenda"] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
 class Agenda:
-    """The acts, messages and faults that may still happen. Equal agendas are one object."""
+    """The actions, messages and faults that may still happen. Equal agendas share one object."""
 
     parts: Parts
     options: tuple[Option, ...] | None = None
@@ -53,14 +53,14 @@ It has the step's index, the next state, the invariants' verdict, the task that 
 task's result.
 """
 Doing = tuple[Task, int | None]
-"""A task, and which of its opportunities for a fault gets one (from 1), or None."""
+"""An action or a message, with the point (counted from 1) where it gets a fault, or None."""
 
 
 class Space(ABC):
     """The state space of the cluster.
 
-    A state is the cluster, the observer's history, and an `Agenda`: the acts, messages and faults
-    that may still happen.
+    A state is the cluster, the observer's history, and an `Agenda`: the actions, messages and
+    faults that may still happen.
     """
 
     ended: Agenda | None = None
@@ -78,9 +78,10 @@ class Space(ABC):
 
     @abstractmethod
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return the tasks that may run next whatever the cluster's state, in step order.
+        """Return the actions and messages that may run next in any state of the cluster.
 
-        `parts` are the acts, messages and faults that remain.
+        `parts` are the actions, messages and faults that remain. The result is in the order of the
+        model's steps.
         """
 
     def options(self, agenda: Agenda, _node: Node) -> Sequence[Option]:
@@ -90,7 +91,7 @@ class Space(ABC):
         return agenda.options
 
     def moves(self, state: State, step: int | None = None) -> list[Move]:
-        """Return every move out of a state, or those of one step."""
+        """Return every transition out of a state, or only those of the step with index `step`."""
         agenda, node, notes = state
         effects, judged, stepper = node.effects, notes.after, self.stepper
         found: list[Move] = []
@@ -112,31 +113,32 @@ class Space(ABC):
         return option.agendas.setdefault(sent, self.agenda(option.leaves(sent)))
 
     def agenda(self, parts: Parts) -> Agenda:
-        """Return the one shared `Agenda` object for these remaining acts, messages and faults."""
+        """Return the shared `Agenda` object for these remaining actions, messages and faults."""
         return self._agendas.setdefault(parts, Agenda(parts))
 
     def state_of(self, values: Sequence[Hashable]) -> State:
-        """Return the state whose parts, in the order of `names`, have these values."""
+        """Build a state from the values of its components, given in the order of `names`."""
         stepper, own = self.stepper, self._own
         node = stepper.node_of(values[own:-1])
         return self.agenda(tuple(values[:own])), node, stepper.notes_of(values[-1])  # type: ignore[arg-type]
 
     def values_of(self, state: State) -> Parts:
-        """Return the values of a state's parts."""
+        """Return the values of a state's components."""
         agenda, node, notes = state
         return (*agenda.parts, *self.stepper.parts_of(node), self.stepper.history_of(notes))
 
     def label(self, state: State, move: Move) -> str:
-        """Return the description of a move for a trace."""
+        """Return the description of a transition for a trace."""
         _, _, _, option, done = move
         assert option is not None, "it is the move of an option"
         assert done is not None, "it is the move of an option"
         return self.stepper.label(option.work.task, state[2], done)
 
     def doings(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the tasks that a transition runs, in order, each with where a fault hits it.
+        """Return the actions and messages that a transition runs, each with its fault's position.
 
-        That place is a number counted from 1, or None for no fault.
+        The position says which possible point gets the fault, counted from 1. It is None for no
+        fault.
         """
         _, _, _, option, done = move
         assert option is not None, "it is the move of an option"

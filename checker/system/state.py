@@ -28,44 +28,47 @@ from malachi_model.spec.vocabulary import (
 TOPIC, OTHER = TopicName("t"), TopicName("u")
 GROUPS = (Group("g"), Group("h"))
 BITS = 2
-"""The bits of a topic's keyspace: with four positions, a range can be split twice in a row."""
+"""The size of a topic's keyspace in bits. Four positions allow two splits in a row."""
 BEGINNING = Millis(10)
 """The initial time. It is not 0, where a time and an age would be indistinguishable."""
 POLICIES = Map(
     {PolicyName("anywhere"): TopicPolicy(None), PolicyName("zones"): TopicPolicy("zone")}
 )
-"""The policies that are defined. No broker has a zone."""
+"""The topic policies that exist in the cluster. `zones` needs zones, which no broker has."""
 RECORD_SIZE = 52
 """The encoded size in bytes of a record such as `a0` (PRD-1)."""
 STALE = -1
 """The value of `Task.incarnation` for a message whose sender has restarted since."""
 SHARED = ("control", "disks", "surroundings", "callers")
-"""The names of the state parts after the frontends. The observer's `history` comes last."""
+"""The names of the state components that follow the frontends, ending with `history`."""
 
 Disks = Map[SegmentId, Map[Broker, Log]]
 """Every copy of every segment."""
 
 
 def position_of(key: bytes | None, size: int) -> Position:
-    """Return a key's position: its value as an integer; 0 if empty, and the last for None."""
+    """Return a key's position in the keyspace: the key read as an integer, modulo `size`.
+
+    The empty key has position 0, and None has the last position.
+    """
     return Position(size - 1 if key is None else int(key or 0) % size)
 
 
 def rank_of(_segment_id: SegmentId, broker: Broker) -> int:
-    """Rank the broker with the lowest number first, so that a script can name the primary."""
+    """Rank brokers for placement by their numbers, so that a script knows the primary."""
     return -int(broker[1:])
 
 
 def rank_in_turns(segment_id: SegmentId, broker: Broker) -> int:
-    """Rank as `rank_of` does, but b2 first for the segments s1, s3 and so on."""
+    """Rank brokers for placement by number, but put b2 first for the segments s1, s3 and so on."""
     return 0 if broker == "b2" and segment_id.seq % 2 else rank_of(segment_id, broker)
 
 
 def record_named(name: str) -> Record:
     """Return the record for a name such as `a0`: letters, then one character for the key.
 
-    `_` means no key, and `-` the empty key. A later letter gets an earlier timestamp, because the
-    clocks of producers must not matter.
+    `_` means no key, and `-` the empty key. A later letter gets an earlier timestamp, to check that
+    nothing depends on the producers' clocks.
     """
     key = {"_": None, "-": b""}.get(name[-1], name[-1].encode())
     return Record(key, name.encode(), ((b"h", b"v"),), Millis(ord("z") - ord(name[0])))
@@ -101,20 +104,20 @@ def racks_named(names: str) -> Map[Broker, Attributes]:
 
 
 class Task(NamedTuple):
-    """An act that is about to begin, or a message of one."""
+    """One unit of work: a script line to begin, or a message that such a line caused."""
 
     name: str
     """The name of the function that runs the task."""
     front: str
     given: tuple[Any, ...]
     words: str = ""
-    """The line that names the act; empty for a message."""
+    """The text of the script line; empty for a message."""
     is_whole: bool = False
-    """Whether the act and all its messages run as one atomic step."""
+    """Whether the script line and all the messages that it causes run as one atomic step."""
     fault: str = ""
     """The faults that the script line requests."""
     is_wrong: bool = False
-    """Whether the request has to be refused."""
+    """Whether the script expects the request to be refused (`in vain`)."""
     incarnation: int | None = None
     """For a message, how often its frontend had restarted when it was sent."""
 
@@ -132,7 +135,7 @@ class Refresh(NamedTuple):
 
     number: int
     read: PendingRead | None
-    """The result of the read; None once a later read was installed."""
+    """The result of the read; None once a later read has replaced the view."""
     journaled: int = 0
     """The length of the frontend's journal of commands when the read began."""
 
@@ -144,7 +147,7 @@ class Surroundings:
     now: Millis = BEGINNING
     down: frozenset[Broker] = frozenset()
     isolated: frozenset[Broker] = frozenset()
-    """Brokers that frontends reach, and that reach no follower."""
+    """The brokers that frontends can reach, but that cannot reach their followers."""
     damaged: frozenset[tuple[SegmentId, Broker]] = frozenset()
     """Copies that answer as if they were empty."""
     skews: Map[str, int] = Map()
@@ -158,10 +161,10 @@ class Callers:
     """The state kept outside the frontends: waiting produces, pending reads and cursors."""
 
     held: tuple[tuple[str, SegmentId, Request], ...] = ()
-    """Produces that wait for their frontend's own fence."""
+    """The produces that wait for a seal, after a refusal caused by their frontend's own fence."""
     refreshes: Map[str, tuple[Refresh, ...]] = Map()
     recoveries: frozenset[tuple[str, int]] = frozenset()
-    """The recoveries under way, by frontend and number."""
+    """The unanswered queries for where ranges end, each as its frontend and a number."""
     cursors: Map[tuple[str, RangeId], ConsumeCursor] = Map()
     """The cursor of each consumer in each range."""
 
@@ -191,5 +194,5 @@ class Setup:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names of the parts of a state."""
+        """The names of the components of a state."""
         return (*self.frontends, *SHARED, "history")

@@ -1,8 +1,8 @@
 """Runs the steps of the cluster, with memoisation.
 
-A step has two halves. First its tasks change the cluster and report facts; then the observer
-processes the facts. Each half is memoised on the values that it actually read, so most steps of a
-search are looked up and not run.
+A step has two halves. First an action or a message changes the cluster and reports facts. Then the
+observer, which tracks what clients were told, processes the facts. Each half is memoised on the
+values that it actually read, so most steps of a search are looked up and not run.
 
 Instances of the classes here are interned, and are compared by identity.
 """
@@ -50,7 +50,7 @@ from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
 
 Parts = tuple[Any, ...]
-"""The values of a state's parts, in the order of `Setup.names`."""
+"""The values of a state's components, in the order of `Setup.names`."""
 
 _CACHE_IGNORES = ("STEPPERS",)  # the list of memos
 
@@ -63,7 +63,7 @@ def configuration_of(setup: Setup) -> Configuration:
 
 
 def first_parts(setup: Setup) -> Parts:
-    """Return the parts of the initial state, in which all frontends know the empty topics."""
+    """Return the components of the initial state, in which all frontends know the topics."""
     view = vnodes.sharded(setup.ring)
     for topic in setup.topics:
         view, _ = vnodes.command(view, CreateTopic(topic, BITS), NOW)
@@ -81,8 +81,8 @@ class Told:
     tree: Tree = field(default_factory=dict)
     """The observer's memoised results for these facts.
 
-    Each has the changes to the history, and the names of the invariants that are broken or have
-    their precondition met.
+    Each result has the changes to the history, the names of the broken invariants, and the names of
+    those whose precondition is met.
     """
 
 
@@ -94,7 +94,7 @@ class Sent:
     late: tuple[Task, ...]
     """Messages that nobody waits for."""
     restarted: tuple[str, ...] = ()
-    """The frontends that have restarted. A search does not count how often: see `outdated`."""
+    """The frontends that have restarted. States do not count restarts: see `outdated`."""
 
     def outdated(self, tasks: tuple[Task, ...]) -> tuple[Task, ...]:
         """Return the tasks, marking as stale each message whose frontend restarted in this step."""
@@ -112,7 +112,7 @@ class Sent:
 
 @dataclass(slots=True, eq=False)
 class Done:
-    """The result of running one task, or a whole act with all its messages."""
+    """The result of running one message, or one script line with or without its messages."""
 
     changes: Changes
     sent: Sent
@@ -122,14 +122,14 @@ class Done:
     chances: int
     """The number of points at which a fault could have been injected."""
     possible: tuple[str, ...]
-    """The faults that a script could ask for."""
+    """The faults that could happen in this step if the script asked for them."""
     scripted: tuple[str, ...]
     """The faults that the script asked for, and that have not happened."""
 
 
 @dataclass(slots=True, eq=False)
 class Work:
-    """An act or a message to run, either without a fault or once with each possible fault."""
+    """An action or a message to run, either without a fault or once with each possible fault."""
 
     task: Task
     is_faulty: bool
@@ -169,7 +169,7 @@ class Notes:
 
 
 class _Call(NamedTuple):
-    """An act or a message to run, with the faults to inject into it."""
+    """An action or a message to run, with the faults to inject into it."""
 
     task: Task
     is_whole: bool
@@ -190,7 +190,7 @@ HOLES = OF_HISTORY.index("holes")
 
 
 class _Parts(dict[int, Any]):
-    """The parts of a cluster, loaded lazily so that each first access is recorded as a read."""
+    """The components of a cluster's state. They load lazily, so that reads can be recorded."""
 
     __slots__ = ("reads",)
     reads: Reads
@@ -204,7 +204,7 @@ class _Parts(dict[int, Any]):
         return value
 
     def place(self, at: int) -> int:
-        """Return the position of a part in `Node.numbers`."""
+        """Return the position of a state component in `Node.numbers`."""
         return FIELDS + at if at >= 0 else len(self.reads.numbers) + at - SURROUNDINGS
 
     def changes(self) -> Changes:
@@ -216,7 +216,7 @@ class _Parts(dict[int, Any]):
 
 
 class _Watched(Cluster):
-    """A cluster that records which parts of the state a task reads, for memoisation.
+    """A cluster that records which components of the state a task reads, for memoisation.
 
     Reads of `surroundings` and `callers` are recorded field by field.
     """
@@ -249,7 +249,7 @@ class Stepper:
         self.setup, self.rules = setup, rules
         self.values = Values()
         self.runs = 0
-        """The number of tasks that were actually run, and not found in a memo."""
+        """The number of actions and messages that were really run, not found in the cache."""
         self._configuration = configuration_of(setup)
         self._of_history = _places(OF_HISTORY, 0)
         self._of_exposures = {
@@ -259,7 +259,7 @@ class Stepper:
         self._nodes: dict[tuple[int, ...], Node] = {}
         self._notes: dict[tuple[int, ...], Notes] = {}
         self._kept: dict[tuple[Any, ...], Any] = {}
-        """The interned object for each class and its constructor arguments."""
+        """The table of interned objects, keyed by their class and constructor arguments."""
         self._trees: dict[_Call, Tree] = {}
         self._calls: dict[Hashable, tuple[_Call, Tree]] = {}
         self._made: dict[Node | Notes, Any] = {}
@@ -284,7 +284,7 @@ class Stepper:
         return self._node(self.values.numbers((*around, *callers, *parts[:SURROUNDINGS])))
 
     def parts_of(self, node: Node) -> Parts:
-        """Decode a `Node` into the cluster's parts: frontends, control plane and so on."""
+        """Decode a `Node` into the components of the state: frontends, control plane and so on."""
         if node not in self._made:
             held, split = [self.values[each] for each in node.numbers], len(OF_SURROUNDINGS)
             around, callers = Surroundings(*held[:split]), Callers(*held[split:FIELDS])
@@ -347,10 +347,10 @@ class Stepper:
         return self._kept.get(key) or self._kept.setdefault(key, self.work(work.task))  # type: ignore[no-any-return]
 
     def _step(self, node: Node, work: Work, fault_at: int | None) -> tuple[Node, Done]:
-        """Run one task in the state `node`, and return the next state and the result.
+        """Run one action or message in the state `node`; return the next state and the result.
 
-        An atomic act runs with all its messages. `fault_at` says which opportunity for a fault gets
-        one, counted from 1.
+        An atomic action runs with all its messages. `fault_at` says which possible point gets a
+        fault, counted from 1.
         """
         task, now = work.task, list(node.numbers)
         scripted = tuple(task.fault.split(" and ")) if task.fault else ()
@@ -385,7 +385,10 @@ class Stepper:
         return self._wholes.get(key) or self._wholes.setdefault(key, self._joined(pieces))
 
     def _joined(self, pieces: list[Done]) -> Done:
-        """Merge the results of an atomic act's tasks. Their changes are already applied."""
+        """Merge the results of an atomic action and its messages into one result.
+
+        Their changes to the state are already applied, and are left out.
+        """
         facts = tuple([fact for each in pieces for fact in each.facts])
         late = tuple([task for each in pieces for task in each.sent.late])
         key = (Told, *[each.told for each in pieces])
@@ -405,10 +408,10 @@ class Stepper:
     def _tree(
         self, source: Work | Sent, place: int, fault_at: int | None, scripted: tuple[str, ...]
     ) -> tuple[_Call, Tree]:
-        """Return a task with its faults (`_Call`), and the decision tree of its memoised results.
+        """Return the `_Call` to run next, and the decision tree of its memoised results.
 
-        If `source` is a `Work`, the task is that work's. Otherwise it is message number `place`
-        among those that an earlier task sent.
+        If `source` is a `Work`, the call runs its action or message. If `source` holds the messages
+        that were sent earlier, the call runs the one with index `place`.
         """
         key = (source, place, fault_at, scripted)
         found = self._calls.get(key)
