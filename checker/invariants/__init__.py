@@ -1,1 +1,1 @@
-"""Connects the invariants of `spec.laws` to runs, whoever produced them."""
+"""Checks the invariants of `spec.laws` on runs, whether searched, simulated or recorded."""

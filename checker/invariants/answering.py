@@ -1,8 +1,8 @@
-"""Derives from a run's events what clients were answered, for the invariants of harm to check.
+"""Works out from a run's events which answers clients got, for the invariants of harm.
 
 A simulated cluster also reports which client asked, and what each frontend has been told. A
-recorded list of calls has none of that. Its records may repeat their values, so each is identified
-here by its segment and offset.
+recorded list of calls reports neither. Its records may have equal values, so each record is
+identified here by its segment and offset.
 """
 
 from collections.abc import Iterator, Mapping
@@ -43,8 +43,8 @@ UNANSWERED: Mapping[str, str] = {
 class Consumer:
     """The records delivered to one consumer so far.
 
-    Events name no consumer, so a page counts as this consumer's if it begins at the cursor where
-    the last one ended.
+    Events do not say which consumer read a page. So a page is assigned to this consumer if it
+    begins at the cursor where the consumer's last page ended.
     """
 
     given: set[bytes] = field(default_factory=set)
@@ -75,7 +75,7 @@ class Answers:
             yield self._consumed(before)
 
     def _holdings(self, state: RunState) -> Iterator[Holding]:
-        """Yield how many replicas hold each acknowledged batch that the last event affected.
+        """Yield the number of replicas that hold each acknowledged batch the last event affected.
 
         A batch is affected if it is new, or if a copy of its segment lost records.
         """
@@ -119,8 +119,8 @@ class Answers:
     def _consumed(self, state: RunState) -> Consumed:
         """Return the page that a consumer just read, in the form that the invariants check.
 
-        Earlier records of the consumer are included if the page repeats them or continues their
-        key.
+        The result also has the consumer's earlier records, if the page repeats them or has more
+        records of their key.
         """
         event, page = state.event, state.event.reply
         assert isinstance(event, Event), "a frontend serves pages"

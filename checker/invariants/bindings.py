@@ -1,4 +1,4 @@
-"""Builds `Binding`s from `table`: when an invariant is checked, and with which arguments."""
+"""Works out from `table` when each invariant is checked, and with which arguments."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -25,9 +25,9 @@ from malachi_model.checker.protocol.recorder import AnyEvent
 from malachi_model.spec.premises import Judgement, events_of, laws_read
 
 Judges = Literal["state", "change", "event", "question"]
-"""The kind of thing that an invariant is checked on.
+"""What an invariant is checked on: a state, a change of state, an event, or a `question`.
 
-`question` means a state in which the search makes a call that changes nothing.
+A question is a read-only call that the search makes in a state.
 """
 Test = Callable[[Subject], bool]
 
@@ -46,7 +46,7 @@ class Binding:
     invariant: Judgement
     judges: Judges
     keys: tuple[str, ...]
-    """For each parameter of the invariant, the key under which its argument is looked up."""
+    """For each parameter of the invariant, the key in `table` that says how to compute it."""
     needs: tuple[Need, ...]
     select: Selection
     calls: frozenset[str] = frozenset()
@@ -55,8 +55,8 @@ class Binding:
     def test(self, function: Judgement, *, otherwise: bool) -> Test:
         """Wrap `function`, the invariant or its precondition, as a predicate of one `Subject`.
 
-        A subject is the item that is checked, such as a range or a batch, and supplies the
-        arguments. The predicate returns `otherwise` if the run does not provide one of them.
+        A subject is the item that is checked, such as a range or a batch. It supplies the
+        arguments. If the run lacks the data for an argument, the predicate returns `otherwise`.
         """
         values = itemgetter(*self.keys, self.keys[0])  # one more, so that it is always a tuple
         parameters = signature(self.invariant).parameters.values()
@@ -75,7 +75,7 @@ class Binding:
         return ask
 
     def holds_in(self, events: Iterable[AnyEvent], state: State) -> bool:
-        """Return whether the invariant holds for events that leave the given state unchanged."""
+        """Return whether the invariant holds for `events`, with `state` both before and after."""
         holds = self.test(self.invariant, otherwise=True)
         return all(map(holds, self.select(Transition(events, state, state))))
 
@@ -119,7 +119,7 @@ def _narrowed(trigger: Trigger, only: Test) -> Trigger:
 
 
 def _keys_of(invariant: Judgement) -> Iterator[str]:
-    """Yield for each parameter of an invariant the key under which `table` lists its value.
+    """Yield, for each parameter of an invariant, the key in `table` that says how to compute it.
 
     The key is `name: Type` if the table has that, and otherwise `name`.
     """
@@ -155,8 +155,8 @@ def _in_states(each: Callable[..., Any]) -> Selection:
 def _on_events(each: Callable[..., Any], triggers: tuple[Trigger, ...]) -> Selection:
     """Return a function that lists the items on which to check an invariant in one step.
 
-    It applies `each` to every event of the step that matches one of `triggers`, and keeps the items
-    that pass that trigger's filter.
+    The function takes the step's events that match one of `triggers`, and calls `each` to get their
+    items, such as ranges. It keeps the items that meet the trigger's condition.
     """
     conditions: dict[str, list[Any]] = {}
     for trigger in triggers:

@@ -23,16 +23,16 @@ from malachi_model.spec.vocabulary import (
 )
 
 Setting = tuple[TopicName, str]
-"""The key of a value that clients can set and look up: a topic, and the value's name.
+"""Identifies a value that clients can set and look up: a topic, and the value's name.
 
-The name is `keys` for the size of the keyspace, `policy`, or for example `g in r1` for the position
-of group g in range r1.
+The name is `keys` for the size of the keyspace, or `policy`. For the position of group g in range
+r1, it is `g in r1`.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Acting:
-    """A marker: the facts that follow happen at this frontend."""
+    """Tells the observer that the following facts of this step happen at the given frontend."""
 
     frontend: str
 
@@ -42,7 +42,7 @@ class Acting:
 
 @dataclass(frozen=True, slots=True)
 class Faulted:
-    """A fault hit a message of this step."""
+    """A fault, such as a loss, has hit a message in this step."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class Settled:
 
 @dataclass(frozen=True, slots=True)
 class Requested:
-    """A client asks to produce records."""
+    """A client asks a frontend to produce (append) records."""
 
     topic: TopicName
     records: tuple[Record, ...]
@@ -97,7 +97,7 @@ class Aimed:
 
 @dataclass(frozen=True, slots=True)
 class TurnedAway:
-    """The frontend learns that a segment refused a batch, after the seal was recorded."""
+    """The frontend learns that a segment, which is already sealed, has refused its batch."""
 
     segment_id: SegmentId
 
@@ -110,9 +110,12 @@ class Stored:
     records: tuple[Record, ...]
     """The stored records, with their offsets."""
     holders: tuple[Broker, ...] | None
-    """The brokers that got a segment's first batch, if all brokers were up; otherwise None."""
+    """The brokers that got the segment's first batch.
+
+    It is None for later batches, and if some broker was down.
+    """
     now: Millis | None
-    """The current time; None if a copy is fenced, since the segment's age then stays fixed."""
+    """The current time, or None if a copy is fenced, since the segment's age then stays fixed."""
     is_duplicate: bool = False
     """Whether the network delivered the batch a second time."""
 
@@ -134,7 +137,7 @@ class Refused:
     records: tuple[Record, ...]
     error: str
     is_excused: bool = False
-    """Whether the specification allows this failure, whatever else has happened.
+    """Whether the specification allows this failure even without any fault.
 
     It does, for example, if the request was refused twice or is partly stored.
     """
@@ -152,7 +155,7 @@ class OnDisks:
 
 @dataclass(frozen=True, slots=True)
 class Responded:
-    """A request other than a produce is answered."""
+    """A client gets the answer to a request other than a produce."""
 
     what: str
     error: str
@@ -176,7 +179,7 @@ class Shown:
 
 @dataclass(frozen=True, slots=True)
 class Pruned:
-    """After a commit, the group still has positions in these split or merged ranges."""
+    """Lists the split or merged ranges in which a group still has positions after a commit."""
 
     left: frozenset[RangeId]
 
@@ -187,7 +190,7 @@ class Counted:
 
     thin: Map[TopicName, int]
     placed: tuple[tuple[TopicName, tuple[Broker, ...]], ...]
-    """The actual placement of each segment: its topic and its brokers."""
+    """Where each segment really is: its topic, and the brokers of its replicas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,7 +214,7 @@ class Changed:
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """A segment is registered."""
+    """A new segment is registered at the control plane."""
 
     segment_id: SegmentId
     now: Millis
@@ -247,7 +250,7 @@ class TopicDeleted:
 
 @dataclass(frozen=True, slots=True)
 class Swept:
-    """Rolls are requested for the segments of a topic that were opened by the time `opened_by`."""
+    """A frontend is asked to roll a topic's segments that were opened at or before `opened_by`."""
 
     topic: TopicName
     opened_by: Millis
@@ -255,7 +258,7 @@ class Swept:
 
 @dataclass(frozen=True, slots=True)
 class FenceSent:
-    """The frontend sends the fence of a roll."""
+    """The frontend sends a fence to the primary of a segment that it rolls."""
 
     segment_id: SegmentId
 
@@ -270,7 +273,7 @@ class FailoverBegan:
 
 @dataclass(frozen=True, slots=True)
 class Fenced:
-    """A fence sent by `who` closes a copy of a segment."""
+    """A fence closes a copy of a segment; `who` is the frontend or coordinator that sent it."""
 
     who: str
     segment_id: SegmentId
@@ -278,7 +281,7 @@ class Fenced:
 
 @dataclass(frozen=True, slots=True)
 class FenceEnded:
-    """A fence sent by `who` is over: its answer was recorded, or it never reached a copy."""
+    """A fence sent by `who` is finished: its answer was recorded, or it never reached a copy."""
 
     who: str
     segment_id: SegmentId
@@ -294,12 +297,12 @@ class ReadBegan:
 
     number: int
     unread: frozenset[TopicName] | None
-    """The topics of the vnodes that did not answer; None if all answered."""
+    """The topics whose vnodes (control plane shards) did not answer; None if all answered."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReadEnded:
-    """The frontend installs a read of the control plane as its view, or discards the read."""
+    """The frontend replaces its view with a read of the control plane, or discards the read."""
 
     number: int
     is_installed: bool
@@ -314,7 +317,7 @@ class RecoveryBegan:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryEnded:
-    """The frontend ends a recovery with the primaries' answers on where its ranges end."""
+    """The frontend gets the primaries' answers on where its ranges end, finishing a recovery."""
 
     number: int
     answered: frozenset[RangeId]
@@ -328,7 +331,7 @@ class Restarted:
     unfenced: frozenset[SegmentId]
     """The active segments that no fence has reached.
 
-    If the frontend owed a fence for one of them, the restart makes it forget that.
+    If the frontend was about to fence one of them, the restart makes it forget that.
     """
 
 
@@ -342,7 +345,7 @@ class Pages:
     range_id: RangeId
     positions: range
     sources: tuple[RangeId, ...]
-    """The range itself, and those of its ancestors that have segments."""
+    """The ranges that the pages may read: the range itself, and its ancestors with segments."""
     asked: Hashable
     """The cursor of the first request."""
     pages: tuple[Page, ...]
@@ -366,7 +369,7 @@ class Consuming:
     has_skips: bool = True
     has_ancestors: bool = True
     is_judged: bool = True
-    """Whether to check now all that the consumer has received; else a later read does."""
+    """Whether to check the consumer's records now. If False, a later read checks them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -383,7 +386,10 @@ class Fetched:
 
 @dataclass(frozen=True, slots=True)
 class Healed:
-    """A healing pass has handled a segment that lost a replica; `holders` are its live ones."""
+    """The coordinator has tried to heal a segment that lost a replica.
+
+    `holders` are the segment's replicas that are up afterwards.
+    """
 
     segment_id: SegmentId
     holders: tuple[Broker, ...]
@@ -399,7 +405,7 @@ class Retaining:
     now: Millis
     chosen: frozenset[SegmentId]
     sizes: tuple[tuple[SegmentId, int], ...]
-    """The bytes of each segment that has records on some disk."""
+    """The size in bytes of each segment that has records on some disk."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -410,7 +416,7 @@ class HoleOpened:
 
 
 Fact = object
-"""A fact: an instance of one of the classes above, or a phrase for the trace."""
+"""One report to the observer: an instance of a class in this module, or a phrase for the trace."""
 
 
 def size_of(records: tuple[Record, ...]) -> int:

@@ -1,9 +1,11 @@
 """Attributes a broken invariant to a known finding, in a search and in a recorded run.
 
 A scope lists the findings that occur in it, and a search tolerates only those. A search sees a
-state and not the path to it, so it recognises a finding by its effect on the state. For a recorded
-run, facts about its past (`Marks`) distinguish more findings. F36 breaks no invariant, but keeps a
-range closed: see `world/behaviours/progress.py`.
+state but not the path to it, so it recognises a finding by its effect on the state. In a recorded
+run, facts about the past (`Marks`) identify more findings.
+
+F36 is not here. It breaks no invariant, but blocks writes to a range for ever: see
+`world/behaviours/progress.py`.
 """
 
 from collections.abc import Callable, Mapping
@@ -32,7 +34,7 @@ class Recogniser(NamedTuple):
     in_searches: tuple[str, ...] = ()
     """The findings that `find` can recognise from one state, without the run's past."""
     needs: tuple[Need, ...] = ()
-    """The kinds of data that `find` reads in a search, beyond those of the invariant."""
+    """The kinds of data that `find` reads in a search, beyond those that the invariant reads."""
 
 
 def findings_in(invariant: str, subject: Subject) -> tuple[str, ...]:
@@ -57,12 +59,14 @@ def _edge_in(view: View, segment_id: SegmentId) -> Offset | None:
 
 
 def _refused_registration(state: State, segment_id: SegmentId) -> str | None:
-    """Return the finding that explains a segment's log whose registration was refused, or None.
+    """Return the finding that explains why a segment has a log although it was refused, or None.
 
-    A recorded run shows the refusal. A search infers it from the state: the segment comes after a
-    listed one, so it has not expired, and yet it is not listed, or is listed with another start
-    than its log has. The finding is then F7 if both a roll and a failover closed the previous
-    segment and the log does not start at that segment's sealed end, and otherwise F6.
+    A recorded run shows that the control plane refused to register the segment. A search infers
+    that from the state. The segment comes after a listed one, so it has not expired. Yet it is not
+    listed, or is listed with a different start than its log has.
+
+    The finding is F7 if both a roll and a failover closed the previous segment, and the log does
+    not start at that segment's sealed end. Otherwise it is F6.
     """
     listing = listing_in(state.plane, segment_id.range_id)
     listed = entry_of(listing, segment_id)
@@ -111,22 +115,23 @@ def _is_hidden(state: State, batch: Acknowledged) -> bool:
 
 
 def hidden_batch(it: Subject) -> Found:
-    """Return the finding that explains an acknowledged batch outside every listed segment.
+    """Return the finding that explains why an acknowledged batch is in no listed segment.
 
-    The control plane does not list the batch's segment, or has sealed it below the batch's end.
+    The control plane does not list the batch's segment, or has sealed it before the batch's end.
     """
     return _hiding(it.after, it.segment_id)
 
 
 def other_owner(it: Subject) -> Found:
-    """Return the finding that explains a record in a range that does not own its key."""
+    """Return the finding that explains why a record is in a range that does not own its key."""
     return "F11" if it.after.is_raft else "F10"
 
 
 def missing_from_queue(it: Subject) -> Found:
-    """Return the finding that explains an acknowledged record missing among those of its key.
+    """Return the finding that explains why an acknowledged record is missing from its key's log.
 
-    The record is outside every listed segment, or is in a range that does not own its key.
+    Either the record is outside every listed segment, or it is in a range that does not own its
+    key.
     """
     state, batch = it.after, it["batch"]
     if _is_hidden(state, batch):
@@ -169,10 +174,10 @@ def used_ids(it: Subject) -> Found:
 
 
 def own_length(it: Subject) -> Found:
-    """Return the finding that explains a frontend's state after it sealed a sealed segment.
+    """Return the finding that explains a frontend's wrong state after it seals a segment again.
 
-    In that state its offset counter is at the end that was recorded first, while its view has the
-    end that its own fence returned.
+    In that state its offset counter is at the end that the first seal recorded, but its view has
+    the end that its own fence returned.
     """
     front, recorded = it.event.after, _edge_in(it.before.plane, it.segment_id)
     if it.after.marks is not None and not it.after.is_raft:
@@ -207,7 +212,10 @@ def cut_to_the_failovers_length(it: Subject) -> Found:
 
 
 def short_leader(it: Subject) -> Found:
-    """Return F30, which explains a primary that ends too early, if a segment was sealed twice."""
+    """Return the finding F30 if some segment was sealed twice, and otherwise None.
+
+    F30 explains why a primary's copy ends too early.
+    """
     return "F30" if it.after.marks and it.after.marks.seconded else None
 
 
@@ -219,7 +227,7 @@ def _has_found_nothing(it: Subject) -> bool:
 
 
 def _is_unlearned(it: Subject, source: RangeId) -> bool:
-    """Return whether a frontend has not yet learned how far the range `source` extends.
+    """Return whether a frontend has not yet learned where the range `source` ends.
 
     That is so if its offset counter is below a sealed end that the control plane lists.
     """
@@ -245,7 +253,7 @@ def passed_records(it: Subject) -> Found:
 
 
 def untold_loss(it: Subject) -> Found:
-    """Return the finding that explains why a page passed expired records and reported no skip."""
+    """Return the finding that explains why a page skipped expired records without saying so."""
     if _has_found_nothing(it):
         return "F14"
     view = it.event.before.view
@@ -289,4 +297,4 @@ RECOGNISERS: Mapping[str, Recogniser] = {
     "a_delivered_record_lies_below_the_edge": Recogniser(lost_after_delivery),
     "a_queue_grows_at_its_back_alone": Recogniser(lost_after_delivery),
 }
-"""The recogniser of known findings for each invariant, by the invariant's name."""
+"""For each invariant's name, the `Recogniser` that finds which known findings broke it."""

@@ -1,4 +1,4 @@
-"""What happens inside the cluster, unseen by clients; `system/holes.py` detects holes by it."""
+"""The cluster's internal events, which clients do not see. `system/holes.py` inspects them."""
 
 from typing import Literal, NamedTuple
 
@@ -46,14 +46,14 @@ class Copied(NamedTuple):
 
 
 class Turned(NamedTuple):
-    """A frontend's state has changed."""
+    """A frontend's state has changed from `before` to `after`."""
 
     before: Frontend
     after: Frontend
 
 
 class Installed(NamedTuple):
-    """A frontend has installed a read of the control plane."""
+    """A frontend has replaced its view with a read of the control plane."""
 
     before: View
     read: View
@@ -62,13 +62,13 @@ class Installed(NamedTuple):
 
 
 class TurnedAway(NamedTuple):
-    """A frontend learns that a segment, whose seal is recorded, has refused its batch."""
+    """A frontend learns that a segment, which is already sealed, has refused its batch."""
 
     segment_id: SegmentId
 
 
 class Promised(NamedTuple):
-    """A frontend acknowledges records."""
+    """A frontend tells a client that its records are stored."""
 
     placements: tuple[Placement, ...]
 
@@ -89,7 +89,7 @@ class Served(NamedTuple):
 
 
 class Passed(NamedTuple):
-    """The coordinator has finished a pass that looks for head segments to seal."""
+    """The coordinator has finished looking for head segments that it must seal."""
 
     view: View
 

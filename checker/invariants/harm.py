@@ -15,7 +15,7 @@ JUDGES: Mapping[type, tuple[Judgement, ...]] = {
     kind: tuple(each for each in INVARIANTS.values() if kind in get_type_hints(each).values())
     for kind in get_args(Answer)
 }
-"""For each class of answer to a client, the invariants that check it."""
+"""For each type of answer that a client can get, the invariants that check it."""
 
 
 def verdicts_on(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[str]]:

@@ -65,7 +65,7 @@ class Moment(NamedTuple):
     copies: Mapping[SegmentId, Mapping[Broker, Log]] = Map()
     """Each broker's copy of a segment."""
     logs: Mapping[SegmentId, Log] = Map()
-    """The single log of each segment whose replicas the run does not distinguish."""
+    """For each segment whose replicas the run does not show separately, its one log."""
 
     def log(self, segment_id: SegmentId, broker: Broker | None = None) -> Log | None:
         """Return a broker's copy of a segment; by default the primary's, or else the longest."""
@@ -89,7 +89,7 @@ class Batch(NamedTuple):
     False if a test case only supplied the store's answer, so that no log holds the batch.
     """
     sent_at: int = 0
-    """The number of the earliest event in which the batch can have been sent."""
+    """The index of the earliest event in which the batch may have been sent."""
     acknowledged_at: int = 0
 
 
@@ -101,18 +101,21 @@ class TopicHistory:
     """The acknowledged batches that have not expired."""
     expired: dict[RangeId, list[Batch]] = field(default_factory=dict)
     expired_edges: dict[RangeId, int] = field(default_factory=dict)
-    """For each range, the end of its expired segments, including unacknowledged records."""
+    """For each range, the offset at which its expired segments end.
+
+    Records that were never acknowledged count too.
+    """
     by_offset: dict[RangeId, dict[int, list[Batch]]] = field(default_factory=dict)
     """The live and the expired batches of each range, indexed by every offset that they cover."""
     delivered: dict[RangeId, dict[Delivered, None]] = field(default_factory=dict)
     cursors: dict[RangeId, set[Cursor]] = field(default_factory=dict)
-    """For each range, the cursors given to consumers from which no later read has continued."""
+    """For each range, the cursors that consumers were given and have not used yet."""
     promised: dict[tuple[Group, RangeId], tuple[str, CommittedPosition]] = field(
         default_factory=dict
     )
     """For each group and range, the last commit: the frontend that took it, and the position.
 
-    It is listed only if that frontend confirmed the commit.
+    A commit is listed only if that frontend confirmed it to the group.
     """
     sent: Counter[Content] = field(default_factory=Counter)
     """How often clients sent each (key, value) pair."""
@@ -121,7 +124,7 @@ class TopicHistory:
     safe: Counter[Content] = field(default_factory=Counter)
     """How often each (key, value) pair was acknowledged."""
     stored: Counter[Content] = field(default_factory=Counter)
-    """How often primaries stored each (key, value) pair, or answered that they had.
+    """How often primaries stored each (key, value) pair, or answered that they had stored it.
 
     No log holds the pair more often than this.
     """
@@ -163,15 +166,18 @@ class History:
     given: dict[RangeId, set[Cursor]] = field(default_factory=dict)
     """For each range, every cursor that was ever returned to a consumer.
 
-    Cursors from a deleted topic of the same name are included.
+    This includes cursors from an earlier, deleted topic of the same name.
     """
     spares: dict[SegmentId, set[Broker]] = field(default_factory=dict)
     """The brokers that were added to a segment after it was sealed."""
     created: set[TopicName] = field(default_factory=set)
     landed: dict[Place, tuple[Record, ...]] = field(default_factory=dict)
-    """The stored batches whose reply no frontend has handled yet, by segment and last offset."""
+    """The batches that are stored, but whose answer no frontend has handled yet.
+
+    The key is the segment and the batch's last offset.
+    """
     planned: dict[SegmentId, list[tuple[Record, ...]]] = field(default_factory=dict)
-    """The batches that were planned for a segment and that no store has taken, oldest first."""
+    """The batches that a frontend has planned and no store has received yet, oldest first."""
 
     def of(self, range_id: RangeId) -> TopicHistory:
         """Return the history of a range's topic."""
@@ -213,7 +219,7 @@ class History:
         self.spares = {k: v for k, v in self.spares.items() if k.range_id.topic != topic}
 
     def follow_listing(self, range_id: RangeId, before: View, after: View) -> None:
-        """Record which segments of a range were moved to other brokers, or removed."""
+        """Record which segments of a range the control plane has moved or removed."""
         now, topic = dict(listing_in(after, range_id)), self.of(range_id)
         for segment_id, old in listing_in(before, range_id):
             new = now.get(segment_id)
@@ -238,7 +244,7 @@ class History:
         topic.delivered[range_id] = {it: None for it in delivered if it.segment_id != segment_id}
 
     def follow_records(self, event: AnyEvent, made_up: Collection[int]) -> None:
-        """Record which records an event sends, stores, acknowledges and delivers."""
+        """Add the records that an event sends, stores, acknowledges or delivers to the history."""
         self.count += 1
         self._send(event)
         self.latest = [*map(self._dated, self._acknowledged_by(event, made_up))]
@@ -282,9 +288,9 @@ class History:
     def _acknowledged_by(self, event: AnyEvent, made_up: Collection[int]) -> Iterator[Batch]:
         """Yield the batches that a call acknowledges to a client.
 
-        A failed `produce` yields none, since it does not say which of its batches stay. For
-        `adopt_offsets`, the batch is the one that a store took at these offsets or, if the run does
-        not show the store, the oldest one planned for the segment.
+        A failed `produce` yields none, since it does not say which of its batches are stored. For
+        `adopt_offsets`, the result is the batch that a store took at these offsets. If the run does
+        not show the store, it is the oldest batch that was planned for the segment.
         """
         if isinstance(event, Event) and isinstance(event.reply, Produced):
             for at, (kind, (sent, *_), answer) in enumerate(event.effects):
@@ -347,10 +353,10 @@ def record_at(log: Log | None, offset: int) -> Record | None:
 
 
 class Queues:
-    """The records of each key of a topic at one moment, oldest first: the key's queue.
+    """The records of each key of a topic at one moment, oldest first. Such a list is a queue.
 
-    Each record's value is replaced by a unique id, because the invariants identify a record by its
-    value, and clients of a run may repeat values.
+    Each record's value is replaced by a unique id. The invariants identify a record by its value,
+    but the clients of a run may send a value twice.
     """
 
     def __init__(self, now: Moment, topic: TopicName) -> None:
@@ -361,7 +367,7 @@ class Queues:
 
     @cached_property
     def logs(self) -> Mapping[SegmentId, Log]:
-        """The primaries' copies of the listed segments."""
+        """The primary's copy of each segment that the control plane lists."""
         found = ((each, self.now.log(each)) for each, _ in segments_in(self.now.plane, self.topic))
         return {segment_id: log for segment_id, log in found if log is not None}
 
@@ -394,11 +400,11 @@ class Queues:
 def queued(
     now: Moment, name: TopicName, topic: TopicHistory, batches: Iterable[Batch], *, is_whole: bool
 ) -> Iterator[tuple[Acknowledged, Queue]]:
-    """Yield each record of the batches, with its occurrences among the records of its key.
+    """Yield each acknowledged record of `batches`, with its occurrences in the logs.
 
-    Values are replaced by unique ids. Without `is_whole`, only the records of `batches` are looked
-    at. With it, all stored records are, and one that was stored more often than it was sent gets
-    the id of the acknowledged record that it duplicates.
+    Values are replaced by unique ids. If `is_whole` is False, only the offsets of `batches` are
+    read. If it is True, all stored records are read, to find duplicates. A record that was stored
+    more often than it was sent then gets the id of the acknowledged original.
     """
     queues, first, found = Queues(now, name), dict[Content, bytes](), list[Acknowledged]()
     for number, (said, is_stored, *_) in enumerate(batches):
@@ -430,10 +436,10 @@ def queued(
 def queues_around(
     before: Moment, after: Moment, name: TopicName, topic: TopicHistory
 ) -> Iterator[tuple[Queue, Queue]]:
-    """Yield for each key its records, oldest first, before and after a step.
+    """Yield two lists for each key: its records before a step and after it, oldest first.
 
-    Expired records are left out. The list from before the step has only the records that a client
-    has heard of.
+    Expired records are left out. The first list has only the records that were acknowledged or
+    delivered to a client.
     """
     heard = [(it.said.segment_id, each) for it in topic.all_batches() for each in it.said.records]
     heard += [(it.segment_id, it.record) for some in topic.delivered.values() for it in some]

@@ -31,15 +31,18 @@ class Source:
 
     steps: Sequence[Step]
     parts: Mapping[Need, tuple[str, ...]]
-    """For each kind of data (`Need`) that the model provides, the parts that hold it."""
+    """For each kind of data (`Need`) in the model, the state components that hold it."""
     state: Callable[[Parts, Parts | None], State]
-    """Builds a `State` from parts and, after a step, also from the parts before that step."""
+    """Builds the `State` that invariants query from the values of state components.
+
+    After a step, it also takes their values from before that step.
+    """
     calls: Callable[[Step], frozenset[str]]
     events: Callable[[Step, Parts, Parts], Iterable[AnyEvent]]
 
     @cached_property
     def abilities(self) -> Mapping[str, Ability]:
-        """For each rule name, what its steps emit, read and write.
+        """For each rule name, the events that its steps emit, and the data they read and write.
 
         Data counts as read if all steps of the rule read it, and as written if any step writes it.
         An event counts if any step emits it.
@@ -72,7 +75,7 @@ def transition(source: Source, step: Step, before: Parts, after: Parts) -> Trans
 
 
 class _Last(Remembering[[Source, Step, Parts, Parts], Transition]):
-    """Caches the last transition, since all invariants check the same one in turn."""
+    """Caches the latest transition, because all invariants check it one after another."""
 
     _last: tuple[Any, ...] = (None, None, None, None, None)
 
@@ -90,9 +93,10 @@ transition_of = _Last(transition).of
 def connected(
     source: Source, invariant: Judgement, findings: Collection[str] = ()
 ) -> Law | StepLaw | None:
-    """Return an invariant as a `Law` or `StepLaw`, or None if the model lacks the data for it.
+    """Convert an invariant to the `Law` or `StepLaw` object that a search checks.
 
-    A violation is tolerated if one of `findings` explains it.
+    Returns None if the model lacks the data that the invariant needs. A violation is tolerated if
+    one of `findings` explains it.
     """
     bindings = sorted(bindings_of(invariant), key=lambda each: each.judges != "question")
     if not bindings:
@@ -115,10 +119,11 @@ def connected(
 
 
 def _is_for(binding: Binding, able: Ability) -> bool:
-    """Return whether an invariant is to be checked on the steps of a rule.
+    """Return whether an invariant must be checked on the steps of one rule.
 
-    `able` says what these steps emit, read and write. A state invariant about acknowledged batches
-    is checked on the steps that acknowledge one, for models whose states hold no batches.
+    `able` says what these steps emit, read and write. Some models keep no batches in their states.
+    There, a state invariant about acknowledged batches is checked on the steps that acknowledge
+    one.
     """
     needs = frozenset(binding.needs)
     match binding.judges:
@@ -136,7 +141,11 @@ def _is_for(binding: Binding, able: Ability) -> bool:
 def _questions(
     binding: Binding, known: Sequence[str], ask: Callable[[Test, bool], Judgement]
 ) -> tuple[Judgement, Judgement, tuple[tuple[str, Judgement], ...]]:
-    """Return the predicates for an invariant, for its precondition, and for each known finding."""
+    """Return the predicates that a search needs for one invariant.
+
+    They test whether the invariant holds or is tolerated, whether its precondition is met, and
+    whether each finding in `known` occurs.
+    """
     invariant, name = binding.invariant, binding.invariant.__name__
     holds = binding.test(invariant, otherwise=True)
     is_met = binding.test(premise_of(invariant).is_met, otherwise=False)

@@ -54,13 +54,13 @@ class RunState(State):
         self.plane, self.is_raft, self.policies = now.plane, history.is_raft, history.policies
         self.marks, self.gone, self.is_made_up = history.marks, history.gone, is_made_up
         self.relisted: list[RangeId] = []
-        """The ranges that the event changed at the control plane, or whose segments it did."""
+        """The ranges whose metadata or segments the event changed at the control plane."""
         self.touched: list[SegmentId] = []
-        """The segments of which a copy has changed."""
+        """The segments that have a copy which the event changed."""
         self.shaken: dict[TopicName, RangeId] = {}
-        """The topics in which a key's records changed other than by an append.
+        """The topics in which some key's records changed in another way than by an append.
 
-        Each maps to the range where that happened.
+        Each topic maps to the range where that happened.
         """
         self.doubled: set[TopicName] = set()
         """The topics that have stored some (key, value) pair more often than it was sent."""
@@ -129,8 +129,8 @@ class RunState(State):
     def _follow_records(self, segment_id: SegmentId) -> None:
         """Count the records that a segment's primary has newly stored.
 
-        Also note the topic in `shaken` if its readable records changed other than by an append at
-        the end of the range.
+        Also add the topic to `shaken` if its readable records changed in any other way than by an
+        append at the end of the range.
         """
         range_id = segment_id.range_id
         topic, log = self.history.of(range_id), self.now.log(segment_id)
@@ -161,7 +161,7 @@ class RunState(State):
     def copies(self, segment_id: SegmentId) -> Iterable[Copy]:
         """Return a segment's copies, treating each unfenced copy as fenced at its current end.
 
-        A run may seal a segment without showing the fence.
+        This is needed because a recorded run may seal a segment without showing the fence.
         """
         log = self.now.logs.get(segment_id)
         segment = metadata_of(self.plane, segment_id.range_id.topic).segments.get(segment_id)
@@ -197,9 +197,9 @@ class RunState(State):
         return sorted({*self._relisted_segments(self.plane), *filter(self.is_listed, self.touched)})
 
     def rows(self, range_id: RangeId) -> Iterable[Listing]:
-        """Return a range's listed segments, split into runs of consecutive sequence numbers.
+        """Return a range's listed segments, in groups with consecutive segment numbers.
 
-        A segment may be missing between two others: it was removed, or never registered.
+        A new group begins where a segment is missing, because it was removed or never registered.
         """
         rows: list[Listing] = []
         for entry in listing_in(self.plane, range_id):
@@ -338,7 +338,7 @@ class RunState(State):
 
 
 def _differing(old: Mapping[Any, object], new: Mapping[Any, object]) -> list[Any]:
-    """Return the keys under which two maps do not hold the same object."""
+    """Return the keys whose values in the two maps are not the same object."""
     if old is new:
         return []
     found = [key for key, value in new.items() if old.get(key) is not value]
@@ -356,7 +356,7 @@ def _readable(now: Moment, segment_id: SegmentId) -> tuple[Record, ...]:
 
 
 def _as_closed(log: Log) -> Copy:
-    """Return a log as a `Copy`, as it was when it was fenced, or as if it were fenced now."""
+    """Convert a log to a fenced `Copy`: as it was at its fence, or as if it were fenced now."""
     if log.latch is None:
         return Copy(log.start, log.records, (log.end, ByteSize(0)))
     copy = projection.copy_of(log)

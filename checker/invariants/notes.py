@@ -1,4 +1,4 @@
-"""The data that the observer keeps about a run."""
+"""The data that the observer keeps about a run: what clients and frontends were told."""
 
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, fields
@@ -41,7 +41,7 @@ class Configuration(NamedTuple):
 
 
 class Bookmark(NamedTuple):
-    """A consumer's cursor in one range, and all records and skips that it got there."""
+    """A consumer's cursor in one range, with all records and reported gaps that it got there."""
 
     cursor: ConsumeCursor = START
     records: tuple[Record, ...] = ()
@@ -49,17 +49,17 @@ class Bookmark(NamedTuple):
 
 
 class Reading(NamedTuple):
-    """The records and settings that a frontend will know once it installs a control plane read."""
+    """The records and settings that a frontend will know once its pending refresh finishes."""
 
     promised: frozenset[Written]
     confirmed: Map[Setting, int]
     is_overtaken: bool
-    """Whether others have changed segments or ranges since the read began."""
+    """Whether others have changed segments or ranges since the refresh began."""
 
 
 @dataclass(frozen=True, slots=True)
 class Exposure:
-    """The information that has reached one frontend, and so what its clients may expect of it.
+    """What one frontend has been told, which determines what its clients may expect of it.
 
     It is derived from the messages that reached the frontend, never from the frontend's own state.
     """
@@ -69,9 +69,9 @@ class Exposure:
     due: frozenset[Written] = frozenset()
     """The records that the frontend must deliver to its consumers."""
     listed: frozenset[Written] = frozenset()
-    """The records covered by the frontend's latest view of the control plane.
+    """The records in the segments of the frontend's latest view of the control plane.
 
-    The frontend must deliver them once it has next asked the primaries where its ranges end.
+    The frontend must deliver them after it next asks the primaries where its ranges end.
     """
     ends: frozenset[RangeId] = frozenset()
     """The ranges whose end offset the frontend has learned."""
@@ -81,18 +81,18 @@ class Exposure:
     The frontend may ignore such an end (PRD-24).
     """
     versions: Map[Setting, int] = Map()
-    """For each keyspace, policy and group position, the oldest version that may be reported."""
+    """For each keyspace, policy and group position, the oldest version that lookups may return."""
     sent: Map[SegmentId, int] = Map()
     """The bytes that the frontend has sent to each segment, if segments roll by size."""
     is_behind: bool = False
-    """Whether others changed segments or ranges since the frontend's last installed read."""
+    """Whether others have changed segments or ranges since the frontend's last refresh."""
     reads: Map[int, Reading] = Map()
     recoveries: Map[int, frozenset[Written]] = Map()
-    """For each recovery under way, the records that the frontend must deliver after it."""
+    """For each pending query of where ranges end, the records to deliver once it is answered."""
     refusing: frozenset[SegmentId] = frozenset()
     """The sealed segments that have refused a batch of the frontend since its last refresh."""
     unexcused: frozenset[bytes] = frozenset()
-    """The records of the frontend's pending produces that are not allowed to fail so far."""
+    """The records of the frontend's pending produces that have no valid reason to fail yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class History:
     deleted: frozenset[bytes] = frozenset()
     """The records that were deleted with their topic."""
     order: frozenset[tuple[bytes, bytes]] = frozenset()
-    """Pairs of records of one key, of which the first has to be delivered first."""
+    """Pairs of records with the same key; the first must be delivered before the second."""
     newest: frozenset[tuple[TopicName, bytes | None, bytes]] = frozenset()
     """The latest acknowledged records of each key, as (topic, key, value).
 
@@ -123,16 +123,16 @@ class History:
     """
     confirmed: Map[Setting, int] = Map()
     wishes: Map[SegmentId, Wish] = Map()
-    """The placement requirements of each segment that has no record yet."""
+    """For each segment that has no record yet, the requirements on where its replicas are."""
     opened_at: Map[SegmentId, Millis] = Map()
     written_at: Map[SegmentId, Millis] = Map()
     closed_by: Map[SegmentId, Millis | None] = Map()
-    """The segments that are full, old or fenced, each with the time by which it had to be sealed.
+    """For each segment that is full, old or fenced, the deadline for its seal.
 
-    The time is None until the cluster has settled.
+    The deadline is None until the cluster has settled.
     """
     forgotten: frozenset[SegmentId] = frozenset()
-    """The segments whose pending fence a restart may have dropped.
+    """The segments whose pending fence may have been lost when a frontend restarted.
 
     They need not be sealed until there is a new reason to roll them.
     """

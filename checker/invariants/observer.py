@@ -56,7 +56,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 DUPLICATE = b"'"
-"""A suffix for the value of a record that the network duplicated, to make it a distinct record."""
+"""A suffix added to the value of a record that the network duplicated, to tell the two apart."""
 
 
 class Observed(NamedTuple):
@@ -116,7 +116,7 @@ class Observer:
     # When a request may fail
 
     def has_cause(self, name: str) -> bool:
-        """Return whether a frontend's requests may fail, for example since its view is stale."""
+        """Return whether a frontend has a valid reason to fail requests, such as a stale view."""
         history = self.history
         return (
             history.is_disturbed
@@ -126,13 +126,13 @@ class Observer:
 
     @property
     def may_fail(self) -> bool:
-        """Whether a request to the acting frontend has a valid reason to fail now."""
+        """Whether the frontend that runs this step has a valid reason to fail a request now."""
         return self.has_failed or self.has_cause(self.name)
 
     def excuse(self, *, everybody: bool = False) -> None:
-        """Allow pending produces to fail at each frontend that now has a reason to fail them.
+        """Allow the pending produces to fail at each frontend that has a valid reason.
 
-        A lasting fault or a stale view is such a reason. With `everybody`, allow it at all
+        A lasting fault or a stale view is such a reason. With `everybody`, they may fail at all
         frontends.
         """
         for name, told in self.exposures.items():
@@ -155,11 +155,11 @@ class Observer:
             self.on_disturbed(facts.Disturbed())
 
     def on_still_held(self, fact: facts.StillHeld) -> None:
-        """Report for checking how many produces still wait after the fence timeout."""
+        """Tell the invariants how many produces still wait after the fence's timeout."""
         self.answers.append(Timeout(fact.count))
 
     def on_settled(self, fact: facts.Settled) -> None:
-        """Handle the end of all faults: requests must succeed again.
+        """Handle the end of all faults: from now on, requests must succeed again.
 
         Each segment that was waiting to be sealed must be sealed by now.
         """
@@ -169,7 +169,7 @@ class Observer:
         self.note(closed_by=closed_by.update(now), fencing=none, closing=none, is_disturbed=False)
 
     def on_changed(self, fact: facts.Changed) -> None:
-        """Mark as stale the view of each frontend that does not know of a control plane change."""
+        """Mark a frontend's view as stale if it does not know of a change at the control plane."""
         for name, told in self.exposures.items():
             if name != self.name or not fact.is_known:
                 reads = {at: each._replace(is_overtaken=True) for at, each in told.reads.items()}
@@ -179,9 +179,10 @@ class Observer:
     # Produces
 
     def on_requested(self, fact: facts.Requested) -> None:
-        """Record the required delivery order of new records, for each key.
+        """Record the order in which newly produced records must be delivered, for each key.
 
-        They come after the acknowledged records of their key, and in their order within the batch.
+        They come after the acknowledged records of their key, and keep their order within the
+        batch.
         """
         history, pairs = self.history, set[tuple[bytes, bytes]]()
         earlier = [(key, value) for topic, key, value in history.newest if topic == fact.topic]
@@ -205,16 +206,16 @@ class Observer:
             self.expect_closed(fact.segment_id)
 
     def on_turned_away(self, fact: facts.TurnedAway) -> None:
-        """Record that a sealed segment has refused a batch of the acting frontend."""
+        """Record that a sealed segment has refused a batch of this step's frontend."""
         self.expose(self.name, refusing=self.exposure.refusing | {fact.segment_id})
 
     def on_aimed(self, fact: facts.Aimed) -> None:
-        """Report for checking whether the frontend retries a segment that it knows to be sealed."""
+        """Tell the invariants whether the frontend retries a segment that it knows is sealed."""
         if refusing := self.exposure.refusing:
             self.answers.append(Retry(fact.segment_id in refusing))
 
     def on_stored(self, fact: facts.Stored) -> None:
-        """Record where records are stored, and report a new segment's placement for checking."""
+        """Record where records are stored; give a new segment's replicas to the invariants."""
         history, segment_id = self.history, fact.segment_id
         position, keyspace = self.configuration.options.position_fun, self.configuration.keyspace
         mark = DUPLICATE if fact.is_duplicate else b""
@@ -265,9 +266,10 @@ class Observer:
         )
 
     def on_refused(self, fact: facts.Refused) -> None:
-        """Pass a failed produce to the invariants, with whether it was allowed to fail.
+        """Tell the invariants that a produce failed, and whether it was allowed to fail.
 
-        It was if a valid reason, such as a fault, arose at any time while it was pending.
+        It was allowed to fail if there was a valid reason, such as a fault, at any time while it
+        was pending.
         """
         values, unexcused = {each.value for each in fact.records}, self.exposure.unexcused
         may_fail = fact.is_excused or self.may_fail or not values <= unexcused
@@ -275,7 +277,7 @@ class Observer:
         self.expose(self.name, unexcused=unexcused - values)
 
     def on_disks(self, fact: facts.OnDisks) -> None:
-        """Report for checking the smallest number of copies that any acknowledged record has."""
+        """Tell the invariants the lowest number of copies that any acknowledged record has."""
         history = self.history
         if kept := history.acknowledged.difference(each.value for each in history.expired):
             fewest = min(fact.copies.get(each, 0) for each in kept)
@@ -285,7 +287,7 @@ class Observer:
     # Settings
 
     def on_responded(self, fact: facts.Responded) -> None:
-        """Report a request's response for checking, with whether it was allowed to fail."""
+        """Tell the invariants a request's response, and whether the request was allowed to fail."""
         self.answers.append(Response(fact.error, fact.is_excused or self.may_fail, self.is_wrong))
 
     def on_set(self, fact: facts.Set) -> None:
@@ -298,9 +300,9 @@ class Observer:
                 self.expose(self.name, versions=self.exposure.versions.set(key, len(earlier)))
 
     def on_shown(self, fact: facts.Shown) -> None:
-        """Pass each value that a lookup returned to the invariants, with the allowed values.
+        """Tell the invariants each value that a lookup returned, and the allowed values.
 
-        A keyspace, policy or position may not be older than the version that the frontend has been
+        A keyspace, policy or position must not be older than the version that the frontend has been
         told.
         """
         versions = self.exposure.versions
@@ -317,7 +319,10 @@ class Observer:
         self.expose(self.name, versions=versions)
 
     def on_pruned(self, fact: facts.Pruned) -> None:
-        """[RNG-25] Have it checked that a group keeps no position in a split or merged range."""
+        """[RNG-25] Tell the invariants in which split or merged ranges a group has positions.
+
+        After a commit there must be none.
+        """
         self.answers.append(Lookup(fact.left, (frozenset(),)))
 
     def on_counted(self, fact: facts.Counted) -> None:
@@ -336,28 +341,31 @@ class Observer:
             self.phrases.append(f"thin segments: {sum(fact.thin.values())}")
 
     def on_informed(self, fact: facts.Informed) -> None:
-        """Record the brokers or racks by which the frontend has to place segments."""
+        """Record the brokers or racks that the frontend must use to place new segments."""
         told = self.exposure
         racks = told.racks if fact.racks is None else fact.racks
         brokers = fact.brokers or told.brokers
         self.expose(self.name, brokers=brokers, racks=racks, unexcused=frozenset())
 
     def wish(self, spread_by: str | None) -> Wish:
-        """Return the acting frontend's placement requirements for spreading by an attribute."""
+        """Return the rules by which this step's frontend must place a segment's replicas.
+
+        `spread_by` is the broker attribute, such as the rack, in which the replicas should differ.
+        """
         options, told = self.configuration.options, self.exposure
         is_hard = options.placement_policy != "soft"
         replicas, least = options.replication_factor, options.min_domains
         return Wish(told.brokers, replicas, spread_by, told.racks, least, is_hard)
 
     def wish_for(self, topic: TopicName) -> Wish:
-        """Return the acting frontend's placement requirements for the segments of a topic."""
+        """Return the rules by which this step's frontend must place the replicas of a topic."""
         policy = self.configuration.policies.get(PolicyName(str(self.policies_of(topic)[0])))
         return self.wish(
             self.configuration.options.spread_by if policy is None else policy.spread_by
         )
 
     def policies_of(self, topic: TopicName) -> tuple[Hashable, ...]:
-        """Return the policies that the acting frontend may know of a topic, oldest first."""
+        """Return the policies of a topic that this step's frontend may know, oldest first."""
         key = (topic, "policy")
         return self.history.settings.get(key, (None,))[self.exposure.versions.get(key, 0) :]
 
@@ -378,7 +386,7 @@ class Observer:
     def on_expired(self, fact: facts.Expired) -> None:
         """Record the expired records, and allow all pending produces to fail.
 
-        Retention may overtake a produce that is under way.
+        They may fail because retention can remove a segment while a produce is in progress.
         """
         history, range_id = self.history, fact.segment_id.range_id
         places = {(each.value, each.offset) for each in fact.records}
@@ -426,13 +434,13 @@ class Observer:
                 self.expect_closed(segment_id)
 
     def on_fence_sent(self, fact: facts.FenceSent) -> None:
-        """Pass a sent fence to the invariants, with whether its segment had a reason to close."""
+        """Tell the invariants that a fence was sent, and whether its segment was due to close."""
         history = self.history
         self.answers.append(Closure(fact.segment_id in history.closed_by, is_failing=False))
         self.note(fencing=history.fencing | {(self.name, fact.segment_id)})
 
     def on_failover_began(self, fact: facts.FailoverBegan) -> None:
-        """Report a failover for checking: the segment must really be failing."""
+        """Tell the invariants that a failover began, and whether the segment was really failing."""
         self.answers.append(Closure(is_due=False, is_failing=fact.is_failing))
 
     def on_fenced(self, fact: facts.Fenced) -> None:
@@ -456,13 +464,13 @@ class Observer:
             self.note(closed_by=history.closed_by.set(segment_id, None), forgotten=forgotten)
 
     def on_healed(self, fact: facts.Healed) -> None:
-        """Report a healed segment's replicas for checking, unless this step had a fault."""
+        """Give a healed segment's replicas to the invariants, unless this step had a fault."""
         if not self.has_failed:
             wish = replace(self.wish(None), brokers=fact.live, min_domains=None)
             self.answers.append(Spread(fact.holders, wish))
 
     def on_retaining(self, fact: facts.Retaining) -> None:
-        """Report for checking whether retention keeps or removes the records of each segment."""
+        """Tell the invariants, for each segment, whether retention keeps or removes it."""
         history, sizes = self.history, dict(fact.sizes)
         may_fail = self.may_fail or None in history.closed_by.values()
         for segment_id in filter(history.written_at.__contains__, sizes):
@@ -488,9 +496,9 @@ class Observer:
     # What a frontend owes
 
     def on_read_began(self, fact: facts.ReadBegan) -> None:
-        """Record the acknowledged records and settings that a new control plane read will cover.
+        """Record which acknowledged records and settings a new refresh will show the frontend.
 
-        Topics of vnodes that did not answer are left out.
+        Topics are left out if their vnode (a shard of the control plane) did not answer.
         """
         history, told = self.history, self.exposure
         promised, confirmed = history.promised - history.expired - told.due, history.confirmed
@@ -501,7 +509,7 @@ class Observer:
         self.expose(self.name, reads=told.reads.set(fact.number, reading))
 
     def on_read_ended(self, fact: facts.ReadEnded) -> None:
-        """Add the contents of an installed control plane read to what the frontend knows."""
+        """Add the results of a finished refresh to the record of what the frontend knows."""
         told = self.exposure
         reading, held = told.reads[fact.number], told.versions
         self.expose(self.name, reads=told.reads.delete(fact.number))
@@ -518,15 +526,15 @@ class Observer:
             )
 
     def on_recovery_began(self, fact: facts.RecoveryBegan) -> None:
-        """Record which records the frontend must deliver once this recovery ends."""
+        """Record which records the frontend must deliver once it learns where its ranges end."""
         told = self.exposure
         self.expose(self.name, recoveries=told.recoveries.set(fact.number, told.listed))
 
     def on_recovery_ended(self, fact: facts.RecoveryEnded) -> None:
-        """Require the frontend to deliver the records that its finished recovery covers.
+        """Require the frontend to deliver the records up to the range ends that it just learned.
 
-        [RFR-23] A range is left out if its primary did not answer and the frontend keeps an end
-        that it heard before.
+        [RFR-23] A range is left out if its primary did not answer, and the frontend keeps an end
+        that it learned earlier.
         """
         told = self.exposure
         stale = (told.ends | told.old_ends) & fact.mute
@@ -555,7 +563,7 @@ class Observer:
     # Consumers
 
     def on_consuming(self, fact: facts.Consuming) -> None:
-        """Report for checking all that a consumer got from a topic, and the records it must get."""
+        """Tell the invariants which records a consumer got from a topic, and which it must get."""
         streams = tuple(self.stream_of(fact, each) for each in fact.ranges)
         if not fact.is_judged:
             return
@@ -617,7 +625,7 @@ class Observer:
                 yield record
 
     def above_the_start(self, skips: Iterable[Skip]) -> Iterator[Skip]:
-        """Yield the skips, trimmed to the offsets from the topic's first offset on."""
+        """Yield the skips (reported gaps), without any offsets below the topic's first offset."""
         for skip in skips:
             below = self.configuration.first_offset - skip.from_offset
             if below <= 0 or skip.source_range_id.seq or skip.offsets is None:
@@ -646,11 +654,11 @@ class Observer:
 
     @property
     def exposure(self) -> Exposure:
-        """The information that has reached the acting frontend."""
+        """The record of what this step's frontend has been told."""
         return self.exposures[self.name]
 
     def note(self, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
-        """Set the given fields of the history."""
+        """Update the given fields of the observer's history."""
         vars(self.history).update(changes)
 
     def expose(self, name: str, **changes: Any) -> None:  # noqa: ANN401 - fields of any type
@@ -658,7 +666,7 @@ class Observer:
         vars(self.exposures[name]).update(changes)
 
     def promise(self, values: set[bytes]) -> frozenset[Written]:
-        """Record that a client knows of the records with these values, and return those records."""
+        """Mark the records with these values as known to a client, and return those records."""
         found = frozenset(each for each in self.history.written if each.value in values)
         if not found <= self.history.promised:
             self.note(promised=self.history.promised | found)

@@ -1,4 +1,4 @@
-"""Converts frontends, views and logs to the values of `spec.truth`, which invariants take."""
+"""Converts frontends, views and logs to the types of `spec.truth`, which invariants take."""
 
 from collections.abc import Callable, Hashable, Mapping
 from typing import TYPE_CHECKING, Generic, ParamSpec, TypeVar
@@ -40,7 +40,10 @@ class Remembering(Generic[Given, Answer]):
     def __init__(self, function: Callable[Given, Answer]) -> None:
         self.__wrapped__ = function
         self._known: dict[Hashable, tuple[object, Answer]] = {}
-        """The cached results, each with its first argument, kept so that its id is not reused."""
+        """The cached results.
+
+        Each keeps its first argument alive, so that its `id` is not reused.
+        """
 
     def _answer(self, first: object, *rest: Hashable) -> Answer:
         key = (id(first), rest) if rest else id(first)
@@ -62,7 +65,7 @@ class Remembering(Generic[Given, Answer]):
         __call__ = _answer
 
     def cache_clear(self) -> None:
-        """Forget every result."""
+        """Empty the cache of results."""
         self._known.clear()
 
 
@@ -85,7 +88,7 @@ def ranges_in(view: View) -> tuple[RangeId, ...]:
 
 
 def block_in(view: View, range_id: RangeId) -> Range | None:
-    """Return a range as a view lists it."""
+    """Return a range's entry in a view: its keys, its state and its ancestors."""
     return metadata_of(view, range_id.topic).ranges.get(range_id)
 
 
@@ -125,14 +128,14 @@ def seen_by(front: Frontend, range_id: RangeId) -> Seen:
 
 
 def _is_about(command: Command, range_id: RangeId) -> bool:
-    """Return whether a command names a segment of this range, or no segment."""
+    """Return whether a command concerns a range: it names one of its segments, or no segment."""
     segment_id = getattr(command, "segment_id", None)
     return segment_id is None or segment_id.range_id == range_id
 
 
 @Remembering
 def copy_of(log: Log) -> Copy:
-    """Return one replica's log as a `Copy`."""
+    """Convert one replica's log to `Copy`, the type that invariants take as an argument."""
     latch = log.latch
     return Copy(log.start, log.records, None if latch is None else (latch.end, latch.byte_size))
 

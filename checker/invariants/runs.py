@@ -48,9 +48,9 @@ SAID_TWICE: Mapping[str, str] = {
         "what_the_read_can_take_survives_the_refresh"
     ),
 }
-"""Invariants that only restate another one in a form for searches, each with the reason.
+"""The invariants that restate another one for use in searches, each with the reason.
 
-A stream of events is checked against the original alone.
+A stream of events is checked only against the original invariant.
 """
 OF_AUTHORITATIVE = frozenset(
     {
@@ -60,7 +60,8 @@ OF_AUTHORITATIVE = frozenset(
 )
 """The invariants that apply only in the mode `authoritative`.
 
-In the other modes a command returns the caller's own view (RNG-41, RNG-43).
+In the other modes, a command does not bring the control plane's state to the frontend (RNG-41,
+RNG-43).
 """
 TOLD = ("batch", "batches", "position", "delivered", "cursor", "standing", "before: Queue")
 """The names of the invariant parameters that hold what clients were told.
@@ -93,8 +94,8 @@ def why_not_judged(name: str) -> str | None:
 def _plan(mode: Mode, tempting: frozenset[str]) -> tuple[tuple[Binding, Test], ...]:
     """Return the invariants to check on a run, each with its predicate.
 
-    Those about what clients were told come first. `tempting` names invariants that are known to be
-    false, and are checked all the same.
+    Those about what clients were told come first. `tempting` names further invariants to check,
+    although they are known to be false.
     """
     chosen = [
         each
@@ -114,8 +115,8 @@ def _asked(
 ) -> tuple[tuple[Binding, Test], ...]:
     """Return the invariants that have to be checked after one step, each with its predicate.
 
-    An invariant of events is chosen by the kinds of the step's events, any other by `news`: the
-    kinds of data that the step changed.
+    An invariant about events is chosen by the kinds of the step's events. Any other is chosen by
+    `news`, the kinds of data that the step changed.
     """
     return tuple(
         (each, holds)
@@ -142,8 +143,9 @@ class RunJudge:
     ) -> None:
         """Set up the checks for one run in the given mode.
 
-        `tempting` names invariants that are known to be false, and are checked all the same.
-        Without `judges_harm` the invariants of harm are left to an observer that knows more.
+        `tempting` names further invariants to check, although they are known to be false. If
+        `judges_harm` is False, the invariants of harm are skipped, because the caller's observer
+        checks them with more information.
         """
         self.history = History(mode == "raft", policies)
         self._answers = Answers(self.history) if judges_harm else None
@@ -162,11 +164,14 @@ class RunJudge:
     ) -> list[Violation]:
         """Check one event, and return the invariants that it breaks for the first time.
 
-        `also` are further events of stores or coordinators in the same step, such as the end of a
-        failover. `made_up` are the indices of the call's requests whose answers a test supplied,
-        not a control plane or a store. For such a call only the states are checked, and the page
-        that a consumer gets. With `is_opaque` the event does not show the true state of its
-        frontend, so only the states are checked.
+        `also` has further events of stores or coordinators in the same step, such as the end of a
+        failover.
+
+        `made_up` has the indices of the call's requests that a test answered, instead of a control
+        plane or a store. For such a call, only the states and a consumer's page are checked.
+
+        `is_opaque` means that the event does not show its frontend's true state. Then only the
+        states are checked.
         """
         state = RunState(self.history, after, event, before, is_made_up=bool(made_up))
         state.follow(made_up)

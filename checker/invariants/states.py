@@ -72,7 +72,7 @@ ENDLESS = 1 << 4096
 
 
 class NotShownError(Exception):
-    """The run does not provide a value that an invariant needs, so this check is skipped."""
+    """Raised when a run lacks a value that an invariant needs; that check is then skipped."""
 
 
 @dataclass(slots=True)
@@ -82,7 +82,7 @@ class Marks:
     refused: set[SegmentId] = field(default_factory=set)
     """The segments whose registration the control plane refused."""
     seconded: set[SegmentId] = field(default_factory=set)
-    """The segments that received a second seal after they were already sealed."""
+    """The segments that received a second seal."""
     moved: set[SegmentId] = field(default_factory=set)
     """The segments that were given other replicas while they were open."""
     made_again: set[TopicName] = field(default_factory=set)
@@ -122,11 +122,11 @@ class State:
         raise NotImplementedError
 
     def copies(self, segment_id: SegmentId) -> Iterable[Copy]:
-        """Return every replica's copy of a segment, to be compared with the sealed length."""
+        """Return each replica's copy of a segment, for comparison with the sealed length."""
         raise NotImplementedError
 
     def changed_logs(self) -> Iterable[tuple[Log, Log]]:
-        """Return the logs (before, after) of each copy that exists before and after a step."""
+        """Return a (before, after) pair of logs for each copy that a step kept or changed."""
         raise NotImplementedError
 
     def spares(self, segment_id: SegmentId) -> Iterable[Broker]:
@@ -163,15 +163,15 @@ class State:
         return [each for one in self.ranges() for each, _ in listing_in(self.plane, one)]
 
     def rows(self, range_id: RangeId) -> Iterable[Listing]:
-        """Return a range's segments, grouped into sequences whose offsets must be contiguous."""
+        """Return a range's segments, in groups within which the offsets must have no gaps."""
         return (listing_in(self.plane, range_id),)
 
     def fronts(self) -> Iterable[Frontend]:
-        """Return the frontends."""
+        """Return the state of every frontend."""
         raise NotImplementedError
 
     def reader(self) -> Frontend:
-        """Return the frontend through which the logs are read."""
+        """Return the frontend that consumers read through."""
         raise NotImplementedError
 
     # What clients were told
@@ -181,15 +181,18 @@ class State:
         raise NotImplementedError
 
     def stored_batches(self) -> Iterable[Acknowledged]:
-        """Return the acknowledged, unexpired batches that a store of the run has really taken."""
+        """Return the acknowledged, unexpired batches that a store really received.
+
+        Batches whose acknowledgement a test only supplied are left out.
+        """
         return self.batches()
 
     def spans(self) -> Mapping[RangeId, tuple[Acknowledged | Expired, ...]]:
-        """Return for each range all batches that were ever acknowledged, including expired ones."""
+        """Return, for each range, all batches that were ever acknowledged, even expired ones."""
         raise NotImplementedError
 
     def written(self) -> Iterable[RangeId]:
-        """Return the ranges in which something was ever acknowledged."""
+        """Return the ranges in which at least one record was ever acknowledged."""
         raise NotImplementedError
 
     def acknowledged(self, range_id: RangeId, offsets: range) -> Iterable[Record]:
@@ -201,11 +204,11 @@ class State:
         raise NotImplementedError
 
     def queued(self) -> Iterable[tuple[Acknowledged, Queue]]:
-        """Return each acknowledged batch with its key's queue: that key's records, oldest first."""
+        """Return each acknowledged batch, with all stored records of its key, oldest first."""
         raise NotImplementedError
 
     def changed_queues(self) -> Iterable[tuple[RangeId | None, Queue, Queue]]:
-        """Return each key's records before and after a step, with the changed range if known."""
+        """Return each key's records before and after a step, and the changed range if known."""
         raise NotImplementedError
 
     def delivered(self) -> Iterable[Delivered]:
@@ -223,7 +226,7 @@ class State:
     def promises(
         self, frontend: str, group: Group, topic: TopicName
     ) -> Iterable[tuple[RangeId, CommittedPosition | None]]:
-        """Return for each range the last commit position that a frontend confirmed to a group."""
+        """Return, by range, the last committed position that a frontend confirmed to a group."""
         raise NotImplementedError
 
     def position(self, key: bytes | None, keyspace_size: int) -> Position:
@@ -252,7 +255,7 @@ class State:
     def stream(
         self, front: Frontend, range_id: RangeId, first: Cursor, end: Cursor
     ) -> Iterator[Passed]:
-        """Yield in order each record, stored or expired, between two cursors of a range."""
+        """Yield in order each record between two cursors of a range, including expired records."""
         for place, source in enumerate(sources_of(front, range_id)):
             if not first.source <= place <= end.source:
                 continue
@@ -279,7 +282,7 @@ class State:
                 )
 
     def stretch(self, front: Frontend, range_id: RangeId, source: RangeId) -> tuple[Passed, ...]:
-        """Return the stored records of the segments that a frontend lists for `source`.
+        """Return the stored records of the range `source`, in the segments that a frontend lists.
 
         `source` is the range itself or one of its ancestors. Raises NotShownError if a store has
         lost one of the segments.
@@ -300,7 +303,7 @@ class State:
         return entry_of(listing_in(self.plane, segment_id.range_id), segment_id) is not None
 
     def _visible(self, listing: Listing) -> Iterator[tuple[Log, int]]:
-        """Yield each listed segment's log, and how many of its records are within the seal.
+        """Yield each listed segment's log, with the number of its records before the sealed end.
 
         For a segment that is not sealed, all records count.
         """
@@ -321,6 +324,6 @@ class State:
 def place_of(cursor: HistoryCursor | ConsumeCursor) -> Cursor:
     """Return a cursor as a (source, offset) pair; the start cursor becomes (0, 0).
 
-    `source` is an index into the range's ancestors, followed by the range itself.
+    `source` is an index into the list of the range's ancestors followed by the range itself.
     """
     return cursor if isinstance(cursor, Cursor) else Cursor(0, Offset(0))

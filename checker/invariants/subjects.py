@@ -45,9 +45,9 @@ from malachi_model.spec.vocabulary import (
 )
 
 UNANSWERED = " unanswered"
-"""The suffix of an event's kind if one of its commands got no answer."""
+"""The suffix added to the name of an event's call if one of its commands got no answer."""
 MOST_PAGES = 30
-"""An upper bound on the pages needed to read a range and its ancestors in any scope."""
+"""An upper bound on the number of pages needed to read a range and its ancestors."""
 ONE = Count(1)
 
 
@@ -76,7 +76,7 @@ class Subject(dict[str, Any]):
         return value
 
     def given(self, values: Mapping[str, object]) -> "Subject":
-        """Set the values of the given parameter keys, and return the subject."""
+        """Set the values of some of the invariant's parameters for this item, and return it."""
         self.update(values)
         return self
 
@@ -106,7 +106,7 @@ class Transition(dict[Selection, Sequence[Subject]]):
 
 
 def effects_of(event: AnyEvent, kind: str) -> list[Effected]:
-    """Return an event's effects of one kind."""
+    """Return an event's side effects of one kind, such as its commands or its reads."""
     return [each for each in getattr(event, "effects", ()) if each.kind == kind]
 
 
@@ -134,12 +134,15 @@ def kind_of(event: AnyEvent) -> str:
 
 
 def once(step: Transition, event: AnyEvent) -> Iterable[Subject]:
-    """Return the event as the only item to check, for invariants about no particular range."""
+    """Return the event as the only item to check, for invariants that concern no one range."""
     return (Subject(step, event),)
 
 
 def each_named(step: Transition, event: AnyEvent) -> Iterable[Subject]:
-    """Return a subject for each segment or range that an event names, or else for every range."""
+    """Return the segments or ranges that an event names, as items for an invariant to check.
+
+    If the event names none, return every range in its frontend's view.
+    """
     args, segments = event.args, None
     if "segment" in args:
         range_id = args.get("range", args["segment"].range_id)
@@ -165,25 +168,25 @@ def each_named(step: Transition, event: AnyEvent) -> Iterable[Subject]:
 
 
 def each_range_of_frontend(step: Transition, event: Any) -> Iterable[Subject]:  # noqa: ANN401
-    """Return a subject for each range in the frontend's view before or after the event."""
+    """Return each range in the frontend's view before or after the event, as an item to check."""
     ranges = dict.fromkeys((*ranges_in(event.before.view), *ranges_in(event.after.view)))
     return [Subject(step, event, each) for each in ranges]
 
 
 def each_listed_range(step: Transition, event: AnyEvent) -> Iterable[Subject]:
-    """Return a subject for each range that the control plane lists after the step."""
+    """Return each range that the control plane lists after the step, as an item to check."""
     return [Subject(step, event, each) for each in ranges_in(step.after.plane)]
 
 
 def each_placement(step: Transition, event: AnyEvent) -> Iterator[Subject]:
-    """Yield a subject with the replica set of each segment that a call registered."""
+    """Yield the replica set of each segment that a call registered, as an item to check."""
     for command, reply in heard_in(event):
         if isinstance(command, RegisterSegment) and isinstance(reply, Ok):
             yield Subject(step, event).given({"replica_set": command.replica_set})
 
 
 def each_removed_copy(step: Transition, event: AnyEvent) -> Iterator[Subject]:
-    """Yield a subject for each broker that removes its copy of a segment."""
+    """Yield each broker that removes its copy of a segment, as an item to check."""
     segment_id, before = event.args["segment"], step.before
     brokers = [event.args["broker"]] if "broker" in event.args else []
     segment = metadata_of(before.plane, segment_id.range_id.topic).segments.get(segment_id)
@@ -194,9 +197,9 @@ def each_removed_copy(step: Transition, event: AnyEvent) -> Iterator[Subject]:
 
 
 def each_promise(step: Transition, event: AnyEvent) -> Iterator[Subject]:
-    """Yield as items to check the commits that a frontend has confirmed to a group.
+    """Yield each commit that a frontend has confirmed to a group, as an item to check.
 
-    Each has the confirmed position, and the position at which the group would now resume.
+    Each item has the confirmed position, and the position at which the group would now resume.
     """
     after = step.after
     for range_id, promised in after.promises(event.frontend, *event.args.values()):
@@ -210,12 +213,12 @@ def each_promise(step: Transition, event: AnyEvent) -> Iterator[Subject]:
 
 
 def each_range(step: Transition) -> Iterable[Subject]:
-    """Return a subject for each range that the control plane lists."""
+    """Return each range that the control plane lists, as an item for an invariant to check."""
     return [Subject(step, None, each) for each in step.after.ranges()]
 
 
 def each_row(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each sequence of consecutive segments in a range."""
+    """Yield each sequence of consecutive segments in a range, as an item to check."""
     for range_id in step.after.ranges():
         for row in step.after.rows(range_id):
             yield Subject(step, None, range_id).given({"listing": row})
@@ -227,24 +230,24 @@ def _is_open(state: State, topic: TopicName) -> bool:
 
 
 def each_block(step: Transition) -> Iterable[Subject]:
-    """Return as items to check the ranges of all topics that accept records."""
+    """Return each range of the topics that accept records, as an item to check."""
     return [each for each in each_range(step) if _is_open(step.after, each.range_id.topic)]
 
 
 def each_topic(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each topic that accepts records, with the topic's ranges."""
+    """Yield each topic that accepts records, with its ranges, as an item to check."""
     for topic in step.after.topics():
         if _is_open(step.after, topic):
             yield Subject(step).given({"blocks": blocks_in(step.after.plane, topic)})
 
 
 def each_segment(step: Transition) -> Iterable[Subject]:
-    """Return a subject for each segment that the control plane lists."""
+    """Return each segment that the control plane lists, as an item for an invariant to check."""
     return [Subject(step, None, each.range_id, each) for each in step.after.segments()]
 
 
 def each_spare(step: Transition) -> Iterator[Subject]:
-    """Yield as items to check each segment with each broker added to it after its seal."""
+    """Yield each replica that was added to a segment after its seal, as an item to check."""
     for each in step.after.segments():
         for broker in step.after.spares(each):
             yield Subject(step, None, each.range_id, each).given({"broker": broker})
@@ -257,22 +260,22 @@ def _of_batch(step: Transition, batch: Acknowledged) -> Subject:
 
 
 def each_batch(step: Transition) -> Iterable[Subject]:
-    """Return a subject for each acknowledged batch that has not expired."""
+    """Return each acknowledged batch that has not expired, as an item to check."""
     return [_of_batch(step, each) for each in step.after.batches()]
 
 
 def each_stored_batch(step: Transition) -> Iterable[Subject]:
-    """Return a subject for each acknowledged, unexpired batch that a store of the run took."""
+    """Return each acknowledged, unexpired batch that a store received, as an item to check."""
     return [_of_batch(step, each) for each in step.after.stored_batches()]
 
 
 def each_listed_batch(step: Transition) -> Iterable[Subject]:
-    """Return a subject for each stored batch whose segment is listed and has replicas."""
+    """Return each stored batch whose segment is listed and has replicas, as an item to check."""
     return [it for it in each_stored_batch(step) if it["segment"] and it["segment"].replica_set]
 
 
 def each_key(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each acknowledged record, with the keyspace position of its key."""
+    """Yield each acknowledged record, with its key's keyspace position, as an item to check."""
     after = step.after
     for batch in after.batches():
         topic = batch.segment_id.range_id.topic
@@ -283,40 +286,40 @@ def each_key(step: Transition) -> Iterator[Subject]:
 
 
 def each_queued(step: Transition) -> Iterator[Subject]:
-    """Yield as items to check each acknowledged batch, with all records of its key in order."""
+    """Yield each acknowledged batch, with all records of its key in order, as an item to check."""
     for batch, queue in step.after.queued():
         yield _of_batch(step, batch).given({"standing": queue})
 
 
 def each_span(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each range, with all batches that were ever acknowledged in it."""
+    """Yield each range, with all batches ever acknowledged in it, as an item to check."""
     for range_id, batches in step.after.spans().items():
         yield Subject(step, None, range_id).given({"batches": batches})
 
 
 def each_pair(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each pair of acknowledged batches in the same range."""
+    """Yield each pair of acknowledged batches in the same range, as an item to check."""
     for range_id, batches in step.after.spans().items():
         for one, other in combinations([it for it in batches if isinstance(it, Acknowledged)], 2):
             yield Subject(step, None, range_id).given({"one": one, "other": other})
 
 
 def each_past(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each range, with all records that were ever acknowledged in it."""
+    """Yield each range, with all records ever acknowledged in it, as an item to check."""
     for range_id in step.after.written():
         records = tuple(step.after.acknowledged(range_id, range(-ENDLESS, ENDLESS)))
         yield Subject(step, None, range_id).given({"acknowledged": records})
 
 
 def each_delivered(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each record that was delivered to a consumer."""
+    """Yield each record that was delivered to a consumer, as an item to check."""
     for each in step.after.delivered():
         subject = Subject(step, None, each.segment_id.range_id, each.segment_id)
         yield subject.given({"delivered": each})
 
 
 def each_cursor(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each consumer's cursor, with the end of the range it points into."""
+    """Yield each consumer's cursor, with the end of its range, as an item to check."""
     for source, cursor in step.after.cursors():
         if block_in(step.after.plane, source) is not None:
             yield Subject(step, None, source).given(
@@ -325,7 +328,7 @@ def each_cursor(step: Transition) -> Iterator[Subject]:
 
 
 def each_frontend(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each frontend and each range in its view."""
+    """Yield each pair of a frontend and a range in its view, as an item to check."""
     for front in step.after.fronts():
         for each in ranges_in(front.view):
             yield Subject(step, None, each).given({"seen": projection.seen_by(front, each)})
@@ -335,12 +338,12 @@ def each_frontend(step: Transition) -> Iterator[Subject]:
 
 
 def whole_change(step: Transition) -> Iterable[Subject]:
-    """Return a single subject for the whole step."""
+    """Return the whole step as the only item for an invariant to check."""
     return (Subject(step),)
 
 
 def each_changed_topic(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each topic, with its ranges before and after the step."""
+    """Yield each topic, with its ranges before and after the step, as an item to check."""
     for topic in step.after.topics():
         if topic not in step.after.replaced:
             before, after = (blocks_in(each.plane, topic) for each in (step.before, step.after))
@@ -348,14 +351,14 @@ def each_changed_topic(step: Transition) -> Iterator[Subject]:
 
 
 def each_changed_copy(step: Transition) -> Iterator[Subject]:
-    """Yield a subject for each copy of a segment, with its contents before and after the step."""
+    """Yield each copy of a segment, as it is before and after the step, as an item to check."""
     copy_of = projection.copy_of
     for before, after in step.after.changed_logs():
         yield Subject(step).given({"before: Copy": copy_of(before), "after: Copy": copy_of(after)})
 
 
 def each_changed_queue(step: Transition) -> Iterator[Subject]:
-    """Yield as items to check the ordered records of each key, before and after the step."""
+    """Yield each key's ordered records, before and after the step, as an item to check."""
     for range_id, before, after in step.after.changed_queues():
         yield Subject(step, None, range_id).given({"before: Queue": before, "after: Queue": after})
 
@@ -450,6 +453,6 @@ def ask_for_histories(step: Transition) -> Iterator[Subject]:
 
 
 def history_of(state: State, front: Frontend, range_id: RangeId) -> tuple[Any, ...]:
-    """Return the stored records of a range and its ancestors, in the segments a frontend lists."""
+    """Return the stored records of a range and its ancestors, according to a frontend's view."""
     sources = sources_of(front, range_id)
     return tuple(each for source in sources for each in state.stretch(front, range_id, source))

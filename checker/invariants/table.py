@@ -1,10 +1,10 @@
 """The table that says when each invariant of `spec.laws` is checked, and with which arguments.
 
-An invariant declares when it is checked (`@after`), and its parameters say what it takes.
-`TRIGGERS` gives the calls that each phrase of `@after` refers to. `SUBJECTS` chooses, from the
-invariant's parameters, the items that it is checked on, such as each range or each batch. `VALUES`
-computes each other parameter. `EXCEPTIONS` has a line for each invariant that these three do not
-settle. So a new invariant whose parameters are already here needs no new line.
+An invariant declares with `@after` when it is checked, and its parameters say what data it needs.
+`TRIGGERS` gives the calls that each phrase of `@after` refers to. `SUBJECTS` uses the parameters to
+choose the items to check, such as each range or each batch. `VALUES` computes the remaining
+parameters. `EXCEPTIONS` has an entry for each invariant that needs special treatment. So a new
+invariant needs no entry if its parameters are already here.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -78,7 +78,7 @@ from malachi_model.spec.vocabulary import State as Life
 
 
 class Trigger(NamedTuple):
-    """The events that one phrase of `@after` refers to."""
+    """The events after which to check an invariant, for one phrase of the decorator `@after`."""
 
     calls: frozenset[str]
     when: Callable[[Subject], object] | None = None
@@ -86,7 +86,7 @@ class Trigger(NamedTuple):
 
 
 def on(*calls: str, when: Callable[[Subject], object] | None = None) -> Trigger:
-    """Return a `Trigger` that has an invariant checked after the named calls.
+    """Return a `Trigger` for checking an invariant after the named calls.
 
     A call counts only if the control plane answered all its commands.
     """
@@ -94,12 +94,12 @@ def on(*calls: str, when: Callable[[Subject], object] | None = None) -> Trigger:
 
 
 def lost(*calls: str) -> tuple[str, ...]:
-    """Return the names that events of these calls have if a command got no answer."""
+    """Return the event names that these calls have when one of their commands got no answer."""
     return tuple(each + UNANSWERED for each in calls)
 
 
 def either(*calls: str) -> tuple[str, ...]:
-    """Return the event names of these calls, both with answered and with unanswered commands."""
+    """Return both event names of each call: with all commands answered, and with one unanswered."""
     return (*calls, *lost(*calls))
 
 
@@ -114,7 +114,7 @@ def _is_whole(it: Subject) -> bool:
 
 
 def _has_moved(it: Subject) -> bool:
-    """Return whether a call successfully changed the replica set of the segment being checked."""
+    """Return whether a call successfully changed the replicas of the segment being checked."""
     moves = [
         reply
         for command, reply in heard_in(it.event)
@@ -124,7 +124,7 @@ def _has_moved(it: Subject) -> bool:
 
 
 def _is_not_held(it: Subject) -> bool:
-    """[RNG-35] Return whether no command of a call was refused because its topic is migrating."""
+    """[RNG-35] Return False if a call's command was refused because its topic is migrating."""
     return not any(isinstance(reply, Migrating) for _, reply in heard_in(it.event))
 
 
@@ -136,7 +136,7 @@ COMMANDING = tuple(name for name, call in CALLS.items() if "command" in call.eff
 SEALING = ("record_fence", "record_seal")
 RESHAPING = ("split_range", "merge_ranges")
 ALL_OR_NOTHING = frozenset({"produce_plan", *SEALING, *RESHAPING})
-"""The calls that discard their view updates if they are refused (PRD-17, ROL-5, RNG-15)."""
+"""The calls that leave the frontend's view unchanged if refused (PRD-17, ROL-5, RNG-15)."""
 HEARING = ("adopt_offsets", "forget_sealed", "give_up")
 """The calls by which a frontend handles the result of a batch.
 
@@ -263,9 +263,11 @@ SUBJECTS: Mapping[str, Mapping[str, Each]] = {
 }
 """Says on which items an invariant is checked, such as each range or each batch.
 
-The outer key is the invariant's kind: state, change or event. The first inner key that is a
-parameter of the invariant decides. If none is, an invariant of events is checked on each range or
-segment that the event names, or just once if no argument depends on a range or segment.
+The outer key is the invariant's kind: state, change or event. The inner keys are parameter names,
+and the first one that the invariant has selects the items.
+
+If an invariant of events has none of them, it is checked on each range or segment that the event
+names. If no argument depends on a range or segment, it is checked just once.
 """
 
 
@@ -331,7 +333,7 @@ def _closing(it: Subject) -> Closing:
 def _asked(it: Subject) -> Asked:
     """Return a call's commands with their replies, and the call's own reply, as an `Asked`.
 
-    It also says which of the commands changed the frontend's view for good.
+    The result also lists the commands whose changes to the frontend's view were kept.
     """
     event, commands = it.event, effects_of(it.event, "command")
     is_undone = event.call in ALL_OR_NOTHING and isinstance(event.reply, Refusal)
@@ -342,7 +344,7 @@ def _asked(it: Subject) -> Asked:
 
 
 def _read_listing(it: Subject) -> Listing:
-    """Return the segments that a refresh's control plane read lists for the checked range."""
+    """Return the segments of the checked range, as a refresh read them from the control plane."""
     read = it.event.args["read"]
     if read.unread and route(read.view, it.range_id.topic) in read.unread:
         raise NotShownError
@@ -380,7 +382,10 @@ def _readable(it: Subject) -> Seen:
 
 
 def _stretch(it: Subject) -> object:
-    """Return the stored records of the range being read; for a history, of its ancestors too."""
+    """Return the stored records of the range being read.
+
+    If the call reads the range's history, the records of its ancestors are included.
+    """
     args, front = it.event.args, it.event.before
     is_known = block_in(front.view, it.range_id) is not None
     if not is_known or _has_failed_read(it) or args.get("offset", 0) < 0 or args.get("max", 1) < 1:
@@ -519,7 +524,7 @@ TYPES: Mapping[object, str] = {
     tuple[Blocks, Listing, Seen]: "everything",
     tuple[Viewed, ...]: "reads",
 }
-"""The name of each type, as the keys of `VALUES` spell it."""
+"""For each type of an invariant's parameter, the name that the keys of `VALUES` use for it."""
 
 
 def _if_commanded(it: Subject, key: str) -> object:
@@ -539,17 +544,17 @@ Subject.values_by_key = {key: each.of for key, each in VALUES.items()}
 
 
 class Instead(NamedTuple):
-    """Exceptions for one invariant to the table's rules on when and with what it is checked."""
+    """Overrides, for one invariant, of when the table checks it and with which arguments."""
 
     values: Mapping[str, str] = {}
-    """For a parameter of the invariant, another key of `VALUES` from which to compute it."""
+    """Maps a parameter of the invariant to the key of `VALUES` that computes it instead."""
     each: Each | None = None
     trigger: Trigger | None = None
     """Additional events on which the invariant is checked."""
     only: Callable[[Subject], bool] | None = None
-    """A filter on the items to check; it drops those that another clause exempts."""
+    """A filter on the items to check, which drops those that another clause makes exceptions."""
     asks: Each | None = None
-    """For an invariant of a read-only call: how a search makes that call in each state."""
+    """For an invariant about a read-only call, how a search makes that call in each state."""
 
 
 def _is_of_sent_fence(it: Subject) -> bool:
@@ -575,9 +580,9 @@ def _is_not_retired(it: Subject) -> bool:
 
 
 def _asks_the_primary_now(it: Subject) -> bool:
-    """Return whether a recovery's answer is timely and comes from the current primary.
+    """Return whether the answer on where a range ends is current and comes from its primary.
 
-    A late answer, or that of a former primary, is not about the log that the invariant sees.
+    A late answer, or one from a former primary, describes a different log than the invariant sees.
     """
     if it.after.marks is None:  # a search has neither
         return True
@@ -593,7 +598,7 @@ def _asks_the_primary_now(it: Subject) -> bool:
 def _has_read_no_migration(it: Subject) -> bool:
     """Return whether a refresh's read of the control plane shows no migrating topic.
 
-    Such a topic accepts no command.
+    This matters because a migrating topic accepts no command.
     """
     return not any(each.migrating for each in it.event.args["read"].view.vnodes.values())
 
@@ -609,7 +614,7 @@ def _has_no_retired_position(it: Subject) -> bool:
 
 
 def _may_roll(it: Subject) -> bool:
-    """[ROL-15] Return whether the subject's segment can roll: it is unsealed and has replicas."""
+    """[ROL-15] Return whether the checked segment can roll: it is unsealed and has replicas."""
     segment = dict(it.event.args["segments"])[it.segment_id]
     is_open = not is_sealed_in(listing_in(it.event.before.view, it.range_id), it.segment_id)
     return is_open and segment.state is Life.ACTIVE and bool(segment.replica_set)
