@@ -440,7 +440,7 @@ def test_parts_of_a_reply_and_rows_that_are_not_there_can_be_expected() -> None:
             "it is sent; of messages, these can be taken: deliver",
         ),
         ('hear = "plan"\nagain = true', "`again` is allowed only with deliver"),
-        ('deliver = "plan"\nanswers = {replicate = {reaches = ["x"]}}', "reaches 'x', and its"),
+        ('deliver = "plan"\nanswers = {replicate = {reaches = ["x"]}}', "reaches 'x', which"),
         ('deliver = "plan"\nanswers = {read = "eof"}', "only answers.replicate"),
         (
             produce("w", more="answers = {command = {reaches = []}}"),
