@@ -1,7 +1,7 @@
 """Registers defects, and builds models that contain them.
 
 A defect is a function that differs from the reference in one detail. It is called with the function
-that it replaces, followed by that function's arguments. So the model, the prover and the faulty
+that it replaces, followed by that function's arguments. So the model, the prover and the defective
 brokers of the conformance tests can share a defect: each passes its own correct function.
 """
 
