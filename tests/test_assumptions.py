@@ -42,6 +42,7 @@ def test_a_law_falls_without_an_assumption(assumption: Assumption) -> None:
     assert trace.moves[-1].label in told(scope_of(assumption), trace, "again")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "assumption",
     [each for each in HELD_ALL_THE_SAME if (each.states or 0) < SMALL],
@@ -93,6 +94,7 @@ def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str]) -> None:
     assert said.splitlines()[-1] == "1 assumption, 1 that an invariant rests on"
 
 
+@pytest.mark.slow
 def test_copies_that_refuse_a_batch_are_told_as_refusing_it(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -64,6 +64,7 @@ def test_a_stored_case_runs_as_it_says(path: Path) -> None:
     assert (result.verdict, departures) == ("as expected", []), hint
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("path", RECORDINGS[::16], ids=name_of)
 def test_a_recording_is_a_case_that_departs_only_where_the_recorded_broker_does(path: Path) -> None:
     known = {each.n for each in replay_paths([path]).known}
@@ -327,6 +328,7 @@ def test_the_worst_of_several_cases_counts_and_the_others_are_run(
     assert len(report["unreadable"]) == 1
 
 
+@pytest.mark.slow
 def test_the_scenarios_that_ship_run_as_they_say(capsys: pytest.CaptureFixture[str]) -> None:
     """A scenario that breaks a law on purpose says which, and where, under `[breaks]`."""
     code = run(["run", str(Path(suites.__file__).parent)])

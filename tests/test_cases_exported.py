@@ -66,6 +66,7 @@ def test_every_state_of_a_case_is_a_state_of_the_trace_format(path: Path) -> Non
         assert list(state) == ["#meta", *trace["vars"]]
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("path", STORED, ids=name_of)
 def test_a_replay_agrees_with_every_call_of_a_case(path: Path, tmp_path: Path) -> None:
     exported = export_case(load(path))
@@ -77,6 +78,7 @@ def test_a_replay_agrees_with_every_call_of_a_case(path: Path, tmp_path: Path) -
     assert (result.verdict, result.agree) == ("agrees", len(calls_of(exported)) - 1)
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("path", STORED, ids=name_of)
 def test_only_a_defect_leads_the_calls_away_from_its_case(path: Path) -> None:
     case = load(path)
@@ -229,6 +231,7 @@ def test_what_is_kept_of_a_search_is_a_case_states_and_calls(
     assert not capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_a_run_of_a_script_is_kept_as_a_recording_and_as_a_case_of_calls(tmp_path: Path) -> None:
     assert run(["simulate", "client-healing", "--seed", "1", "--out", str(tmp_path)]) == Exit.OK
     (calls,), (recording,) = tmp_path.glob("*.calls.toml"), tmp_path.glob("*.jsonl")
@@ -238,6 +241,7 @@ def test_a_run_of_a_script_is_kept_as_a_recording_and_as_a_case_of_calls(tmp_pat
     assert run(["run", str(calls)]) == Exit.OK
 
 
+@pytest.mark.slow
 def test_the_calls_of_a_scripted_finding_are_a_scenario_for_a_broker(tmp_path: Path) -> None:
     model = finding_named("F66").build()
     case = transcript_of(model, search(model).trace, "F66").case(Heading("F66"))

@@ -110,6 +110,7 @@ EXPIRED = (
 )
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("name", "step", "law", "clause", "finding"),
     [
@@ -466,6 +467,7 @@ def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recordin
     assert "one log of a segment" in exported.why_not
 
 
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize(
     "name",
     ["F1", "F6", "F11", "F12", "F14", "F15", "F17", "F19", "F40", "F42", "F46", "F47"],

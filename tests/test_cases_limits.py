@@ -41,6 +41,7 @@ def lines_run(steps):
     return count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ROUNDS)
 def test_the_work_for_a_step_does_not_grow_with_the_records_before_it(kind):
     def work(rounds):

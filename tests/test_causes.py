@@ -26,6 +26,7 @@ def test_every_finding_has_one_line_in_causes_toml():
     assert all(each.variants and each.likelihood in get_args(Likelihood) for each in CAUSES)
 
 
+@pytest.mark.slow_except(every=6)
 @pytest.mark.parametrize(
     "cause",
     [each for each in CAUSES if each.likelihood != "not in production"],
@@ -54,6 +55,7 @@ def test_the_overview_tells_the_foremost_causes_in_full_and_names_every_finding(
     assert "a language model's judgement" in short
 
 
+@pytest.mark.slow
 def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
     assert run(["findings", "F22", "F35"]) == 0
     said = capsys.readouterr().out
@@ -66,6 +68,7 @@ def test_a_named_finding_says_its_cause_or_its_assumption(capsys):
     assert "malachi-model assumptions A6" in said
 
 
+@pytest.mark.slow
 def test_the_name_of_a_hole_is_shown_and_selects_its_findings(capsys):
     assert all(f"({each.name})" in text_of(is_whole=False) for each in HOLES)
 

@@ -38,6 +38,7 @@ def both_three(a: int, c: int) -> bool:
 BROKEN = trio(laws=(Law("apart", "T-1", "Apart.", ("a", "c"), both_three),))
 
 
+@pytest.mark.slow_except("broken")
 @pytest.mark.parametrize(
     ("model", "stops", "plain_states"),
     [(fencecore(2, 1, 1), (200, 201, 900), 100), (BROKEN, (8, 9), 4)],
@@ -87,6 +88,7 @@ def run_and_kill(folder: Path, size: str, moment: int) -> str | None:
     return None if run.returncode else run.stdout
 
 
+@pytest.mark.slow
 def test_a_search_up_to_symmetry_that_is_killed_as_it_writes_goes_on(tmp_path: Path) -> None:
     whole = search(fencecore(2, 1, 1), options=OPTIONS)
 

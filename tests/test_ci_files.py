@@ -139,6 +139,7 @@ def test_the_action_accepts_the_exit_codes_that_it_is_told(
     assert done.returncode == code
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(
     shutil.which("actionlint") is None, reason="actionlint is not installed: see .ci/run"
 )

@@ -51,6 +51,7 @@ def test_every_action_has_its_function():
     assert ACTIONS.keys() == {*WORK, *OF_NODES}
 
 
+@pytest.mark.slow
 def test_a_seed_gives_the_same_bytes_in_another_process(tmp_path, capsys):
     given = ["cluster", "--seed", "5.3", "--actions", "40", "--skew-ms", "9", "--events"]
     other = {**os.environ, "PYTHONHASHSEED": "7"}
@@ -74,6 +75,7 @@ def test_steering_does_not_depend_on_the_order_of_a_map():
     assert len(scores) == 1
 
 
+@pytest.mark.slow
 def test_a_departure_is_shrunk_and_its_case_fails_that_broker_alone(tmp_path, capsys):
     code, report = reported(
         capsys, "--frontends", "D58,reference", "--actions", 15, "--out", tmp_path
@@ -89,6 +91,7 @@ def test_a_departure_is_shrunk_and_its_case_fails_that_broker_alone(tmp_path, ca
     assert run([*scenario, "--", *MODEL, "conform", "serve", "--wrong", "D58"]) == Exit.BROKEN
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "kind"), [("D44", "unsettled"), ("P1", "oversized"), ("D02", "lost")]
 )
@@ -103,6 +106,7 @@ def test_a_fault_shows_its_harm_in_a_few_actions(name, kind):
     assert any(each.harm.kind == kind and len(each.run.schedule.actions) <= 6 for each in found)
 
 
+@pytest.mark.slow
 def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_path, capsys):
     seed = next(n for n in range(99) if run_of(n, actions=20, faults=("expire",)).harm)
     given = ("--seed", seed, "--actions", 20, "--faults", "expire")
@@ -116,6 +120,7 @@ def test_harm_among_correct_frontends_is_a_hole_and_fails_only_a_strict_run(tmp_
     assert run(["run", hole["case"]]) == Exit.BROKEN
 
 
+@pytest.mark.slow
 def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
     def is_only_broken(seed):
         played = run_of(seed, actions=30, faults=())
@@ -146,6 +151,7 @@ def test_a_commit_that_an_old_view_drops_is_attributed_to_its_hole(capsys):
     assert "stale-replay" in json.dumps(hole["holes"])
 
 
+@pytest.mark.slow
 def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys):
     runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
     seed = next(e.schedule.seed for e in runs if {one.kind for one in e.harm} == {"position"})
@@ -191,6 +197,7 @@ class OwnHash:
         return said
 
 
+@pytest.mark.slow
 def test_an_adapter_with_its_own_hash_runs_beside_the_reference():
     seed = next(n for n in range(99) if "split_range" in str(list(log_of(run_of(n, actions=25)))))
     own = Remote(Bench(lambda: InProcess(OwnHash()), Limits()))
@@ -214,6 +221,7 @@ def without_state(adapter):
     return Remote(Bench(lambda: InProcess(Shy()), Limits()))
 
 
+@pytest.mark.slow
 def test_an_adapter_that_shows_no_state_is_judged_by_replies_and_effects():
     faulty, schedules = ONE_TOO_FAR, (schedule_of(str(n), Shape(1, 30)) for n in range(20))
     runs = (play(each, [without_state(faulty.adapter())]) for each in schedules)
@@ -224,6 +232,7 @@ def test_an_adapter_that_shows_no_state_is_judged_by_replies_and_effects():
     assert play(schedule, [Local(faulty)]).departure.op == "adopt_offsets"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["raft", "authoritative"])
 def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mode):
     for seed in range(3):
@@ -259,6 +268,7 @@ def test_runs_in_which_no_record_arrives_are_undecided(module, name, lacking, mo
     assert report["unjudged"] == [f"undecided: no record was {lacking} in any run"]
 
 
+@pytest.mark.slow
 def test_a_consumer_that_is_told_that_a_stored_record_is_gone_is_noticed(capsys):
     """It takes no fault: a frontend rolls a segment that its view lacks, and opens the next."""
     name, runs = "no_loss_is_told_that_did_not_happen", (run_of(n, faults=()) for n in range(200))
@@ -272,6 +282,7 @@ def test_a_consumer_that_is_told_that_a_stored_record_is_gone_is_noticed(capsys)
     assert not any("delete_segment" in line for line in hole["story"])
 
 
+@pytest.mark.slow
 def test_a_long_run_judges_less_often_and_still_finds_harm_that_lasts(monkeypatch):
     def is_lasting(each):
         return each.invariant == "no_loss_is_told_that_did_not_happen"
@@ -286,6 +297,7 @@ def test_a_long_run_judges_less_often_and_still_finds_harm_that_lasts(monkeypatc
     assert any(map(is_lasting, thin.harm))
 
 
+@pytest.mark.slow
 def test_steering_mutates_seeds_and_tells_what_it_never_reached():
     code, campaign = rolling.record_seal.__code__, Campaign([Local()] * 3, Shape(actions=15))
 

@@ -11,6 +11,7 @@ from malachi_model.checker.exits import Exit
 from tests.cluster_logs import anomalies_in, endless_log, has_emptied_a_range, judged, run_of
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faults", [FAULTS, tuple(set(FAULTS) - {"expire"})], ids=["all", "kept"])
 def test_an_anomaly_in_the_history_of_a_run_is_harm_in_that_run(faults):
     """Some losses of expired records break no invariant: see docs/reference/cluster.md."""
@@ -24,6 +25,7 @@ def test_an_anomaly_in_the_history_of_a_run_is_harm_in_that_run(faults):
         assert (kinds, has_emptied_a_range(run)) == ({"lost"}, True), run.schedule.seed
 
 
+@pytest.mark.slow
 def test_the_log_of_a_run_without_faults_passes():
     reports = [judged(log_of(run)) for n in range(8) if not (run := run_of(n, faults=())).harm]
 
@@ -44,5 +46,6 @@ def test_a_copy_that_healing_replaces_is_logged_as_dropped():
     assert judged(log_of(next(filter(is_replacing, runs)))).impossible == []
 
 
+@pytest.mark.slow
 def test_the_endless_log_of_the_benchmarks_has_no_impossible_event():
     assert judged(islice(endless_log(20), 900)).impossible == []

@@ -67,6 +67,7 @@ def test_check_writes_one_json_object_that_keeps_to_its_schema(
     assert (report["verdict"], report["scopes"][0]["states"]) == ("holds", 2857)
 
 
+@pytest.mark.slow
 def test_a_search_that_counts_otherwise_than_the_scope_pins_fails(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -389,6 +390,7 @@ def test_of_several_exit_codes_the_severest_counts() -> None:
     assert worst([Exit.BROKEN, Exit.INTERNAL]) is Exit.INTERNAL
 
 
+@pytest.mark.slow
 def test_a_reader_that_goes_away_sees_no_traceback_and_is_no_success() -> None:
     command = f"{sys.executable} -m malachi_model.checker scopes | true; exit ${{PIPESTATUS[0]}}"
 
@@ -397,6 +399,7 @@ def test_a_reader_that_goes_away_sees_no_traceback_and_is_no_success() -> None:
     assert (done.returncode, done.stderr) == (Exit.UNFINISHED, b"")
 
 
+@pytest.mark.slow
 def test_a_small_check_loads_no_heavy_library() -> None:
     probe = (
         "import sys; from malachi_model.checker.commands.main import run;"
@@ -458,6 +461,7 @@ def test_every_command_stands_where_it_is_said_to_and_has_help(
     assert f"malachi-model {name}" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_check_loads_no_other_command() -> None:
     probe = (
         "import sys; from malachi_model.checker.commands.main import run;"

@@ -66,6 +66,7 @@ def test_a_lasso_is_shown_in_the_json_with_the_place_where_it_begins(
     assert report["scopes"][0]["trace"]["loop"] == 0  # type: ignore[index] # the schema has it
 
 
+@pytest.mark.slow
 def test_an_audit_that_finds_nothing_says_so(capsys: pytest.CaptureFixture[str]) -> None:
     code = run(["check", "fencecore-2-1-1", "--audit"])
 

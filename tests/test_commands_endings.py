@@ -39,6 +39,7 @@ def test_a_time_that_is_no_number_is_refused(capsys: pytest.CaptureFixture[str])
     assert "'nan' is no time" in one_line(capsys.readouterr().err)
 
 
+@pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize(
     ("line", "code", "said"),
     [
@@ -76,6 +77,7 @@ def test_python_that_strips_the_laws_of_their_sentences_is_refused() -> None:
     assert "PYTHONOPTIMIZE=2" in one_line(done.stderr)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_ends_a_check_with_what_it_found(number: signal.Signals) -> None:
     command = [sys.executable, "-m", "malachi_model.checker", "check", SMALL, LARGE]
@@ -93,6 +95,7 @@ def test_a_signal_ends_a_check_with_what_it_found(number: signal.Signals) -> Non
     assert one_line(err)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc").is_dir(), reason="the system does not tell processor time")
 def test_a_signal_ends_a_check_for_programs_with_what_it_found() -> None:
     command = [

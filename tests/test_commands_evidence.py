@@ -73,6 +73,7 @@ def test_a_world_without_any_batch_is_no_scope(command, capsys):
     assert "no frontend would send a batch" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_defects_count_though_a_scope_had_to_be_searched_a_second_time(monkeypatch, capsys):
     model, search = counters(2, laws=(below(9),)), Job.search
     offer(monkeypatch, model, model, size=Size(9, 12, 4))

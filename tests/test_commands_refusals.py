@@ -16,6 +16,7 @@ LONG = "x" * 5_000
 CASE = Path(suites.__file__).parent / "core-a-keyspace-has-1-to-32-bits.toml"
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize(
     "arguments",
     [

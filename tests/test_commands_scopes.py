@@ -35,6 +35,7 @@ OTHERS = ("fencecore-1-1-1", "fencecore-2-1-2", "split:tries=1", "read:faults=1"
 BOUNDED = (*SCOPES, *filter(None, map(scope_named, OTHERS)))
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("scope", BOUNDED, ids=lambda scope: scope.name)
 def test_every_bound_is_told_to_its_end_and_counts_in_words_that_fit(scope: Scope) -> None:
     for text in scope.build().bounds.values():

@@ -46,6 +46,7 @@ def compared(capsys):
     return compare
 
 
+@pytest.mark.slow
 def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, capsys):
     if shutil.which("git") is None:
         pytest.skip("git is not installed")
@@ -60,12 +61,14 @@ def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, ca
     assert capsys.readouterr().out.startswith("No behaviour changed within these scopes")
 
 
+@pytest.mark.slow
 def test_a_difference_that_a_repair_makes_is_shown_under_its_clause(compared):
     _, report = compared("--repairs=keep-edge", "--scope=open-single:acts=1", *ALONE)
 
     assert report["differences"][0]["cause"]["clauses"] == ["REP-10"]
 
 
+@pytest.mark.slow
 def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, tmp_path):
     rolling, out = copy / "reference/rolling.py", tmp_path / "out"
     edit(rolling, "forget_sealed", "front = replace(front, fencing=type(front.fencing)())")
@@ -94,6 +97,7 @@ def test_each_of_several_changes_is_told_once_with_its_function(copy, compared, 
     assert run(["run", str(out / f"difference-{at + 1}-new.toml")]) == 1
 
 
+@pytest.mark.slow
 def test_what_was_not_compared_is_listed_and_is_no_success(copy, compared):
     edit(copy / "reference/rolling.py", "record_seal", "if end_offset > 99: end_offset = 99")
     edit(copy / "reference/frontend.py", "Frontend", "epoch: int = 0")
@@ -130,6 +134,7 @@ def test_a_defect_is_saved_as_cases_that_run(compared, tmp_path):
     assert [run(["run", str(each)]) for each in tmp_path.glob("*.toml")] == [0, 0]
 
 
+@pytest.mark.slow
 def test_a_remedy_closes_its_finding_and_taking_it_away_opens_it(compared):
     title = f"F26 {finding_named('F26').title}"
 
@@ -141,6 +146,7 @@ def test_a_remedy_closes_its_finding_and_taking_it_away_opens_it(compared):
     assert {"name": title, "old": "closed", "new": "open"} in back["findings"]
 
 
+@pytest.mark.slow
 def test_a_finding_that_left_the_list_is_still_searched(copy, compared):
     finding = finding_named("F26")
     with (copy / "checker/world/findings.py").open("a") as file:
@@ -191,6 +197,7 @@ def test_bad_arguments_get_one_line(words, code, said, capsys):
     assert said in line
 
 
+@pytest.mark.slow
 def test_another_answer_to_a_client_is_a_difference_and_another_script_is_none(copy, compared):
     for name, old, new in (
         ("reference/producing.py", "(range_id, first, last)", "(range_id, first, last + 1)"),
@@ -213,6 +220,7 @@ def test_a_defect_that_shows_no_difference_outside_its_scope_is_not_called_the_s
     assert "add --scope roll" in report["not_compared"][0]["reason"]
 
 
+@pytest.mark.slow
 def test_an_edit_is_blamed_once_with_the_invariants_that_it_breaks_in_any_scope(copy, compared):
     edit(copy / "reference/rolling.py", "record_seal", "end_offset -= end_offset > 0")
     scopes = (f"--scope={each}" for each in ("race", "client-served", "split-again"))

@@ -47,6 +47,7 @@ def simple_runs(edges, run=(), at=0):
     return {run}.union(*(simple_runs(edges, (*run, x), x[2]) for x in edges if x[0] == at))
 
 
+@pytest.mark.slow
 def test_partings_are_those_of_the_sets_of_runs():
     chance, seen = random.Random(1), set()
     every = [(at, name, to) for at in range(6) for name in "abc" for to in range(6)]

@@ -28,6 +28,7 @@ PACKAGES = {"node": "nodejs", "go": "golang-go", "elixir": "elixir", "python3": 
 PROFILES: tuple[Profile, ...] = ("core", "plan", "roll", "reshape")
 
 
+@pytest.mark.slow
 def test_the_sample_broker_conforms_with_its_own_hash_in_four_profiles() -> None:
     """An implementation that shares no code with the reference, and neither hash nor ranking."""
     limits = Limits(start_ms=120_000, turn_ms=60_000)
@@ -62,6 +63,7 @@ def played(sample: str, name: str, folder: Path) -> Result:
     return result
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("produce", ["tally", "plan"])
 def test_a_sample_that_owes_no_roll_at_the_very_threshold_fails_in_roll(
     produce: str, tmp_path: Path
@@ -106,6 +108,7 @@ REFUSING = {
 REFUSED = {"tag": "error", "value": {"tag": "invalid_argument", "value": {"#tup": []}}}
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("language", REFUSING)
 def test_a_skeleton_that_refuses_to_open_by_a_reply_shows_no_state_with_it(
     language: str, tmp_path: Path
@@ -138,6 +141,7 @@ TEXTS = {
 }
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
 @pytest.mark.parametrize("language", REFUSING)
 def test_a_skeleton_hears_and_says_any_text(language: str, text: str, tmp_path: Path) -> None:
@@ -168,6 +172,7 @@ def test_a_skeleton_hears_and_says_any_text(language: str, text: str, tmp_path: 
     assert answer["value"] == reply
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("language", ["python", "javascript", "go", "elixir-port"])
 def test_a_skeleton_speaks_the_protocol_before_anything_is_filled_in(
     language: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -49,6 +49,7 @@ def report_of(results, **more):
     return "\n".join(terminal.lines(Summary("it", "L3", Rerun(), weighed, **more)))
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize(
     "name", ["D01", "D03", "D07", "D15", "D18", "D21", "D27", "D31", "D35", "D55", "P1", "P5"]
 )
@@ -83,6 +84,7 @@ def test_every_clause_has_a_harm_and_every_harm_a_clause():
     assert all(suffering_of(each).startswith("A user may see: ") for each in names)
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("own", "mistake"),
     [
@@ -113,6 +115,7 @@ def test_a_wrong_replica_set_is_not_blamed_on_the_hash():
     assert list(foreign_hashes(bench, results, "L3")) == []
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("name", ["D03", "D09"])
 def test_shrinking_keeps_the_failure_that_it_began_with(name):
     bench = wrong(name)
@@ -156,6 +159,7 @@ def test_no_random_run_keeps_an_impossible_reply():
     assert len(tamed(whole).steps) == len(whole.steps)
 
 
+@pytest.mark.slow
 def test_the_profile_defensive_selects_the_scenarios_with_such_inputs(tmp_path):
     events = tmp_path / "events.jsonl"
     options = ["--profile", "defensive", "--walks", "0", "--events", str(events)]
@@ -167,6 +171,7 @@ def test_the_profile_defensive_selects_the_scenarios_with_such_inputs(tmp_path):
     assert "core-headers-count" not in played
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(("listed_for", "second"), [("D35", "D34"), ("D07", "D24")])
 def test_a_known_cause_in_a_further_scenario_is_news(listed_for, second):
     first, worse = (results_of(faulty_broker_named(each)) for each in (listed_for, second))
@@ -185,6 +190,7 @@ def test_a_known_cause_in_a_further_scenario_is_news(listed_for, second):
     assert not any(passes(first, [each]) for each in further)
 
 
+@pytest.mark.slow
 def test_a_list_without_scenarios_keeps_its_meaning_and_is_tightened(tmp_path, capsys):
     path = tmp_path / "known.toml"
     path.write_text(
@@ -229,6 +235,7 @@ def test_scenarios_in_a_list_are_names_beside_a_cause(more, said, tmp_path):
         read_known(tmp_path / "known.toml")
 
 
+@pytest.mark.slow
 def test_a_cluster_puts_up_with_a_known_failure_and_judges_on(tmp_path, capsys):
     path = tmp_path / "known.toml"
     results = [weigh(each, {}, TODAY) for each in results_of(faulty_broker_named("D43"))]
@@ -242,6 +249,7 @@ def test_a_cluster_puts_up_with_a_known_failure_and_judges_on(tmp_path, capsys):
     assert departures_of(read_known(path), date(3000, 1, 1)) == set()
 
 
+@pytest.mark.slow
 def test_saved_findings_are_scenarios_that_fail_once_their_repair_is_demanded(tmp_path, capsys):
     assert run(["findings", "F60", "F49", "--out", str(tmp_path)]) == Exit.OK
     command = ["conform", "run", "--scenarios", str(tmp_path / "F60.toml")]

@@ -54,6 +54,7 @@ def conform(*arguments: str) -> int:
     return run(["conform", arguments[0], *given, *arguments[1:]])
 
 
+@pytest.mark.slow
 def test_the_reference_over_standard_streams_has_a_full_claim(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -65,6 +66,7 @@ def test_the_reference_over_standard_streams_has_a_full_claim(
     assert "claim: L3 core+plan+roll+reshape+history+heal+recover+cache+policy" in said
 
 
+@pytest.mark.slow
 def test_the_reference_over_a_socket_passes(capsys: pytest.CaptureFixture[str]) -> None:
     code = conform("run", "--only", "plan-*", "--tcp", "--", *SERVE, "--tcp")
 
@@ -72,6 +74,7 @@ def test_the_reference_over_a_socket_passes(capsys: pytest.CaptureFixture[str]) 
     assert "claim: L3 plan" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_wrong_broker_is_named_with_every_report(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -104,6 +107,7 @@ def test_a_wrong_broker_is_named_with_every_report(
     assert conform("run", "--scenarios", str(tmp_path / "s"), "--reference") == Exit.OK
 
 
+@pytest.mark.slow
 def test_a_known_failure_is_as_expected_and_strict_both_ways(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -186,6 +190,7 @@ def test_a_call_that_an_adapter_lacks_is_untestable(capsys: pytest.CaptureFixtur
     assert "the adapter does not have produce, read: 1 (-v names them)" in capsys.readouterr().out
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("behaviour", "said"),
     [
@@ -205,6 +210,7 @@ def test_a_hostile_adapter_ends_a_run_with_1(
     assert said in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_transcripts_are_the_same_however_many_adapters_play(tmp_path: Path) -> None:
     def played(jobs: int, seed: str) -> bytes:
         path = tmp_path / f"{jobs}-{seed}"
@@ -222,6 +228,7 @@ def test_transcripts_are_the_same_however_many_adapters_play(tmp_path: Path) -> 
     assert played(1, "1") == played(3, "2")
 
 
+@pytest.mark.slow
 def test_several_adapters_need_a_program_to_start_and_fail_as_one_would() -> None:
     assert conform("run", "-j", "2", "--connect", "localhost:1") == Exit.USAGE
     assert conform("run", "-j", "0", "--reference") == Exit.USAGE
@@ -238,6 +245,7 @@ def test_what_is_unsupported_speaks_against_the_calls_that_are_lacking_alone() -
     assert claim([passed, unsupported]) == "L3 roll"
 
 
+@pytest.mark.slow
 def test_smoke_tells_whether_a_program_speaks_the_protocol(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -251,6 +259,7 @@ def test_smoke_tells_whether_a_program_speaks_the_protocol(
     assert conform("smoke", "--", sys.executable, str(HOSTILE), "unknown_type") == Exit.BROKEN
 
 
+@pytest.mark.slow
 def test_two_runs_are_compared_by_their_events(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -266,6 +275,7 @@ def test_two_runs_are_compared_by_their_events(
     assert "was cut off" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_a_configuration_file_stands_behind_the_command_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -372,6 +382,7 @@ def test_a_configuration_that_cannot_be_used_is_named_in_a_line(
     assert told.count(str(path)) == told.count("\n") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="no file that is always full")
 def test_a_report_that_cannot_be_written_is_named_after_all_others(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]

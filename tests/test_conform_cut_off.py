@@ -82,6 +82,7 @@ def test_a_run_that_is_interrupted_tells_what_it_had_written_already(
     assert len(list(suite.iter("testcase"))) == len(written) - 1
 
 
+@pytest.mark.slow
 def test_a_run_of_several_processes_is_interrupted_without_a_word_of_theirs(
     tmp_path: Path,
 ) -> None:
@@ -117,6 +118,7 @@ def test_a_run_of_several_processes_is_interrupted_without_a_word_of_theirs(
     assert found_in(tmp_path / "events")[-1]["whole"] is False
 
 
+@pytest.mark.slow
 def test_a_run_whose_judge_is_killed_tells_what_it_found(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -165,6 +167,7 @@ def test_an_adapter_that_cannot_be_started_again_ends_the_run_and_fails_no_other
     assert told.err == f"malachi-model: interrupted after 1 of 2 scenarios: {said}\n"
 
 
+@pytest.mark.slow
 def test_an_adapter_that_ends_in_one_call_spoils_no_other_scenario(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -182,6 +185,7 @@ def test_an_adapter_that_ends_in_one_call_spoils_no_other_scenario(
     assert told[: len(told) // 2] == told[len(told) // 2 :]
 
 
+@pytest.mark.slow
 def test_an_adapter_that_ends_in_one_call_fails_the_scenarios_that_make_it_and_no_others() -> None:
     limits = Limits(start_ms=120_000, turn_ms=60_000)
     program = [sys.executable, str(HOSTILE.parent / "failing_adapter.py"), "read"]
@@ -197,6 +201,7 @@ def test_an_adapter_that_ends_in_one_call_fails_the_scenarios_that_make_it_and_n
     assert bench.restarts <= 2 + len(failed)
 
 
+@pytest.mark.slow
 def test_a_run_ends_where_its_adapter_is_started_again_and_again() -> None:
     limits = Limits(start_ms=120_000, turn_ms=60_000, restarts=2)
     program = [sys.executable, str(HOSTILE.parent / "failing_adapter.py"), "read"]

@@ -56,6 +56,7 @@ def assert_in_reports(folder, said):
         assert said in (folder / name).read_text("utf-8").replace("\\", ""), name
 
 
+@pytest.mark.slow
 def test_a_run_of_known_failures_alone_is_undecided(tmp_path, capsys):
     known = ("--known", listed(tmp_path), "--only", ONE)
 
@@ -67,6 +68,7 @@ def test_a_run_of_known_failures_alone_is_undecided(tmp_path, capsys):
     assert "1 pass, 1 fail/state, 1 known\n" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_an_adapter_without_calls_is_undecided(capsys):
     assert conform("run", "--only", "plan-*", *without("all")) == Exit.UNDETERMINED
     said = capsys.readouterr().out
@@ -96,6 +98,7 @@ def test_a_pattern_that_selects_nothing_is_named_beside_one_that_does(tmp_path, 
     assert_in_reports(tmp_path, "no scenario is selected by --only rol-*")
 
 
+@pytest.mark.slow
 def test_a_folder_without_scenarios_is_named_beside_one_with_some(tmp_path, capsys):
     empty, saved = tmp_path / "empty", tmp_path / "saved"
     empty.mkdir()
@@ -126,6 +129,7 @@ def test_a_scope_says_when_only_a_part_of_it_was_played(capsys):
     assert "25 of 25 transitions; only 0 of their " in capsys.readouterr().out
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(("ops", "code", "count"), [((), 0, "1 scenario"), (("all",), 3, "0 scen")])
 def test_two_runs_are_alike_only_where_a_scenario_was_judged(ops, code, count, tmp_path, capsys):
     events = str(tmp_path / "events")

@@ -83,6 +83,7 @@ def failing(bench: Bench, cases: Exhaustive) -> list[str]:
     return sorted({finding.signature for finding in played if finding is not None})
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("scope", "digest", "total"),
     [
@@ -104,6 +105,7 @@ def test_the_reference_makes_every_transition_of_a_scope(
     assert failing(bench, cases) == []
 
 
+@pytest.mark.slow
 def test_the_commits_of_a_group_and_what_they_left_are_among_the_transitions() -> None:
     """[RNG-24, RNG-26] The consumer of a world commits and resumes by calls of its frontend."""
     bench = bench_of(reference_adapter())
@@ -126,6 +128,7 @@ def test_the_reference_makes_every_call_at_an_edge() -> None:
     assert failing(bench, cases) == []
 
 
+@pytest.mark.slow
 def test_the_edges_that_ship_are_those_of_the_prover() -> None:
     """`python -m bench.edges > checker/conform/edges.jsonl` writes them anew."""
     shipped = files("malachi_model.checker.conform").joinpath("edges.jsonl").read_text("utf-8")
@@ -147,6 +150,7 @@ def test_an_edge_that_is_moved_by_one_shows() -> None:
     assert found == ["fail/reply fences_to_send reply"]
 
 
+@pytest.mark.slow
 def test_without_load_a_state_is_reached_by_its_shortest_run() -> None:
     bench = bench_of(reference_adapter())
     welcome = bench.welcome()

@@ -356,6 +356,7 @@ def test_a_cursor_from_outside_has_before_it_only_what_was_sent_before() -> None
     assert judged(*sent("1"), *final(8, 40)).unread == 1
 
 
+@pytest.mark.slow
 def test_random_logs_are_judged_as_by_trying_every_order_of_their_records() -> None:
     found = [compared(seed) for seed in range(1_500)]
 
@@ -369,6 +370,7 @@ def test_random_logs_are_judged_as_by_trying_every_order_of_their_records() -> N
     }
 
 
+@pytest.mark.slow
 def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing() -> None:
     for seed in range(2_000):
         lines, is_lost = SplitTopic(seed).history()

@@ -68,6 +68,7 @@ def is_hidden_from_kafka(told: Story, fault: str | None) -> bool:
     )
 
 
+@pytest.mark.slow_except(every=7)
 @pytest.mark.parametrize("fault", [None, *FAULTS])
 def test_a_story_has_the_same_verdict_in_every_format(
     tmp_path: Path, fault: str | None, capsys: pytest.CaptureFixture[str]
@@ -432,6 +433,7 @@ def test_a_history_that_cannot_be_judged_is_refused_with_its_line(
     assert error.count("\n") == 1
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("seed", range(4))
 def test_damaged_files_are_judged_or_refused_in_one_line(
     tmp_path: Path, seed: int, capsys: pytest.CaptureFixture[str]
@@ -456,6 +458,7 @@ def test_damaged_files_are_judged_or_refused_in_one_line(
             assert error.count("\n") == (1 if code == Exit.USAGE else 0), text
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("gone", [0, 1, 2])
 def test_processes_that_work_at_the_same_time_are_blamed_for_losses_alone(
     tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]
@@ -470,6 +473,7 @@ def test_processes_that_work_at_the_same_time_are_blamed_for_losses_alone(
         assert (code == Exit.BROKEN) is bool(is_lost), (seed, capsys.readouterr().out)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("gone", [0, 1, 2])
 def test_a_group_that_is_rebalanced_is_blamed_for_losses_alone(
     tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]

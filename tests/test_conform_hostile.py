@@ -105,6 +105,7 @@ for behaviour, turn_ms in json.loads(sys.argv[2]):
 """
 
 
+@pytest.mark.slow
 def test_a_run_survives_every_hostile_adapter_with_its_exit_code_in_little_memory() -> None:
     """One process judges them all, so its peak is above that of each."""
     turns = [
@@ -143,6 +144,7 @@ def test_what_an_adapter_wrote_on_standard_error_is_kept_up_to_a_size() -> None:
     assert kept.endswith(b"the last word")
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("behaviour", "outcome", "said"),
     [

@@ -21,6 +21,7 @@ PATIENT = ("--start-ms", "120000", "--turn-ms", "60000", "--no-shrink")
 WRONG = ("--", *SERVE, "--wrong", "D09")
 
 
+@pytest.mark.slow
 def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

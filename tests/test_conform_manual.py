@@ -29,6 +29,7 @@ def section(page: str, title: str) -> str:
     return page.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("language", ["python", "javascript", "go", "elixir-port"])
 def test_a_new_adapter_in_every_language_has_the_first_verdict_of_the_page(
     language: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]

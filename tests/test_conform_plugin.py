@@ -71,6 +71,7 @@ def test_whoever_names_no_adapter_gets_no_items_and_loads_nothing(
     } & {each.strip(b" []\n") for each in loaded.stdout.split(b",")}
 
 
+@pytest.mark.slow
 def test_the_scenarios_of_a_file_are_items_with_their_claim(pytester: pytest.Pytester) -> None:
     configured(pytester, SERVE, "plan-*", ONE)
 
@@ -88,6 +89,7 @@ def test_the_scenarios_of_a_file_are_items_with_their_claim(pytester: pytest.Pyt
     assert len([each for each in listed.outlines if each.startswith(f"{CONFIG}::")]) == 10
 
 
+@pytest.mark.slow
 def test_a_failure_is_told_as_the_terminal_report_tells_it(
     pytester: pytest.Pytester, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -106,6 +108,7 @@ def test_a_failure_is_told_as_the_terminal_report_tells_it(
     assert report in failed.stdout.str()
 
 
+@pytest.mark.slow
 def test_a_run_stops_at_the_first_failure_and_runs_the_last_ones_again(
     pytester: pytest.Pytester,
 ) -> None:
@@ -121,6 +124,7 @@ def test_a_run_stops_at_the_first_failure_and_runs_the_last_ones_again(
     assert "passed" not in again.parseoutcomes()
 
 
+@pytest.mark.slow
 def test_several_processes_share_the_scenarios(pytester: pytest.Pytester) -> None:
     configured(pytester, WRONG, OTHER, ONE)
 
@@ -132,6 +136,7 @@ def test_several_processes_share_the_scenarios(pytester: pytest.Pytester) -> Non
     shared.stdout.fnmatch_lines(["wrong broker D09*; claim: L0 roll (of a selection: 2 of *)"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["argument", "option", "ini file"])
 def test_the_paths_of_a_configuration_are_taken_from_its_folder(
     pytester: pytest.Pytester, way: str
@@ -157,6 +162,7 @@ def test_the_paths_of_a_configuration_are_taken_from_its_folder(
     assert f"conform: configuration {path}" in found.outlines
 
 
+@pytest.mark.slow
 def test_an_adapter_of_the_ini_file_needs_no_configuration(pytester: pytest.Pytester) -> None:
     pytester.makeini(f"[pytest]\nconform_adapter = {shlex.join(SERVE)}\n")
     pytester.makepyfile("def test_mine(): pass")
@@ -167,6 +173,7 @@ def test_an_adapter_of_the_ini_file_needs_no_configuration(pytester: pytest.Pyte
     found.stdout.fnmatch_lines([f"conform::{OTHER} PASSED*"])
 
 
+@pytest.mark.slow
 def test_an_adapter_that_is_named_stands_before_the_one_of_the_file(
     pytester: pytest.Pytester,
 ) -> None:
@@ -185,6 +192,7 @@ until = {until}
 """
 
 
+@pytest.mark.slow
 def test_a_known_failure_is_expected_to_fail_and_strict_both_ways(
     pytester: pytest.Pytester,
 ) -> None:
@@ -237,6 +245,7 @@ def test_what_cannot_be_judged_is_a_usage_error_before_anything_runs(
     assert said in ended.stderr.str().partition("ERROR: conform: ")[2]
 
 
+@pytest.mark.slow
 def test_a_run_of_known_failures_alone_does_not_pass(pytester: pytest.Pytester) -> None:
     entry = {"id": ONE, "signature": "fail/state record_seal state.offsets", "until": "2999-01-01"}
     (pytester.path / "known.toml").write_text(KNOWN.format(**entry))

@@ -47,6 +47,7 @@ def played() -> dict[str, Played]:
     return {each.id: bench.play(each, each.steps, "L3") for each in scenarios}
 
 
+@pytest.mark.slow
 def test_it_fails_where_it_harms_and_nowhere_else(played) -> None:
     failed = {
         name: each.finding.clause for name, each in played.items() if each.finding is not None

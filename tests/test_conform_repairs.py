@@ -40,6 +40,7 @@ def test_every_repair_has_a_probe_or_a_place_outside_the_frontend():
     assert {each.repair for each in probes()} == REPAIRS.keys() - OUTSIDE.keys()
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", [each for each in REPAIRS if each not in OUTSIDE])
 def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
     found = with_repairs(name).probe("L1")
@@ -74,6 +75,7 @@ def test_no_hole_is_open_with_all_repairs_and_none_of_a_store_is_closed():
     assert found["forgotten-fence"] == found["no-majority"] == "not visible"
 
 
+@pytest.mark.slow
 def test_a_broker_with_all_repairs_passes_unasked():
     bench = with_repairs(*EVERY)
     scenarios = [*shipped()[::4], walk("mixed", 1), walk("recover", 0)]
@@ -84,6 +86,7 @@ def test_a_broker_with_all_repairs_passes_unasked():
     assert bench.found is not None, "some scenario went differently"
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("repairs", [(), EVERY])
 @pytest.mark.parametrize("name", ["D03", "D09", "D30", "D33", "D55"])
 def test_repairs_do_not_excuse_a_defect(name, repairs):
@@ -111,6 +114,7 @@ def test_the_messages_of_a_repaired_broker_fit_the_schema():
     assert [each for each in said if not validator.is_valid(each)] == []
 
 
+@pytest.mark.slow
 def test_a_repair_that_is_demanded_and_absent_is_one_cause(capsys):
     only = ["--only", "repair-*", "--only", "cross-a-refused-*"]
     served = [*SERVE, "--repairs", "open-at-edge"]

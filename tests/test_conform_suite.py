@@ -98,6 +98,7 @@ def test_the_reference_fits_what_a_broker_was_recorded_doing() -> None:
         assert bench.play(scenario, scenario.steps, "L3").finding is None, path
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("broker", FAILING, ids=lambda each: each.name)
 def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
     broker: FaultyBroker,
@@ -253,6 +254,7 @@ for kind in ("cache", "heal", "mixed"):
 """
 
 
+@pytest.mark.slow
 def test_a_transcript_is_the_same_to_the_byte_whatever_the_hash_seed() -> None:
     root = Path(__file__).parent.parent
     runs = [

@@ -159,6 +159,7 @@ def lines_in(text):
     return [json.loads(line) for line in text.splitlines()]
 
 
+@pytest.mark.slow
 def test_the_log_of_a_correct_node_is_whole_and_possible(node, environment, command, tmp_path):
     path = tmp_path / "events.jsonl"
     node.wait_until_clean()
@@ -198,6 +199,7 @@ def test_a_seal_below_the_fence_is_found_in_the_log(node, environment):
     assert "ROL-3" in {each.clause for each in report.impossible}, "\n".join(report.lines())
 
 
+@pytest.mark.slow
 def test_a_timed_run_ends_by_itself_and_an_idle_node_is_no_evidence(node, environment):
     node.wait_until_clean()
 
@@ -208,6 +210,7 @@ def test_a_timed_run_ends_by_itself_and_an_idle_node_is_no_evidence(node, enviro
     assert lines_in(text)[-1] == {"footer": {"events": 0}}
 
 
+@pytest.mark.slow
 def test_the_tracer_detaches_when_the_command_is_killed(node, environment, tmp_path):
     node.wait_until_clean()
     with tracing(node, environment, tmp_path / "events.jsonl") as tracer:
@@ -217,6 +220,7 @@ def test_the_tracer_detaches_when_the_command_is_killed(node, environment, tmp_p
     node.wait_until_clean()
 
 
+@pytest.mark.slow
 def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path):
     path = tmp_path / "events.jsonl"
     node.wait_until_clean()
@@ -234,6 +238,7 @@ def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path):
     assert judged(lines_in(path.read_text())).exit(["refresh"]) == Exit.UNDETERMINED
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("command")
 def test_the_tracer_detaches_from_a_reader_that_is_stuck(node, monkeypatch):
     monkeypatch.setattr(attaching, "DELAY_SECONDS", 1)
@@ -246,6 +251,7 @@ def test_the_tracer_detaches_from_a_reader_that_is_stuck(node, monkeypatch):
     assert attaching.trace_node(node.name, COOKIE.encode(), settings, write).word == "late"
 
 
+@pytest.mark.slow
 def test_a_node_is_refused_until_its_broker_runs_and_leaves_a_gap_when_it_dies(
     otp, environment, modules, command, tmp_path
 ):
@@ -269,6 +275,7 @@ def bare_node(erl, name, environment):
         yield name
 
 
+@pytest.mark.slow
 def test_nodes_that_cannot_be_traced_get_one_line(otp, environment, command, monkeypatch):
     with bare_node(otp / "erl", "bare@127.0.0.1", environment) as name:
         said = {"has no Malachi.Broker": command(name), "lists: ": command("nobody@127.0.0.1")}
@@ -285,6 +292,7 @@ def test_nodes_that_cannot_be_traced_get_one_line(otp, environment, command, mon
 OLD = shutil.which("erl")
 
 
+@pytest.mark.slow
 def test_an_older_node_is_told_that_it_needs_otp_27(environment, command):
     if OLD is None or (release := release_of(OLD)) >= 27:
         pytest.skip("the `erl` on the path is not older than OTP 27")

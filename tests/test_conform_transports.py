@@ -34,6 +34,7 @@ def agrees(channel: Channel) -> bool:
     return welcome.implementation == IMPLEMENTATION and found is None and session.calls == 4
 
 
+@pytest.mark.slow
 def test_the_reference_fits_over_standard_input_and_output() -> None:
     assert agrees(start(SERVE, LIMITS))
 

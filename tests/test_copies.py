@@ -205,6 +205,7 @@ def test_a_consumer_is_given_what_stands_at_the_primary_alone() -> None:
     assert not served.outcomes("the consumer reads s0")
 
 
+@pytest.mark.slow
 def test_the_search_agrees_with_a_loop_that_remembers_nothing() -> None:
     bounds = World(
         batches=((1,), ()),

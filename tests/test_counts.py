@@ -36,6 +36,7 @@ def test_every_default_scope_and_no_other_is_on_record():
     assert RECORD.keys() == {each.name for each in SCOPES if each.level is Level.QUICK}
 
 
+@pytest.mark.slow_except("client-late")
 @pytest.mark.parametrize("name", ["race", "split-again-raft", "client-late"])
 def test_the_counts_depend_on_neither_engine_nor_workers(name):
     ways = Options("plain"), *(Options("compiled", n, plain_states=7) for n in (1, 3))

@@ -93,6 +93,7 @@ def test_the_report_names_the_functions_that_ran_and_each_module_has_a_defect(ca
     assert {each.partition(".")[0] for each in ran} == {e.partition(".")[0] for e in BY_FUNCTION}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["a registration lands", "a deletion lands", "a move is sent"])
 def test_the_steps_that_compare_segments_are_proved_with_two(step):
     result = prove_step(step, REPAIRED, 2)
@@ -108,6 +109,7 @@ def test_there_are_thirty_defects_and_each_still_fits_its_function():
     )
 
 
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize(
     "defect", [*DEFECTS[:2], *DEFECTS[3:-3:3]], ids=lambda each: each["function"]
 )
@@ -143,6 +145,7 @@ def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(funct
     assert shown["before"]
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("repair", NEEDED)
 def test_without_a_needed_repair_the_proof_fails_at_its_hole(repair):
     need = NEEDED[repair]
@@ -211,6 +214,7 @@ def test_what_cannot_be_asked_for_is_refused(arguments, message, capsys):
     assert message in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_the_invariant_holds_in_the_states_of_the_open_search():
     """With two acts. `python -m bench.durability reached` searches the whole scopes."""
     states, judged, broken = judge_search("open-healing-repaired", acts=2)
@@ -231,6 +235,7 @@ def test_the_invariant_breaks_in_the_states_of_a_protocol_that_forgets_its_fence
     assert "a_sealed_segment_acknowledges_no_batch" in judge_search(name, acts=1)[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["a deletion lands", "a fence arrives", "a fence is recorded"])
 def test_another_solver_gives_the_same_answers(step):
     heard = []
@@ -241,6 +246,7 @@ def test_another_solver_gives_the_same_answers(step):
     assert [second(script(step, *each)) for each in heard] == [answer for _, answer in heard]
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("seed", range(5))
 def test_a_log_of_runs_behaves_as_the_log_of_its_records(seed):
     source = random.Random(seed)

@@ -213,6 +213,7 @@ def pytest_collection_modifyitems(items):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "situation", "code", "said"),
     [

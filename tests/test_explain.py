@@ -90,6 +90,7 @@ def test_a_finding_is_told_with_what_permits_it(capsys: pytest.CaptureFixture[st
     assert "See it again: malachi-model findings F6" in said
 
 
+@pytest.mark.slow
 def test_a_law_that_no_named_change_breaks_says_so(capsys: pytest.CaptureFixture[str]) -> None:
     unbroken = [
         name for name in laws() if (found := explanation_of(name)) and found.shown_by is None
@@ -178,6 +179,7 @@ def test_a_law_is_told_with_whether_it_is_proved() -> None:
     assert "not proved" in facts["what_the_membership_says_is_taken_over"]
 
 
+@pytest.mark.slow
 def test_every_name_can_be_explained_and_its_law_is_known() -> None:
     found = [explanation_of(name) for name in known_names()]
 

@@ -69,6 +69,7 @@ def verdict_when_saved(screen):
     return calls.run_case(parse(look(screen.link, save=True).saved)).verdict
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("path", CASES, ids=lambda path: path.stem)
 def test_a_stored_case_plays_as_run_plays_it(path):
     case = load(path)
@@ -85,6 +86,7 @@ def test_a_stored_case_plays_as_run_plays_it(path):
     assert verdict_when_saved(screen) == "as expected"
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("name", {each.show: each.name for each in reversed(SCOPES)}.values())
 def test_a_random_walk_in_each_kind_of_world_is_drawn_and_can_be_saved(name):
     chance, screen = random.Random(1), look(name)
@@ -184,6 +186,7 @@ def test_a_case_that_expects_something_else_says_so_at_that_step():
     assert screen.noted == [1]
 
 
+@pytest.mark.slow
 def test_a_failing_conformance_run_opens_with_what_the_broker_did(tmp_path):
     wrong = [sys.executable, "-m", "malachi_model.checker", "conform", "serve", "--wrong", "D09"]
     only = ["--walks", "0", "--only", "roll-a-conflict-converges-raft"]
@@ -275,6 +278,7 @@ def test_a_link_of_another_version_is_explained(changed, said):
     assert said in text
 
 
+@pytest.mark.slow
 @given(
     st.text(), st.text(), st.none() | st.integers(0, 99), st.lists(st.sampled_from(["a~1", "ä.1"]))
 )
@@ -285,6 +289,7 @@ def test_a_link_reads_back_as_it_was_written(name, case, at, steps):
     assert unpacked(link.case) == case
 
 
+@pytest.mark.slow
 @given(st.data())
 def test_a_damaged_link_opens_or_is_refused_in_words(data):
     whole = look(data.draw(st.sampled_from(["D02", link_to(str(INCIDENT))])), at=2).link

@@ -73,6 +73,7 @@ def test_a_log_that_is_not_refused_says_how_little_was_judged():
     assert (side.verdict, side.violations) == (list(judged(night(3)).lines())[-1], [])
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("kinds", "has_stamps"), [(KINDS, True), (KINDS, False), (RECOMMENDED, True)]
 )
@@ -88,6 +89,7 @@ def test_the_log_of_a_faulty_frontend_opens_where_judge_refuses_it(kinds, has_st
     assert ("counter:" in picture(screen)) == has_stamps
 
 
+@pytest.mark.slow
 def test_a_long_log_keeps_the_contradicted_event_and_drops_other_ranges():
     high = 1 << 62
     between = (stored("fence", {"ok": [n, 0]}, [["tu"[n % 2], 0], n]) for n in range(1, 3001))
@@ -158,6 +160,7 @@ def test_a_log_that_cannot_be_opened_is_one_line(arguments, said, tmp_path, monk
     assert said in line
 
 
+@pytest.mark.slow
 def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_path):
     shape = ["--frontends", "D02,reference", "--actions", "12", "--faults", "none"]
     main(["cluster", *shape, "--out", str(tmp_path)])

@@ -17,6 +17,7 @@ def only(model: Model, clause: str) -> Model:
     return replace(model, laws=tuple(law for law in model.laws if law.clause == clause))
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize(
     ("size", "states", "transitions", "depth"),
     [

@@ -58,6 +58,7 @@ def put(folder: Path, content: bytes) -> Path:
     return path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spelling", SPELLINGS)
 @anywhere
 @given(

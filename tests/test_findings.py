@@ -49,7 +49,7 @@ REMEDIED = [each for each in FINDINGS if each.remedy is not None]
 SMALL = [each for each in REMEDIED if remedy_of(each).states < LARGE]
 
 
-@pytest.mark.slow_except(every=16)
+@pytest.mark.slow_except("F64")
 @pytest.mark.parametrize("finding", SMALL, ids=lambda finding: finding.name)
 def test_a_remedy_keeps_the_law_and_breaks_only_what_it_names(finding: Finding) -> None:
     closed = try_remedy(finding, finding.scope)
@@ -142,6 +142,7 @@ def test_a_remedy_of_another_size_is_a_problem() -> None:
     assert problem == "replayed is pinned to 35 states with it, and has 34"
 
 
+@pytest.mark.slow
 def test_remedies_are_tried_and_told(capsys: pytest.CaptureFixture[str]) -> None:
     code = run(["findings", "F26", "--remedies", "--format", "json"])
 
@@ -228,6 +229,7 @@ def only_what_took(_newest: View, held: View, request: Command, reply: CommandRe
     return held if isinstance(reply, Refusal) else vnodes.command(held, request, NOW)[0]
 
 
+@pytest.mark.slow
 def test_a_refused_frontend_that_is_told_nothing_cannot_write_until_it_refreshes() -> None:
     """[RNG-43] So the smaller rule is no remedy for F6 to F8, though it breaks no law."""
     found = finding_named("F6")

@@ -97,6 +97,7 @@ def test_a_refusal_that_ends_the_wait_for_a_fence_fails_a_produce():
     assert trace.moves[-1].label.endswith("fails with sealed")
 
 
+@pytest.mark.slow
 def test_the_command_tells_harm_and_its_absence_and_saves_the_run(tmp_path, capsys):
     code = run(["defects", "D132", "D27", "--harm", "--format", "json", "--out", str(tmp_path)])
     report = json.loads(capsys.readouterr().out)
@@ -134,6 +135,7 @@ def test_every_act_is_searched_and_stands_in_the_manual():
     assert [each for each in HARMS if each not in MANUAL] == []
 
 
+@pytest.mark.slow
 def test_a_line_is_one_act_or_is_refused_by_its_words():
     draw = random.Random(17)
     lines = sorted({task.words for scope in CLIENT_SCOPES for task in tasks_in(scope)})

@@ -106,6 +106,7 @@ def without_cursors(lines, way):
             yield line
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", [each for each in ROWS if each.endswith(".jsonl")])
 def test_another_spelling_has_the_same_verdict(judge, name):
     header, *events, footer = lines = lines_of(name)
@@ -182,6 +183,7 @@ def before_shutdown(log, line):
     return "".join([*lines, line, last])
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize(
     ("consumer", "right"),
     [

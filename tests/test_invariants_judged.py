@@ -114,10 +114,12 @@ def first_violations(member, seeds, **shape):
     return {each.kind for run in runs for each in islice(violations_in(run, ["f1"]), 1)}
 
 
+@pytest.mark.slow
 def test_one_frontend_of_the_reference_without_faults_breaks_no_invariant_in_a_cluster():
     assert first_violations(Local(), range(6), actions=40, faults=()) == set()
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("defect", "invariant"),
     [

@@ -44,6 +44,7 @@ ELSEWHERE = {
 """Commands whose output is validated where they are tested, as they take long or need files."""
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize(("command", "schema"), PRINTED)
 def test_the_whole_output_keeps_to_its_schema(
     command: str, schema: str, capsys: pytest.CaptureFixture[str]

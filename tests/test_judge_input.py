@@ -157,6 +157,7 @@ def test_each_node_may_have_its_own_file(tmp_path):
     assert run(["judge", *map(str, tmp_path.iterdir())]) == Exit.OK
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("unfinished", "end", "encoding"),
     [("", "\n", "utf-8"), ('{"ev', "\n", "utf-8"), ("", "\r\n", "utf-16"), ("", "\r", "utf-8")],
@@ -175,6 +176,7 @@ def test_a_pipe_is_judged_while_it_is_open(unfinished, end, encoding):
         assert b"-:3 (fence at b): impossible" in child.stdout.read()
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("option", ["--all", "--history=clients"])
 def test_a_judge_that_reads_on_announces_an_event_while_the_pipe_is_open(tmp_path, option):
     lost = whole(produce(0, "1"), {"ok": 0}, consume(9, final=True), page(9, 0))
@@ -196,6 +198,7 @@ def test_a_judge_that_reads_on_announces_an_event_while_the_pipe_is_open(tmp_pat
     assert child.returncode == Exit.BROKEN
 
 
+@pytest.mark.slow
 def test_damage_is_announced_once_while_the_pipe_is_open():
     command = [sys.executable, "-m", "malachi_model.checker", "judge", "-"]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
@@ -269,6 +272,7 @@ def test_damaged_events_are_told_and_never_crash_the_judge(seed):
     assert any("cannot be read" in line for line in report.lines(1000))
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("seed", range(8))
 def test_reading_ahead_changes_no_report(seed):
     random = Random(seed)

@@ -389,12 +389,14 @@ def test_the_footer_of_one_vnode_does_not_close_the_log_of_another(tmp_path, end
     assert run(["judge", *map(str, tmp_path.iterdir())]) == code
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [114508, 405895, 601579, 603742, 605022])
 def test_no_cut_of_a_run_without_a_loss_raises_an_alarm(seed):
     """Each has the logs of `logs_to_cut`, and `outside_the_log` found no record in it."""
     assert list(map(first_alarming_cut, stored(f"no-loss-{seed}"))) == [0] * 5
 
 
+@pytest.mark.slow
 def test_no_cut_of_a_new_run_without_a_loss_raises_an_alarm():
     runs = map(logs_to_cut, range(30))
     whole = islice((logs for run, logs in runs if not outside_the_log(run)[0]), 2)

@@ -106,6 +106,7 @@ def verdict(lines):
     return report.exit(), found, list(report.shares())
 
 
+@pytest.mark.slow_except(every=10)
 @pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.parametrize(("seed", "faulty"), [(1, None), (3, None), (2, "D02")])
 def test_brokers_may_have_any_term_for_a_name(shape, seed, faulty):
@@ -231,6 +232,7 @@ def test_null_in_effects_stamps_and_records_is_a_field_that_is_left_out(judge):
     assert judge(log) == judge(correct())
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     "write",
     [

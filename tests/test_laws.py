@@ -35,7 +35,7 @@ def names_of(model: Model) -> set[str]:
     return {law.name for law in model.laws} | {law.name for law in model.step_laws}
 
 
-@pytest.mark.slow_except(every=8)
+@pytest.mark.slow_except(every=11)
 @pytest.mark.parametrize("change", UNNUMBERED, ids=lambda change: change.name)
 def test_a_law_notices_a_change_that_has_no_number(change: Defect) -> None:
     model = judged_by(change.put_into(change.scope), {change.caught_by})
@@ -58,6 +58,7 @@ def test_every_fault_is_recorded_in_a_world_of_the_default_check() -> None:
     assert elsewhere == {"D18", "D150"}
 
 
+@pytest.mark.slow
 def test_every_law_of_the_default_scopes_has_a_defect_or_a_mutant() -> None:
     judging = set().union(*(names_of(scope.build()) for scope in DEFAULT))
 
@@ -66,7 +67,7 @@ def test_every_law_of_the_default_scopes_has_a_defect_or_a_mutant() -> None:
     assert judging - broken <= HARMS  # test_harm has a fault for each of these
 
 
-@pytest.mark.slow_except(every=10)
+@pytest.mark.slow_except(every=35)
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
 def test_a_finding_shows_at_its_known_length(finding: Finding) -> None:
     report = report_of(finding.name)

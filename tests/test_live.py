@@ -69,6 +69,7 @@ def spy(monkeypatch, kind, name):
 # A cluster that behaves
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("generation", ["G1", "G2", "G3"])
 def test_a_calm_run_detects_the_protocol_uses_every_node_and_can_be_judged_again(
     generation, against, tmp_path, capsys, monkeypatch
@@ -115,6 +116,7 @@ def test_an_advertised_address_is_mapped_or_refused(capsys, tmp_path):
         assert live(capsys, tmp_path, *given, "--map", f"{advertised}={real}")[0] == 0
 
 
+@pytest.mark.slow
 def test_tls_is_verified_and_a_client_certificate_logs_in(against, capsys, tmp_path, monkeypatch):
     cert, key = servers.make_certificate(tmp_path)
     context = server_tls(cert, key)
@@ -245,6 +247,7 @@ def produce_with(monkeypatch, error_of):
     monkeypatch.setattr(RunningCluster, "produce", changed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("generation", "wanted"),
     [
@@ -342,6 +345,7 @@ def test_a_reader_that_is_refused_to_the_end_names_the_error(against, monkeypatc
     assert "auditor 1 could not read to the end (sealed_segment_unreadable)" in out
 
 
+@pytest.mark.slow
 def test_an_empty_page_before_the_markers_is_not_the_end(against, monkeypatch):
     page, turns = G1Session._page, count()  # noqa: SLF001 - the test changes the server
 
@@ -355,6 +359,7 @@ def test_an_empty_page_before_the_markers_is_not_the_end(against, monkeypatch):
         assert against(cluster)[0] == 0
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("generation", ["G1", "G3"])
 def test_a_cluster_that_forgets_the_topic_has_lost_its_records(generation, against, monkeypatch):
     produces, listed, known = [], RunningCluster.listed, RunningCluster.known_ranges
@@ -406,6 +411,7 @@ def fault_file(folder, tables, lasts=0.01):
     return path
 
 
+@pytest.mark.slow
 def test_faults_get_their_variables_are_noted_and_are_undone(against, tmp_path):
     log = tmp_path / "log"
     tables = f"""
@@ -456,6 +462,7 @@ def test_a_fault_whose_turn_never_came_leaves_the_run_undecided(against, tmp_pat
     assert "give more --seconds" in out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("tables", "words"),
     [
@@ -503,6 +510,7 @@ def test_a_wrong_fault_file_gets_one_line(text, words, capsys, tmp_path):
     assert_refused(ended, "f.toml", words)
 
 
+@pytest.mark.slow
 def test_ctrl_c_undoes_the_fault_and_judges_what_was_seen(tmp_path):
     tables = (
         "[pause]\ndo = 'touch paused; until test -e sent; do sleep 0.05; done; touch whole'\n"

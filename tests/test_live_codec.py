@@ -163,6 +163,7 @@ def values_of(layout):  # noqa: PLR0911 - one for each kind of layout
 PAYLOADS = st.one_of(st.tuples(st.just(each), values_of(each)) for each in LAYOUTS)
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(PAYLOADS, st.integers(0, 1 << 16), st.integers(0, 255))
 def test_a_payload_comes_back_and_a_damaged_one_is_refused_or_is_another_payload(drawn, at, byte):
@@ -182,6 +183,7 @@ def test_a_payload_comes_back_and_a_damaged_one_is_refused_or_is_another_payload
 NUMBERS = st.integers(0, (1 << 31) - 1)
 
 
+@pytest.mark.slow
 @given(
     st.dictionaries(NUMBERS, st.tuples(NUMBERS, NUMBERS), max_size=4), st.text(), st.integers(1, 9)
 )

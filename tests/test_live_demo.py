@@ -40,6 +40,7 @@ def demo(capsys, folder, *arguments):
     return code, report
 
 
+@pytest.mark.slow_except("G3")
 @pytest.mark.parametrize("generation", ["G1", "G3"])
 def test_the_demo_passes_under_every_fault(generation, capsys, tmp_path):
     given = ("--generation", generation, "--seconds", "2", "--patience", "60")
@@ -52,7 +53,7 @@ def test_the_demo_passes_under_every_fault(generation, capsys, tmp_path):
     assert all(map(validator("history").is_valid, history_in(tmp_path)))
 
 
-@pytest.mark.slow_except(every=5)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("defect", "generation", "kind"),
     [
@@ -90,6 +91,7 @@ def test_a_record_cannot_start_a_wrapped_line_with_a_command_of_github():
     assert not [each for each in parts if each.lstrip().startswith("::")]
 
 
+@pytest.mark.slow
 def test_in_simulated_time_a_run_is_the_same_in_every_process(action, capsys, tmp_path):
     with simulated_time():
         live(capsys, tmp_path, *shlex.split(FAILING))
@@ -145,6 +147,7 @@ def test_the_action_fails_marks_the_anomalies_and_keeps_every_report(action):
     assert sorted(each.suffix for each in kept.iterdir()) == [".html", ".jsonl", ".md", ".xml"]
 
 
+@pytest.mark.slow
 def test_the_page_shades_the_faults_and_shows_the_life_of_a_record_as_text(action):
     (path,) = action[2].glob("*.html")
     page, lines = parsed(path.read_text("utf-8")), history_in(action[2])
@@ -185,6 +188,7 @@ def test_junit_and_markdown_show_a_value_as_text(action):
     assert not [each for tag in ("img", "script", "strong") for each in summary.iter(tag)]
 
 
+@pytest.mark.slow
 def test_the_manual_shows_what_a_defect_prints(capsys, tmp_path, monkeypatch):
     blocks = BLOCK.findall((ROOT / "docs" / "guides" / "check-a-cluster.md").read_text("utf-8"))
     ((command, shown),) = next(typed(text) for _, kind, text in blocks if kind == "text")

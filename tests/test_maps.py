@@ -20,6 +20,7 @@ class Clumsy(int):
         return int(self) % 50 << 60
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("key", [int, str, Clumsy])
 @pytest.mark.parametrize("seed", range(3))
 def test_any_changes_leave_what_they_leave_of_a_dictionary(key, seed):
@@ -94,6 +95,7 @@ def test_it_has_what_the_map_of_immutables_has():
     assert public <= set(dir(PersistentMap))
 
 
+@pytest.mark.slow
 def test_without_immutables_it_is_what_the_reference_uses():
     """Fewer packages change no result: the same search finds the same states."""
     program = (

@@ -31,6 +31,7 @@ def test_every_world_of_the_released_default_is_searched_in_raft_and_no_fewer_st
     assert sum(each.size.states for each in today) >= sum(row["states"] for row in old)
 
 
+@pytest.mark.slow
 def test_only_the_invariants_of_the_other_mode_are_left_out_in_raft():
     left_out = set()
     for scope in DEFAULT:
@@ -58,6 +59,7 @@ def test_a_name_has_one_world_and_one_mode(name):
     assert scope_named(name) is None
 
 
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize(
     ("scope", "finding"),
     [
@@ -79,6 +81,7 @@ def test_a_finding_passes_by_its_own_signature_alone(scope, finding):
     assert unlisted.trace is not None
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("fault", "scope", "law"),
     [

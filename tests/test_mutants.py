@@ -170,6 +170,7 @@ def test_a_mutant_is_asked_for_by_its_name_or_how_it_begins() -> None:
     assert not is_named(mutant, ["roll"])
 
 
+@pytest.mark.slow
 def test_what_the_type_checker_refuses_is_no_mutant(tmp_path: Path) -> None:
     source = "def f(a: int, b: str) -> int:\n    return a + len(b)\n\n\nSOME = f(1, '')\n"
     made = mutants_of(page(tmp_path, source).path.parent)
@@ -185,6 +186,7 @@ def test_what_the_type_checker_refuses_is_no_mutant(tmp_path: Path) -> None:
     assert any("a - len(b)" in mutant.source for mutant in made if mutant.name in passed)
 
 
+@pytest.mark.slow
 def test_a_complaint_about_the_unchanged_reference_is_no_verdict(tmp_path: Path) -> None:
     made = mutants_of(page(tmp_path, "def f(a: int) -> str:\n    return a + 1\n").path.parent)
     (tmp_path / "spec").mkdir()

@@ -76,6 +76,7 @@ UNCHANGED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "old", "new", "moved"),
     [
@@ -93,6 +94,7 @@ def test_a_planted_change_reaches_everybody_who_imported_it(
     assert store.Log(Offset(3)).end == 3
 
 
+@pytest.mark.slow
 def test_probes_say_which_statements_ran() -> None:
     mutant = ALL["store:fence:operand_dropped:1"]
 
@@ -163,6 +165,7 @@ def test_a_law_kills_what_no_test_notices(pool: Pool) -> None:
     assert answer["by"].startswith("settling: ")
 
 
+@pytest.mark.slow
 def test_a_server_that_cannot_collect_says_so(tmp_path: Path) -> None:
     broken = tmp_path / "test_broken.py"
     broken.write_text("import nothing_of_this_name\n", "utf-8")
@@ -176,6 +179,7 @@ def test_what_a_server_cannot_do_ends_the_run(pool: Pool) -> None:
         list(pool.ask([{"probe": ["no such test"]}]))
 
 
+@pytest.mark.slow
 def test_a_pool_that_closes_leaves_no_mutant_running() -> None:
     mutant = ALL["rolling:_clear_fencing:guard_dropped:1"]
     endless = replace(mutant, edit=replace(mutant.edit, text="while True: pass"))
@@ -230,6 +234,7 @@ def test_a_fork_that_dies_has_raised() -> None:
     assert (answer["verdict"], answer["how"]) == ("raised", "exception")
 
 
+@pytest.mark.slow
 def test_a_run_tries_what_its_journal_does_not_know(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

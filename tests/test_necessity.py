@@ -71,7 +71,7 @@ def test_the_page_is_as_it_is_written() -> None:
     assert PAGE.read_text("utf-8") == written(in_order)
 
 
-@pytest.mark.slow_except(every=9)
+@pytest.mark.slow_except(every=16)
 @pytest.mark.parametrize("entry", SAMPLE, ids=lambda entry: entry.law)
 def test_a_law_alone_notices_its_change(entry: Entry) -> None:
     assert list(tried(entry).problems()) == []
@@ -123,6 +123,7 @@ def test_a_defect_is_taken_before_what_has_no_number_and_a_small_world_first() -
     assert first_of_each([nameless, large, small]) == {"a_law": small}
 
 
+@pytest.mark.slow
 def test_the_command_tries_the_change_of_a_law(capsys: pytest.CaptureFixture[str]) -> None:
     code = run(["defects", "--only", SAMPLE[0].law])
 

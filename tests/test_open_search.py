@@ -68,7 +68,7 @@ def test_the_search_of_the_cluster_reports_what_the_plain_search_does(name):
     assert assert_both_searches_agree(scope_named(name).build).verdict == "holds"
 
 
-@pytest.mark.slow_except(every=30)
+@pytest.mark.slow_except(every=62)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda each: each.name)
 def test_both_searches_end_alike_with_each_defect(defect):
     scope = SHOWN_IN.get(defect.name, "open-replicated:acts=1")
@@ -131,6 +131,7 @@ def orders_in(name):
     return {begun for _, begun in seen}, overlaps
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["open-replicated", "open-replicated-repaired"])
 def test_each_pair_and_each_triple_of_mechanisms_races_in_the_default_check(name):
     kinds = sorted({*MECHANISMS.values()})
@@ -147,6 +148,7 @@ def test_each_pair_and_each_triple_of_mechanisms_races_in_the_default_check(name
     }
 
 
+@pytest.mark.slow
 def test_a_counterexample_is_shortest_and_can_be_saved_and_played(tmp_path, capsys):
     report = search(world_with("open-rolled:acts=2,faults=0", {}))
     begun = [each for each in report.trace.moves if each.step != "the start goes on"]
@@ -186,6 +188,7 @@ def test_a_breach_that_no_hole_explains_is_news():
     assert report.trace.law.name == "no_acknowledged_record_is_lost"
 
 
+@pytest.mark.slow
 def test_the_report_counts_the_breaches_of_each_hole(capsys):
     assert run(["check", "open-pair", "--format", "json"]) == Exit.OK
     report = json.loads(capsys.readouterr().out)

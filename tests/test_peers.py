@@ -34,6 +34,7 @@ The depth of the complete state graph search is 27.
 VERIFIER = "Status:\n\n\t{status}\n\n\t23867 states, 119514 rules fired in 1s.\n"
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("size", [SMALL, Size(2, 2, 1)])
 def test_the_plain_loop_finds_the_known_states_and_transitions(size: Size) -> None:
     found = explore(size)
@@ -170,6 +171,7 @@ def test_a_run_tells_its_time_and_the_memory_it_held(tmp_path: Path) -> None:
     assert 64_000_000 <= ended.peak_bytes <= 200_000_000 + psutil.Process().memory_info().rss
 
 
+@pytest.mark.slow
 def test_the_memory_of_processes_that_a_command_starts_is_added_up(tmp_path: Path) -> None:
     child = "import time; block = bytearray(b'x') * 40_000_000; time.sleep(1.5)"
     both = f"""
@@ -257,6 +259,7 @@ def test_an_entrant_that_leaves_states_out_may_count_fewer(tmp_path: Path) -> No
     assert race.row(lanes[1], 1.0)["states"] == 1_500
 
 
+@pytest.mark.slow
 def test_our_search_up_to_symmetry_races_too(tmp_path: Path) -> None:
     lanes = _race(tmp_path, pythons.ours_symmetric(race.COMMAND))
 

@@ -36,6 +36,7 @@ def made() -> tuple[Drawing, ...]:
     return tuple(drawings())
 
 
+@pytest.mark.slow
 def test_the_graph_of_the_manual_is_not_stale_and_told_in_words(made: tuple[Drawing, ...]) -> None:
     """Run `malachi-model draw --graphs`, and commit what it writes of `life-of-segment`.
 

@@ -82,6 +82,7 @@ def test_a_law_that_is_broken_where_it_does_not_speak_is_a_fault_of_its_premise(
         search(counters(step_laws=(step_law,)))
 
 
+@pytest.mark.slow
 def test_every_law_says_when_it_speaks() -> None:
     """In words and as a function; a law that says nothing cannot be bound to a world."""
     with pytest.raises(AssertionError, match="does not say when it speaks"):
@@ -94,6 +95,7 @@ def test_every_law_says_when_it_speaks() -> None:
     assert premises()["an_owed_roll_is_kept"].words == "a roll was owed before"
 
 
+@pytest.mark.slow
 def test_what_is_listed_as_idle_judges_that_world() -> None:
     """Each pair of a scope and a law, so that no reason outlives what it explains."""
     laws = {scope.name: {law.name for law in judging(scope.build())} for scope in SCOPES}
@@ -101,6 +103,7 @@ def test_what_is_listed_as_idle_judges_that_world() -> None:
     assert [pair for pair in reasons() if pair[1] not in laws.get(pair[0], ())] == []
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize(
     "name", ["quiet", "moves-raft", "split-again-raft", "overlap-raft", "read-overrun-raft"]
 )
@@ -146,6 +149,7 @@ def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further() -> None:
     )
 
 
+@pytest.mark.slow
 def test_every_law_speaks_in_some_default_world() -> None:
     """Where it is turned round; there it is listed as idle nowhere."""
     laws = {law.name for scope in DEFAULT for law in judging(scope.build())}
@@ -164,6 +168,7 @@ def test_a_law_that_is_negated_falls_at_once(negated: Negated) -> None:
     assert report.trace.law.name == negated.law
 
 
+@pytest.mark.slow
 def test_the_command_turns_the_laws_round_that_are_named(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -176,6 +181,7 @@ def test_the_command_turns_the_laws_round_that_are_named(
     assert (row["law"], row["steps"]) == ("an_owed_roll_is_kept", 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
@@ -253,6 +259,7 @@ def silently_judged(judge: Callable[[], object]) -> tuple[set[str], set[str], se
     return asked, spared, wrong
 
 
+@pytest.mark.slow
 def test_a_law_that_says_no_more_than_yes_does_not_speak() -> None:
     """The guards in a law and the premise above it are one and the same."""
     models = [scope_named(name) for name in ("moves", "healing", "settling")]

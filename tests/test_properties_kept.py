@@ -16,6 +16,7 @@ def kept() -> tuple[Kept, ...]:
     return table()
 
 
+@pytest.mark.slow
 def test_every_property_is_kept(kept: tuple[Kept, ...]) -> None:
     assert [each.name for each in kept] == list(properties())
     assert [hole for each in kept for hole in each.holes()] == []
@@ -45,11 +46,13 @@ def test_the_table_names_each_check(kept: tuple[Kept, ...]) -> None:
     assert holes.by["pinned"][0] in as_text([holes])
 
 
+@pytest.mark.slow
 def test_the_command_shows_what_keeps_a_property(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["spec", "--properties", "p3"]) == Exit.OK
     assert "inevitable f2_leaves_a_stale_head_at_last" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [(["S99"], "S99 is no property"), (["--format", "json"], "no other form than text")],

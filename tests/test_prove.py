@@ -192,6 +192,7 @@ def test_a_process_that_is_killed_leaves_its_step_unknown() -> None:
     assert results.get(timeout=60)["unknown"] == "the process that worked on it ended"
 
 
+@pytest.mark.slow
 def test_an_interrupt_ends_all_processes_and_is_told_in_one_line() -> None:
     command = [sys.executable, "-m", "malachi_model.checker", "prove", "--fresh"]
     with subprocess.Popen(
@@ -211,6 +212,7 @@ def test_an_interrupt_ends_all_processes_and_is_told_in_one_line() -> None:
     assert end == "malachi-model: interrupted before there was anything to report"
 
 
+@pytest.mark.slow
 def test_what_is_not_decided_in_time_is_no_proof(capsys: pytest.CaptureFixture[str]) -> None:
     code, report = report_of(["--segments", "1", "--timeout", "0.001"], capsys)
 
@@ -219,6 +221,7 @@ def test_what_is_not_decided_in_time_is_no_proof(capsys: pytest.CaptureFixture[s
     assert {"the time is used up"} <= {step["unknown"] for step in report["steps"]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["", "0\n{}"])
 def test_a_damaged_file_is_not_taken_for_a_proof(text: str, tmp_path: Path) -> None:
     proofs = Proofs(Asked(1), REFERENCE)
@@ -231,6 +234,7 @@ def test_a_damaged_file_is_not_taken_for_a_proof(text: str, tmp_path: Path) -> N
     assert proofs.kept("initially") is None
 
 
+@pytest.mark.slow
 def test_a_worker_is_not_taken_from_the_folder_it_is_started_in(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -256,6 +260,7 @@ def test_a_worker_that_cannot_be_started_leaves_its_step_unknown(
     assert len(found) == 2
 
 
+@pytest.mark.slow
 def test_what_is_not_decided_is_not_kept() -> None:
     proofs = Proofs(Asked(1, timeout=1e-9), REFERENCE)
 

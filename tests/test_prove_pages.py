@@ -91,6 +91,7 @@ def stage_for(defect: str) -> Obligation:
     return consuming(rules, 3, FAILING if defect == "D57" else UNTROUBLED)
 
 
+@pytest.mark.slow_except(every=6)
 @pytest.mark.parametrize("defect", sorted(REFUTED))
 def test_a_defect_of_pages_is_refuted_on_plain_integers(defect: str) -> None:
     """The page that is shown is really what the changed rule answers."""
@@ -113,6 +114,7 @@ def asking_too_far(
     return reading_machine.read(front, range_id, further, most, stores)
 
 
+@pytest.mark.slow
 def test_a_read_that_is_wrong_from_a_billion_on_is_refuted() -> None:
     stage = one_read(Rules(read=asking_too_far), 1)
     law = "a_read_steps_over_no_stored_record"

@@ -128,6 +128,7 @@ def test_a_step_is_known_for_each_law_that_can_be_left_out() -> None:
     assert set(RESTING) == {law.__name__ for law in TAKEN_OUT}
 
 
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("law", RESTING)
 def test_what_rests_on_a_law_is_refuted_without_it_and_the_law_is_named(law: str) -> None:
     """[ROL-43, PRD-10, PRD-15, RNG-42] By a state that this very law excludes."""
@@ -141,6 +142,7 @@ def test_what_rests_on_a_law_is_refuted_without_it_and_the_law_is_named(law: str
     assert told[other]["before"] != told[other]["after"] or not told[other]["changes"]
 
 
+@pytest.mark.slow
 def test_a_law_left_out_is_told_with_two_states_and_no_run(
     only: Callable[..., None], capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -203,6 +205,7 @@ def test_questions_are_written_into_no_folder_of_others(
     assert "holds other files" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -223,6 +226,7 @@ def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
     assert len(outcome.reach.traces[law].moves) == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["False", "seen.next_offset < 1_000_000"])
 def test_a_law_that_is_made_false_is_refuted_by_the_command(
     change: str,
@@ -258,6 +262,7 @@ def test_a_law_that_is_made_false_is_refuted_by_the_command(
     assert change == "False" or max(values[0].values()) >= 1_000_000
 
 
+@pytest.mark.slow
 def test_a_process_that_is_killed_makes_its_step_unknown_and_exits_with_3(
     only: Callable[..., None],
     monkeypatch: pytest.MonkeyPatch,
@@ -287,6 +292,7 @@ def adopt_below_a_million(
     return (front, True) if last >= 1_000_000 else REFERENCE.adopt_answer(front, dispatch, last)
 
 
+@pytest.mark.slow
 def test_what_only_large_numbers_break_is_reached_with_large_numbers() -> None:
     """[PRD-23] No run of small batches breaks the law; a batch of a million records does."""
     law = "an_answer_only_raises_the_counter"
@@ -300,6 +306,7 @@ def test_what_only_large_numbers_break_is_reached_with_large_numbers() -> None:
     assert "faults" in dict(found.worlds)
 
 
+@pytest.mark.slow
 def test_no_run_of_the_reference_breaks_a_law_that_is_proved() -> None:
     """As far as a small world goes, with every law judged in each of its states."""
     bounds = World(segments=1, refreshes=(1, 0), sweepers=("f1",), faults=1)
@@ -320,6 +327,7 @@ def test_a_state_that_breaks_a_law_is_excluded_by_it() -> None:
     assert all(is_kept(law.__name__, parts) for law in LISTING_LAWS)
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("defect", ["D02", "D03", "D12"])
 def test_a_run_to_what_a_defect_breaks_is_found_without_its_scope(defect: str) -> None:
     law = "a_sealed_length_is_what_closing_answered"
@@ -329,6 +337,7 @@ def test_a_run_to_what_a_defect_breaks_is_found_without_its_scope(defect: str) -
     assert found.traces[REFUTED[defect].law].moves
 
 
+@pytest.mark.slow
 def test_another_solver_gives_the_same_answers_to_what_is_exported(
     only: Callable[..., None], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -129,6 +129,7 @@ CHANGES: dict[str, tuple[Change, int, str, Mapping[str, int]]] = {
 """What a function of a turn does instead, where it is given the page so far, and what falls."""
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", CHANGES)
 def test_a_change_of_one_turn_is_refuted_and_the_turn_can_be_taken_again(
     name: str, monkeypatch: pytest.MonkeyPatch

@@ -176,6 +176,7 @@ def test_in_memory_a_command_whose_answer_was_lost_changes_the_recorded_control_
     assert (result.verdict, result.agree) == ("agrees", 3)
 
 
+@pytest.mark.slow
 def test_the_schema_takes_every_kind_of_line_that_was_recorded() -> None:
     shown: dict[str, Line] = {}
     for path in sorted(path_of("188").parent.parent.rglob("*.jsonl")):
@@ -196,6 +197,7 @@ def places(term: Any, way: tuple = ()) -> list[tuple]:
     return [way, *(place for key, one in inner for place in places(one, (*way, key)))]
 
 
+@pytest.mark.slow
 def test_what_the_schema_refuses_never_agrees(tmp_path: Path) -> None:
     """Seeded changes of recorded lines: each that breaks the schema is refused or differs."""
     random, refused = Random(7), 0

@@ -122,6 +122,7 @@ def test_a_state_is_shown_in_words() -> None:
     assert (words["gone"], words["f2 counter"]) == ("none", None)
 
 
+@pytest.mark.slow
 def test_the_search_of_a_world_of_restarts_agrees_with_a_loop_that_remembers_nothing() -> None:
     shared = World(batches=((1,), (1,)), segments=1, roll_at=0, refreshes=(0, 1))
     model = model_of("small", replace(shared, restarts={"f2": 1}))
@@ -136,6 +137,7 @@ def test_the_search_of_a_world_of_restarts_agrees_with_a_loop_that_remembers_not
     assert report.states > 300
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     "scope", [each for each in SCOPES if each.needs], ids=lambda scope: scope.name
 )

@@ -175,6 +175,7 @@ runpy.run_path(sys.argv[1], run_name="__main__")
 """Runs a program where the checkout is on the path, and nothing of it is installed."""
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("first", [(), ("-c", NOT_INSTALLED)], ids=["installed", "on the path"])
 def test_a_program_that_was_written_against_the_release_prints_the_same(first, tmp_path):
     done = subprocess.run(
@@ -231,6 +232,7 @@ def unpack(archive, folder):
         opened.extractall(folder, filter="data")
 
 
+@pytest.mark.slow
 def test_every_case_and_recording_of_the_first_release_runs_as_it_says(tmp_path, capsys):
     unpack(DATA / FIRST / "cases.tgz", tmp_path)
 
@@ -238,6 +240,7 @@ def test_every_case_and_recording_of_the_first_release_runs_as_it_says(tmp_path,
     assert run(["replay", str(tmp_path)]) == Exit.OK, capsys.readouterr().out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "code"),
     [
@@ -265,6 +268,7 @@ def files(tmp_path_factory):
     return folder
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commit", ["b3ba119", "64bebea", "9734c5a"])
 def test_every_wording_of_an_outcome_that_a_version_wrote_is_played(commit, tmp_path, capsys):
     """That commit wrote these walks, chosen so that each wording that it came to occurs in one.
@@ -287,6 +291,7 @@ def test_every_wording_of_an_outcome_that_a_version_wrote_is_played(commit, tmp_
     assert code == (Exit.BROKEN if wrong else Exit.OK)
 
 
+@pytest.mark.slow
 def test_every_module_of_the_checker_is_found_under_its_released_name():
     lists = [(DATA / each / "modules.txt").read_text("utf-8") for each in RELEASES]
     released_names = sorted({name for each in lists for name in each.split()})

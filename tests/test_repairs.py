@@ -52,7 +52,7 @@ def strictly(name, rules=None):
     return search(scripted(name, world.script, world.faults, rules or rules_of(name), WATCHFUL))
 
 
-@pytest.mark.slow_except(every=10)
+@pytest.mark.slow_except("enough-fences")
 @pytest.mark.parametrize("repair", REPAIRS)
 def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
     start, _, kinds = SHOWN_IN[repair].partition(":")
@@ -63,6 +63,7 @@ def test_without_one_repair_the_open_search_finds_its_hole_again(repair):
     assert [each for each in CAUSES if each.name in opened and repair in each.repairs]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", ["rolled", "split"])
 def test_a_refusal_that_brings_the_winner_is_not_enough(start):
     """[REP-1] The cheaper repair: only a refusal brings the topic."""

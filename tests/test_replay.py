@@ -19,6 +19,7 @@ def whole() -> ReplayResult:
     return replay_paths([TRACES])
 
 
+@pytest.mark.slow
 def test_every_recorded_call_agrees_or_is_a_known_deviation(whole: ReplayResult) -> None:
     assert (whole.unexplained, whole.stale, whole.malformed) == (0, (), ())
     assert (whole.files, whole.calls) == (202, 6945)
@@ -26,6 +27,7 @@ def test_every_recorded_call_agrees_or_is_a_known_deviation(whole: ReplayResult)
     assert (whole.verdict, whole.exit_code) == ("agrees", 0)
 
 
+@pytest.mark.slow
 def test_a_known_deviation_is_unexplained_without_the_table(whole: ReplayResult) -> None:
     known = sorted((one.file, one.n, one.clause) for one in whole.known)
 

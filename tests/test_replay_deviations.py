@@ -45,6 +45,7 @@ def kinds_of(*changes: dict[str, str], **change: str) -> str:
     return f'"deviations": {json.dumps([sound | one for one in changes or (change,)])}'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("gone", KINDS, ids=lambda kind: kind.name)
 def test_removing_any_kind_turns_replay_red(gone: Deviation) -> None:
     shown = {one.file for one in replay_paths([TRACES]).known if one.deviation == gone.name}

@@ -154,6 +154,7 @@ def at(line: Line, place: str) -> object:
     return here
 
 
+@pytest.mark.slow
 def test_no_leaf_of_a_recording_can_change_unnoticed(tmp_path: Path) -> None:
     lines = lines_of(ROLL)
     shown = ("reply", "effects", "state", "authority", "store")
@@ -274,6 +275,7 @@ print(json.dumps(replay_paths(sys.argv[1:]).as_json()))
 """
 
 
+@pytest.mark.slow
 def test_a_report_is_the_same_whatever_the_hash_seed(tmp_path: Path) -> None:
     lines = lines_of(ROLL)
     for at_line in (3, 4):

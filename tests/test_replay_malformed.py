@@ -213,6 +213,7 @@ def test_a_long_row_of_escapes_takes_no_long_time() -> None:
     assert time.process_time() - began < 5
 
 
+@pytest.mark.slow
 @settings(max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(data=st.data())
 def test_whatever_bytes_a_recording_holds_replay_comes_to_a_verdict(

@@ -39,6 +39,7 @@ def calls_of(path: Path) -> list[Line]:
     return [json.loads(line) for line in path.read_text("utf-8").splitlines()[1:]]
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("view", [single(), sharded(VNODES)], ids=["one vnode", "two vnodes"])
 def test_a_recorded_state_comes_back_as_it_was_written(view: View) -> None:
     running = Frontend(Options(()), view)

@@ -127,7 +127,7 @@ OF_THE_SAME_STEPS = {
 """Worlds that other ones count for: the same steps, with other bounds."""
 
 
-@pytest.mark.slow_except(every=14)
+@pytest.mark.slow_except(every=28)
 @pytest.mark.parametrize("name", SMALLER)
 def test_a_smaller_size_is_counted_the_same_by_a_loop_that_remembers_nothing(name: str) -> None:
     scope = scope_named(name)
@@ -165,6 +165,7 @@ WITHOUT_SETTINGS = {"repairs", "settling", "renewing", "holding", "split-again",
 FEW = 3_000
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize(
     "scope",
     [

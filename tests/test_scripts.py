@@ -102,6 +102,7 @@ def test_a_script_is_not_searched_with_unknown_sizes(capsys):
     assert "its script names each record" in capsys.readouterr().err
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("law", ["a_wrong_request_is_refused", "no_record_expires_before_its_time"])
 def test_the_run_that_explains_an_invariant_of_harm_can_be_seen_again(law, capsys):
     run(["explain", law])

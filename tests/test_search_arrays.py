@@ -81,6 +81,7 @@ def test_ways_within_a_region_are_the_shortest() -> None:
     assert all(ways.distance[each] == far for each, far in expected.items() if each != "begin")
 
 
+@pytest.mark.slow
 def test_a_graph_of_many_edges_is_looked_at_within_seconds() -> None:
     states, edges = 100_000, 600_000
     draw = random.Random(1)

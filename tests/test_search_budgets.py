@@ -83,6 +83,7 @@ def test_a_search_stops_where_even_what_is_no_row_does_not_fit(
     assert stop.sentence == "what cannot be kept in files takes 150 MB, and 100 MB are allowed"
 
 
+@pytest.mark.slow
 def test_a_search_that_changes_its_layout_on_disk_stays_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -40,6 +40,7 @@ def counts(report: Report) -> tuple[int, int, int]:
     return report.states, report.transitions, report.depth
 
 
+@pytest.mark.slow
 def test_a_search_that_was_stopped_goes_on_and_ends_as_if_it_never_was(tmp_path: Path) -> None:
     whole = search(fencecore(*SIZE), options=options(None))
 
@@ -55,6 +56,7 @@ def test_a_search_that_was_stopped_goes_on_and_ends_as_if_it_never_was(tmp_path:
     assert last.laws == whole.laws
 
 
+@pytest.mark.slow
 def test_a_trace_is_the_same_after_a_stop(tmp_path: Path) -> None:
     model = counters(80, laws=(below(60),))
     whole = search(model, options=options(None, plain_states=50))
@@ -129,6 +131,7 @@ def test_rules_that_answer_otherwise_are_refused_though_they_look_the_same(
         search(counters(12), options=options(tmp_path, plain_states=50, resume=True))
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("name", ["rows-0-0", "rows-0-1", "calls"])
 def test_a_damaged_checkpoint_is_refused(tmp_path: Path, name: str) -> None:
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
@@ -154,6 +157,7 @@ def test_a_checkpoint_of_another_version_or_no_checkpoint_at_all_is_refused(
             read_state(tmp_path, counters(), is_reduced=False)
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", ["firsts", "ends", "counts", "transitions", "plain_states"])
 def test_a_checkpoint_that_says_other_numbers_than_were_kept_is_refused(
     tmp_path: Path, name: str
@@ -168,6 +172,7 @@ def test_a_checkpoint_that_says_other_numbers_than_were_kept_is_refused(
         search(counters(80), options=options(tmp_path, plain_states=50, resume=True))
 
 
+@pytest.mark.slow
 def test_where_there_is_no_checkpoint_the_search_begins_anew_and_says_so(tmp_path: Path) -> None:
     said: list[str] = []
 
@@ -199,6 +204,7 @@ def test_a_search_on_disk_counts_the_same(tmp_path: Path, monkeypatch: pytest.Mo
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_a_full_disk_is_a_clean_stop_from_which_the_search_goes_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -246,6 +252,7 @@ def test_a_disk_that_is_full_from_the_start_is_a_clean_stop_as_well(
     assert line.startswith(f"no room for states in {tmp_path}: No space left on device; ")
 
 
+@pytest.mark.slow
 def test_an_interrupted_search_keeps_what_it_found(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -76,6 +76,7 @@ def defective() -> Model:
     return replace(model, laws=tuple(law for law in model.laws if law.clause == ACK))
 
 
+@pytest.mark.slow_except(every=8)
 @pytest.mark.parametrize("workers", [1, 2])
 @pytest.mark.parametrize(
     "model",
@@ -132,6 +133,7 @@ def drawn(seed, idle=0):
     return Model("drawn", dict.fromkeys(names, 0), steps, (law,) * (seed % 2))
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("seed", range(20))
 def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
     monkeypatch.setattr(compiled_search, "LARGE", 20)
@@ -141,6 +143,7 @@ def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
     assert same(search(model, options=compiled(plain_states=1)), search(model, options=PLAIN))
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("idle", [0, 55, 120])
 @pytest.mark.parametrize("seed", range(20, 40))
 def test_skipping_successors_of_commuting_steps_changes_no_layer_and_no_trace(seed, idle):
@@ -187,12 +190,14 @@ def wide(parts: int, most: int) -> Model:
     )
 
 
+@pytest.mark.slow
 def test_rows_grow_wider_as_more_values_are_met() -> None:
     model = wide(3, 40)
 
     assert same(search(model, options=compiled()), search(model, options=PLAIN))
 
 
+@pytest.mark.slow
 def test_one_answer_may_bring_more_values_than_any_row_has_room_for() -> None:
     """Their ids are too wide even for the word that they stand in; the rows grow first."""
 
@@ -361,6 +366,7 @@ print(story(report.trace))
 """
 
 
+@pytest.mark.slow
 def test_counts_and_traces_are_the_same_for_every_hash_seed_and_number_of_workers() -> None:
     told = {
         subprocess.run(
@@ -377,6 +383,7 @@ def test_counts_and_traces_are_the_same_for_every_hash_seed_and_number_of_worker
     assert told.pop().startswith("compiled 235 570 ")
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("expected", [1, 23_867, 10**12])
 def test_an_expected_size_changes_nothing_that_is_found(expected):
     report = search(fencecore(2, 2, 1), options=compiled(expected_states=expected))

@@ -69,6 +69,7 @@ def function(name, draw):
     return f"def {name}(context):\n" + "".join(f"    {each}\n" for each in lines)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_random_kernels_do_in_machine_code_what_they_do_in_python(seed):
     draw, names, context = random.Random(seed), [f"f{n}" for n in range(40)], memory.Block(8)

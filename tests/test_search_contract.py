@@ -157,6 +157,7 @@ def test_the_audit_tells_every_wrong_name_at_once() -> None:
     assert [each.who for each in found] == ["invariant l", "invariant m", "counters"]
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name)
 def test_a_known_world_keeps_the_contract(scope: Scope) -> None:
     check_contract(scope.build())
@@ -350,10 +351,12 @@ def searched_with_address_space(beyond: int) -> str:
     return done.stdout
 
 
+@pytest.mark.slow
 def test_a_search_takes_no_more_address_space_than_it_needs() -> None:
     assert searched_with_address_space(200 << 20) == "holds None 23867\n"
 
 
+@pytest.mark.slow
 def test_a_system_that_grants_no_more_memory_ends_a_search_unfinished() -> None:
     assert searched_with_address_space(1 << 20).startswith("unfinished memory ")
 

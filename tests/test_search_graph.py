@@ -274,6 +274,7 @@ def test_the_command_writes_graphml_to_a_file(tmp_path: Path) -> None:
     assert nx.read_graphml(path).nodes["0"]["depth"] == 0
 
 
+@pytest.mark.slow
 def test_the_command_shows_the_view_of_one_frontend(capsys: pytest.CaptureFixture[str]) -> None:
     project = ["--project", "cached f0", "--project", "owed f0"]
 
@@ -324,6 +325,7 @@ def test_what_the_command_cannot_do_is_one_line_and_an_exit_code(
     assert said in line
 
 
+@pytest.mark.slow
 def test_dot_needs_no_heavy_library() -> None:
     probe = (
         "import sys; from malachi_model.checker.commands.main import run;"
@@ -336,6 +338,7 @@ def test_dot_needs_no_heavy_library() -> None:
     assert (done.returncode, done.stderr) == (0, b"")
 
 
+@pytest.mark.slow
 def test_the_graph_is_the_same_under_every_hash_seed() -> None:
     probe = (
         "from malachi_model.checker.commands.main import run;"

@@ -84,6 +84,7 @@ def test_a_search_with_reduction_is_the_whole_search_and_keeps_its_limits() -> N
     assert with_reduction(model, Limits(max_states=1), None).stopped_by == "max_states"
 
 
+@pytest.mark.slow
 def test_a_search_up_to_symmetry_feels_what_a_whole_one_feels() -> None:
     model = fencecore(2, 1, 1)
     only_last = replace(model, limits=tuple(each for each in model.limits if "f1" in each.reads[0]))
@@ -115,6 +116,7 @@ def test_the_losses_of_a_toy_are_felt_where_nothing_may_be_lost() -> None:
     assert felt(search(relay(0))) == {"losses": "hit"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scope", "not_hit"), [("race", set()), ("roll:batches=1+0,faults=0", {"segments", "fences"})]
 )

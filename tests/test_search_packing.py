@@ -29,6 +29,7 @@ def test_no_two_parts_share_a_bit_and_the_highest_bit_is_nobodys(counts: list[in
     assert layout.holds(counts)
 
 
+@pytest.mark.slow
 @given(COUNTS, st.randoms(use_true_random=False))
 def test_a_row_gives_back_the_ids_it_was_made_of(counts: list[int], random: st.DataObject) -> None:
     layout = layout_for(counts)

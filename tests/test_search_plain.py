@@ -23,6 +23,7 @@ def test_every_state_is_counted_once_and_every_outcome_always() -> None:
     assert report.rule_calls == 4 + 4 + 16
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize(
     "model",
     [
@@ -117,6 +118,7 @@ def test_a_search_that_passes_a_limit_is_unfinished() -> None:
     assert (by_time.verdict, by_time.stopped_by) == ("unfinished", "max_seconds")
 
 
+@pytest.mark.slow
 def test_a_search_says_how_far_it_is() -> None:
     heard: list[Progress] = []
 
@@ -207,6 +209,7 @@ print(story(report.trace))
 """
 
 
+@pytest.mark.slow
 def test_counts_and_traces_are_the_same_under_every_hash_seed() -> None:
     told = {
         subprocess.run(

@@ -313,6 +313,7 @@ def test_the_recorded_graph_has_the_counts_of_the_search() -> None:
     assert graph.is_whole
 
 
+@pytest.mark.slow
 def test_a_graph_of_a_million_edges_is_cut_into_components_within_seconds() -> None:
     nodes, edges = 200_000, 1_200_000
     draw = random.Random(1)

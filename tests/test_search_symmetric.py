@@ -67,6 +67,7 @@ def trio(most: int = 3, **changes: object) -> Model:
     return replace(model, **changes)  # type: ignore[arg-type] # fields are named by the test
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("model", [fencecore(2, 1, 1), fencecore(2, 1, 2), trio(4)])
 def test_the_states_that_are_searched_stand_for_all_and_no_others(model: Model) -> None:
     whole = search(model, options=WHOLE)

@@ -65,6 +65,7 @@ BROKEN = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "model",
     [
@@ -153,6 +154,7 @@ def test_rows_that_spill_to_the_disk_are_searched_up_to_symmetry(tmp_path: Path)
     assert same(roomy, search(line(3), options=PLAIN))
 
 
+@pytest.mark.slow
 def test_a_search_up_to_symmetry_goes_on_from_a_checkpoint(tmp_path: Path) -> None:
     keeping = compiled(plain_states=300, checkpoint=tmp_path, checkpoint_seconds=0.0, resume=True)
     whole = search(fencecore(2, 2, 1), options=PLAIN)
@@ -176,6 +178,7 @@ def test_a_trace_up_to_symmetry_is_the_same_after_a_stop(tmp_path: Path) -> None
     assert last.trace is not None
 
 
+@pytest.mark.slow
 def test_a_whole_search_takes_no_checkpoint_of_one_up_to_symmetry(tmp_path: Path) -> None:
     keeping = compiled(plain_states=300, checkpoint=tmp_path, checkpoint_seconds=0.0)
     said: list[str] = []

@@ -140,6 +140,7 @@ def checked(text):
     return answer, stored is not None
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(("old", "new"), CHANGES)
 def test_a_change_through_a_helper_a_constant_or_a_default_is_noticed(old, new):
     before, _ = checked(RULES)

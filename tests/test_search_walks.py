@@ -73,6 +73,7 @@ def test_a_walk_that_breaks_a_step_law_is_shrunk_to_its_last_step() -> None:
     assert steps_of(report).count("swap") <= 2
 
 
+@pytest.mark.slow
 def test_a_walk_into_a_dead_end_is_shrunk_to_the_way_there() -> None:
     report = simulate(diners())
 
@@ -141,6 +142,7 @@ def test_a_walk_depends_on_the_seed() -> None:
     assert len(walked) > 1
 
 
+@pytest.mark.slow
 def test_goals_reached_and_rules_that_never_fired_are_told() -> None:
     goals = (
         Goal("far", ("left",), lambda left: left == 3),
@@ -173,6 +175,7 @@ def test_walks_say_how_far_they_are() -> None:
     assert heard == [(1, 5), (2, 10)]
 
 
+@pytest.mark.slow
 def test_walks_refuse_a_rule_that_answers_differently_for_the_same_values() -> None:
     seen: list[int] = []
 
@@ -206,6 +209,7 @@ print(story(report.trace))
 """
 
 
+@pytest.mark.slow
 def test_a_seed_walks_the_same_way_under_every_hash_seed() -> None:
     told = {
         subprocess.run(

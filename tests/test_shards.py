@@ -53,6 +53,7 @@ def moves_in(model):
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("acts", [1, 2])
 def test_the_parts_together_make_every_move_of_the_whole_and_no_other(acts):
     build = scope_named(SMALL).build
@@ -64,6 +65,7 @@ def test_the_parts_together_make_every_move_of_the_whole_and_no_other(acts):
     assert all(len(each) < len(whole) for each in parts)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "acts"), [("open-rolled:acts=2,faults=0", 2), ("open-pair:acts=2", 1), (SMALL, 2)]
 )
@@ -77,6 +79,7 @@ def test_the_parts_give_the_counterexample_of_the_whole_in_whichever_order_they_
         assert first_broken(world_with(name, {}), order).trace == whole.trace
 
 
+@pytest.mark.slow
 def test_a_part_stops_where_it_cannot_beat_a_known_counterexample(monkeypatch):
     monkeypatch.setattr(reports, "SECONDS_BETWEEN_REPORTS", 0)
     task = ScopeSearch(SMALL, (), GIVEN, None, None, parts_of(2, 2)[0])
@@ -86,6 +89,7 @@ def test_a_part_stops_where_it_cannot_beat_a_known_counterexample(monkeypatch):
     assert replace(task, steps=depth).report(None).verdict == "holds"
 
 
+@pytest.mark.slow
 def test_parts_show_the_holes_of_the_whole_and_a_listed_hole_has_to_occur_in_one(
     capsys, monkeypatch
 ):
@@ -107,6 +111,7 @@ def test_parts_show_the_holes_of_the_whole_and_a_listed_hole_has_to_occur_in_one
     )
 
 
+@pytest.mark.slow
 def test_a_search_with_a_missing_or_an_unfinished_part_does_not_hold(capsys, monkeypatch):
     code, report = reported(capsys, "check", SMALL, "--parts=2", "--workers=1", "--max-states=9")
     assert (code, report["verdict"]) == (Exit.UNFINISHED, "unfinished")
@@ -144,6 +149,7 @@ def test_a_worker_finds_a_defect_by_its_name():
     assert RecordSearch("D02").report(None).trace.law.name == record.law
 
 
+@pytest.mark.slow
 def test_the_shards_of_a_check_give_the_verdicts_of_the_whole(capsys, monkeypatch):
     strict = "open-rolled:acts=2,faults=0"
     named = checking.scope_named
@@ -163,6 +169,7 @@ def test_the_shards_of_a_check_give_the_verdicts_of_the_whole(capsys, monkeypatc
     }
 
 
+@pytest.mark.slow
 def test_a_shard_says_that_it_is_a_part(capsys, tmp_path):
     page = tmp_path / "summary.md"
 
@@ -176,6 +183,7 @@ def test_a_shard_says_that_it_is_a_part(capsys, tmp_path):
     assert "holds in shard 2/2, a part of the check" in page.read_text()
 
 
+@pytest.mark.slow
 def test_the_shards_of_a_campaign_play_the_runs_of_the_whole(capsys):
     arguments = ("cluster", "--runs=4", "--actions=12", "--frontends=D02,reference", "--keep-going")
 
@@ -190,6 +198,7 @@ def test_the_shards_of_a_campaign_play_the_runs_of_the_whole(capsys):
     assert {each["seed"] for each in whole["departures"]} <= {each["seed"] for each in found}
 
 
+@pytest.mark.slow
 def test_ranges_that_are_added_up_show_what_one_campaign_of_their_seeds_does():
     def campaign(first, runs):
         found = Campaign([Local()] * 3, Shape(actions=15))

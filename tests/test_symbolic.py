@@ -128,6 +128,7 @@ def states_within(model: Model, values: dict[str, int]) -> set[tuple[object, ...
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("bounds", "numbers"),
     [
@@ -160,6 +161,7 @@ def restarting() -> Model:
     return model_of("alike", replace(shared, restarts={"f2": 1}))
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("build", "numbers"),
     [
@@ -192,6 +194,7 @@ def test_a_batch_that_would_be_cut_in_two_is_refused() -> None:
             cut_between_batches(store.cut, log, Offset(3))
 
 
+@pytest.mark.slow
 def test_a_covered_state_is_dropped_and_counted() -> None:
     """Two batches of one frontend differ in whether the first has filled the segment."""
     result = search_all_integers(model_of("covered", World(batches=((1, 1), ()), segments=2)))
@@ -202,6 +205,7 @@ def test_a_covered_state_is_dropped_and_counted() -> None:
     assert result.regions > 1
 
 
+@pytest.mark.slow
 def test_a_search_says_what_bounds_are_left() -> None:
     result = search_all_integers(model_of("bounds", replace(ONE_SEGMENT, roll_at=1)))
 
@@ -313,6 +317,7 @@ def test_scopes_whose_numbers_are_batches_are_offered_and_others_say_why() -> No
         assert refusal(scope), name
 
 
+@pytest.mark.slow
 def test_the_size_of_a_search_is_the_same_each_time() -> None:
     """[RNG-2] No shape of the race has more than one region: nothing there depends on sizes."""
     scope = scope_named("race")

@@ -100,6 +100,7 @@ def test_a_block_grows_without_huge_pages(platform, monkeypatch):
     assert block.view[:3].tolist() == [1, 2, 0]
 
 
+@pytest.mark.slow
 def test_a_processor_whose_features_are_unknown_gets_generic_code(tmp_path, monkeypatch):
     def fails():
         raise RuntimeError("failed to get host cpu features.")
@@ -114,6 +115,7 @@ def test_a_processor_whose_features_are_unknown_gets_generic_code(tmp_path, monk
     assert any(tmp_path.glob("kernels-*"))
 
 
+@pytest.mark.slow
 def test_on_windows_one_line_says_what_to_use():
     program = (
         "import os, sys; del os.fork; sys.modules['resource'] = None\n"

@@ -125,6 +125,7 @@ def test_reads_of_one_node_overlap_only_with_the_documented_callers(callers, is_
     assert (search(model).trace is not None) == is_broken
 
 
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("start", ["single", "expired", "pair", "empty", "rolled"])
 def test_the_open_search_finds_only_holes_that_are_listed_as_reachable(start):
     assert search(scope_named(f"open-{start}:callers=today,acts=2").build()).trace is None

@@ -32,6 +32,7 @@ def table() -> tuple[Row, ...]:
     return rows()
 
 
+@pytest.mark.slow
 def test_no_clause_stands_alone(table: tuple[Row, ...]) -> None:
     """Each is kept, shown and broken, and nothing is cited in vain."""
     missing = holes(table)
@@ -123,6 +124,7 @@ def test_what_is_listed_is_read_as_it_is_written(tmp_path: Path) -> None:
     assert path.read_text() == (ROOT / "checker/workshop/breaking.toml").read_text()
 
 
+@pytest.mark.slow
 def test_a_listed_mutant_makes_the_test_of_its_clause_fail() -> None:
     quick = [each for each in breaking.listed() if "test_ranges.py" in each.test][::6]
 

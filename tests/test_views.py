@@ -164,6 +164,7 @@ def test_a_call_is_made_once() -> None:
     assert told.reply == Ok()
 
 
+@pytest.mark.slow
 def test_the_search_of_a_world_of_views_agrees_with_a_loop_that_remembers_nothing() -> None:
     bounds = commanded(
         orders=((Create(), Open(OTHER)), (Open(),)),

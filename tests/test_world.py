@@ -216,6 +216,7 @@ def test_a_command_that_is_lost_or_unanswered_leaves_the_frontend_as_it_was() ->
     assert unanswered.values[step.writes.index("control")] != walk.parts["control"]
 
 
+@pytest.mark.slow
 def test_a_segment_that_only_its_frontend_lists_is_recovered_like_one_without_copies() -> None:
     """[RFR-29, F1] A replay opened it; no store has heard of it, and the world has no place."""
     scope = scope_named("race:refreshes=1+0")
@@ -234,6 +235,7 @@ def test_a_plan_beyond_the_last_segment_is_not_made() -> None:
     assert not walk.outcomes("f1.2 opens a segment")
 
 
+@pytest.mark.slow
 def test_a_scope_counts_the_same_whatever_the_hash_seed() -> None:
     command = [
         sys.executable,
@@ -258,6 +260,7 @@ def test_a_scope_counts_the_same_whatever_the_hash_seed() -> None:
     assert all(law["cases"] for law in found["laws"])
 
 
+@pytest.mark.slow
 def test_a_counterexample_is_the_same_whatever_the_hash_seed() -> None:
     command = [
         sys.executable,
@@ -279,6 +282,7 @@ def test_a_counterexample_is_the_same_whatever_the_hash_seed() -> None:
     assert json.loads(here.stdout) == json.loads(there.stdout)
 
 
+@pytest.mark.slow
 def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing() -> None:
     model = model_of("small", World())
 

@@ -75,11 +75,13 @@ def recovered_silently(
     return replace(seeded, unrecovered=front.unrecovered)
 
 
+@pytest.mark.slow
 def test_a_frontend_that_is_behind_catches_up_in_the_end() -> None:
     """[RFR-30, RFR-32, P3, P6] One refresh, one recovery or one answered produce is enough."""
     assert broken(behind()) == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "stays"),
     [
@@ -98,6 +100,7 @@ def test_a_frontend_stays_behind_where_one_kind_of_step_may_be_put_off(
     assert broken(replace(model, fair=model.fair - {rule})) == stays
 
 
+@pytest.mark.slow_except("silent")
 @pytest.mark.parametrize(
     ("rules", "stays"),
     [
@@ -114,11 +117,13 @@ def test_a_frontend_stays_behind_that_drops_or_learns_nothing(
     assert broken(behind(rules)) == stays
 
 
+@pytest.mark.slow
 def test_a_held_batch_is_answered_in_the_end() -> None:
     """[ROL-42, P4] By its fence's answer or by the end of the window, whatever is lost once."""
     assert broken(replace(model_named("holding"), laws=(), step_laws=())) == set()
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("rule", sorted(FAIR["held batches"]))
 def test_a_batch_stays_held_where_one_kind_of_step_may_be_put_off(rule: str) -> None:
     """[ROL-42, P4] Each fairness is needed; to plan without opening takes a second batch."""

@@ -134,6 +134,7 @@ def test_a_group_resumes_where_it_committed() -> None:
     assert walk.shown()["c1 reads"] == "r0 at source 0, offset 1"
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("name", ["read-overrun", "read-group-raft", "read-settling", "read-holes"])
 def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
     scope = scope_named(name)
@@ -145,6 +146,7 @@ def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
     assert scope.size == Size(report.states, report.transitions, report.depth)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "bounds",
     [
