@@ -31,9 +31,9 @@ class Source:
 
     steps: Sequence[Step]
     parts: Mapping[Need, tuple[str, ...]]
-    """For each kind of data (`Need`) in the model, the state components that hold it."""
+    """For each kind of data (`Need`) in the model, the state variables that hold it."""
     state: Callable[[Parts, Parts | None], State]
-    """Builds the `State` that invariants query from the values of state components.
+    """Builds the `State` that invariants query from the values of state variables.
 
     After a step, it also takes their values from before that step.
     """

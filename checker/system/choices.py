@@ -1,7 +1,7 @@
-"""Lists the actions that may begin in a state of the open search, and those of its final audit.
+"""Lists the acts that may begin in a state of the open search, and those of its final audit.
 
-An action is something that a client, an operator or a timer starts. The open search follows no
-script, but tries the actions in every order. The audit then ends all faults and checks that clients
+An act is something that a client, an operator or a timer starts. The open search follows no
+script, but tries the acts in every order. The audit then ends all faults and checks that clients
 are served.
 """
 
@@ -30,7 +30,7 @@ Lines = Iterator[str]
 LETTERS = ("abcde", "ijklm", "rstuv")
 """For each frontend, the letters that name the records it produces in an open search.
 
-The fixed actions before the search use n to q, and the final check that clients are served uses w
+The fixed acts before the search use n to q, and the final check that clients are served uses w
 to z.
 """
 
@@ -44,9 +44,9 @@ class Used(NamedTuple):
 
 
 class Situation:
-    """Lists the actions (such as `f1 restarts`) that may begin in one state of the cluster.
+    """Lists the acts (such as `f1 restarts`) that may begin in one state of the cluster.
 
-    Each public method yields the script lines for one kind of action.
+    Each public method yields the script lines for one kind of act.
     """
 
     def __init__(

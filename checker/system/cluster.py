@@ -1,7 +1,7 @@
-"""The mutable cluster that one step works on, and the decorators that declare actions and messages.
+"""The mutable cluster that one step works on, and the decorators that declare acts and messages.
 
-An action is something that a client, an operator or a timer starts, and a message is a later step
-of an action. A task is either of the two.
+An act is something that a client, an operator or a timer starts, and a message is a later step
+of an act. A task is either of the two.
 """
 
 import re
@@ -50,9 +50,9 @@ Function = TypeVar("Function", bound=Callable[..., None])
 
 TIMEOUT = Failed("timeout")
 TASKS: dict[str, Callable[..., None]] = {}
-"""The function of every action (such as a produce) and of each of its later steps, by name."""
+"""The function of every act (such as a produce) and of each of its later steps, by name."""
 PHRASES: dict[str, str] = {}
-"""For each action, the regular expression of the script lines that name it."""
+"""For each act, the regular expression of the script lines that name it."""
 ARRIVING: set[str] = set()
 """The messages to a store or the control plane, which arrive even if their sender restarts."""
 CONTROL, DISKS, SURROUNDINGS, CALLERS = range(-len(SHARED), 0)
@@ -62,7 +62,7 @@ NO_COPIES: Copies = Map()
 def act(phrase: str) -> Callable[[Function], Function]:
     """Return a decorator that makes a function run the script lines that match `phrase`.
 
-    Such a function is an action, for example a produce. It receives the groups of the regular
+    Such a function is an act, for example a produce. It receives the groups of the regular
     expression `phrase`, in which `F` matches a frontend.
     """
 
@@ -74,7 +74,7 @@ def act(phrase: str) -> Callable[[Function], Function]:
 
 
 def message(function: Function) -> Function:
-    """Register a function as a later step of an action, such as the answer to a produce.
+    """Register a function as a later step of an act, such as the answer to a produce.
 
     The step is dropped if its frontend restarts first.
     """

@@ -1,4 +1,4 @@
-"""The script actions of consumers: each way to read a topic, page by page."""
+"""The script acts of consumers: each way to read a topic, page by page."""
 
 from collections.abc import Callable, Iterator
 from functools import partial

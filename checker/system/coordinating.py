@@ -1,4 +1,4 @@
-"""The script actions of brokers and the coordinator: stops, failovers, healing and retention.
+"""The script acts of brokers and the coordinator: stops, failovers, healing and retention.
 
 The coordinator runs on a frontend, which refreshes its view before each of these jobs.
 """

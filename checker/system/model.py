@@ -1,4 +1,4 @@
-"""Builds a searchable model from a script: a list of actions such as `f1 produces a0`."""
+"""Builds a searchable model from a script: a list of acts such as `f1 produces a0`."""
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -29,7 +29,7 @@ def scripted(
 
 
 class ScriptSpace(Space):
-    """The state space of a script, whose actors (lists of actions) run concurrently.
+    """The state space of a script, whose actors (lists of acts) run concurrently.
 
     Besides the cluster, a state holds each actor's remaining tasks and the number of faults left.
     """
@@ -38,14 +38,14 @@ class ScriptSpace(Space):
         actors = actors_of(script)
         super().__init__(stepper, {**actors, **({"faults": faults} if faults else {})})
         self._doers: list[tuple[int, bool]] = []
-        """For each step, the index of the action list that it runs, and whether it has a fault."""
+        """For each step, the index of the act list that it runs, and whether it has a fault."""
         self.steps = tuple(self._steps(tuple(actors), faults))
 
     def _steps(self, actors: tuple[str, ...], faults: int) -> Iterator[tuple[str, str, Guard]]:
         """Yield the model's steps as (name, rule name, guard).
 
-        An actor is one list of actions in the script. Each actor has a step that runs its next
-        action or message. If faults are allowed, each concurrent actor has a second step that does
+        An actor is one list of acts in the script. Each actor has a step that runs its next
+        act or message. If faults are allowed, each concurrent actor has a second step that does
         so with a fault.
         """
         for place, name in enumerate(actors):
@@ -58,7 +58,7 @@ class ScriptSpace(Space):
                 yield f"{name} meets a fault", "act with a fault", guard
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return what may run next: the first item of each action list that is not blocked."""
+        """Return what may run next: the first item of each act list that is not blocked."""
         named = dict(zip(self.names, parts, strict=False))
         return [
             Option(
@@ -81,7 +81,7 @@ def _may_go_wrong(own: tuple[Task, ...], left: int, *earlier: tuple[Task, ...]) 
 
 
 def _after(parts: Parts, actor: int, is_faulty: bool, sent: Sent) -> Parts:
-    """Return the remaining work and fault budget after one list of actions has taken a step.
+    """Return the remaining work and fault budget after one list of acts has taken a step.
 
     The messages that the step sent go to the front of that list. Messages that nobody waits for go
     to its end.

@@ -1,6 +1,6 @@
-"""The open search, which follows no script: any action may begin at any time, up to a limit.
+"""The open search, which follows no script: any act may begin at any time, up to a limit.
 
-An action is something that a client, an operator or a timer starts. A few fixed actions come first.
+An act is something that a client, an operator or a timer starts. A few fixed acts come first.
 Whenever no message is in transit, a final audit lets the cluster settle and checks that it serves
 clients.
 """
@@ -31,24 +31,24 @@ from malachi_model.checker.system.stepping import (
 
 Tasks = tuple[Task, ...]
 AUDIT, MESSAGE, ACT, START = range(4)
-"""The indices of the model's four steps: final check, message, new action, and fixed start."""
+"""The indices of the model's four steps: final check, message, new act, and fixed start."""
 _seen = itemgetter(PLANE, COPIES, DOWN)
 """Extracts the control plane, the disks and the stopped brokers from an encoded state.
 
-These three decide which actions may begin.
+These three decide which acts may begin.
 """
 
 
 class Budget(NamedTuple):
-    """How many more actions and faults a search may use, and the record names that it has used."""
+    """How many more acts and faults a search may use, and the record names that it has used."""
 
     acts: int
     faults: int
     used: Used
     start: Tasks = ()
-    """The fixed actions at the start of the script that have not run yet."""
+    """The fixed acts at the start of the script that have not run yet."""
     begun: tuple[str, ...] = ()
-    """The actions begun so far, sorted; used only if the search is split among machines.
+    """The acts begun so far, sorted; used only if the search is split among machines.
 
     They are kept only until there are enough to decide which machine searches the run.
     """
@@ -86,9 +86,9 @@ def _has_acts(_messages: Tasks, budget: Budget | None) -> bool:
 
 
 class OpenSpace(Space):
-    """The state space of the open search, in which any action may begin at any time.
+    """The state space of the open search, in which any act may begin at any time.
 
-    Besides the cluster, a state holds the messages in transit and a `Budget` of actions and faults.
+    Besides the cluster, a state holds the messages in transit and a `Budget` of acts and faults.
     The budget is None once an invariant is broken.
     """
 
@@ -126,9 +126,9 @@ class OpenSpace(Space):
     # Acts and messages
 
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return what may run next, apart from new actions that the search chooses.
+        """Return what may run next, apart from new acts that the search chooses.
 
-        At first that is the next of the script's fixed actions. After these, it is any message in
+        At first that is the next of the script's fixed acts. After these, it is any message in
         transit.
         """
         messages, budget = parts
@@ -143,7 +143,7 @@ class OpenSpace(Space):
         ]
 
     def options(self, agenda: Agenda, node: Node) -> Sequence[Option]:
-        """Return all that may run next: each pending message, and each possible new action."""
+        """Return all that may run next: each pending message, and each possible new act."""
         fixed = super().options(agenda, node) if agenda.options is None else agenda.options
         messages, budget = agenda.parts
         if budget is None or not budget.acts or budget.start:
@@ -179,10 +179,10 @@ class OpenSpace(Space):
         return self._ways(ACT, task, messages, after)
 
     def _ways(self, step: int, task: Task, messages: Tasks, budget: Budget) -> Iterator[Option]:
-        """Yield the options to run an action or message: without a fault, and with one.
+        """Yield the options to run an act or message: without a fault, and with one.
 
-        The second option needs a fault left in the budget. An action that changes nothing does not
-        count against the allowed number of actions.
+        The second option needs a fault left in the budget. An act that changes nothing does not
+        count against the allowed number of acts.
         """
         for is_faulty in (False, True)[: 1 + bool(budget.faults)]:
             left = partial(self._after, messages, budget._replace(faults=budget.faults - is_faulty))
@@ -267,7 +267,7 @@ class OpenSpace(Space):
         return "the audit: " + " / ".join([*(each for each in earlier if ": " in each), last])
 
     def doings(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the actions and messages that a transition runs, each with its fault's position.
+        """Return the acts and messages that a transition runs, each with its fault's position.
 
         The position says which possible point gets the fault, counted from 1. It is None for no
         fault.

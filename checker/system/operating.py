@@ -1,4 +1,4 @@
-"""The script actions on topics, policies, group positions and brokers, and their lookups."""
+"""The script acts on topics, policies, group positions and brokers, and their lookups."""
 
 from collections.abc import Hashable, Iterator, Mapping
 

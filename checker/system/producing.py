@@ -1,4 +1,4 @@
-"""The script actions of producers, with `produce_plan` and messages or the blocking `produce`."""
+"""The script acts of producers, with `produce_plan` and messages or the blocking `produce`."""
 
 from collections.abc import Iterator
 

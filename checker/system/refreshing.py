@@ -1,4 +1,4 @@
-"""The script actions that bring a frontend up to date: refreshes, recoveries and restarts."""
+"""The script acts that bring a frontend up to date: refreshes, recoveries and restarts."""
 
 from collections.abc import Collection
 from itertools import count

@@ -1,4 +1,4 @@
-"""The script actions that close segments: rolls by size and age, splits, merges, and timeouts."""
+"""The script acts that close segments: rolls by size and age, splits, merges, and timeouts."""
 
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.protocol.rules import RangeIds

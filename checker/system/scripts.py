@@ -1,4 +1,4 @@
-"""Parses the lines of a script into actions, and rejects lines that would not do what they say."""
+"""Parses the lines of a script into acts, and rejects lines that would not do what they say."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -12,9 +12,9 @@ from malachi_model.checker.system.settings import Script
 from malachi_model.checker.system.state import Task
 
 LINE = re.compile(r"(?P<act>.+?)(?P<whole> at once)?(?P<wrong> in vain)?(?:, but (?P<fault>.+))?")
-"""The regex for a script line: an action, and its optional modifiers.
+"""The regex for a script line: an act, and its optional modifiers.
 
-`at once` makes the action one atomic step. `in vain` says that it must be refused. `, but` is
+`at once` makes the act one atomic step. `in vain` says that it must be refused. `, but` is
 followed by the description of a fault.
 """
 
@@ -43,7 +43,7 @@ def _patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
 
 @lru_cache(1 << 14)
 def task_of(line: str, *, is_whole: bool) -> Task:
-    """Parse a script line into a `Task`. Raises a ValueError if it matches no known action."""
+    """Parse a script line into a `Task`. Raises a ValueError if it matches no known act."""
     said = LINE.fullmatch(" ".join(line.split()))
     for name, pattern in _patterns():
         if said and (found := pattern.fullmatch(said["act"])):
@@ -77,7 +77,7 @@ def _spelled_out(line: str, script: Script) -> tuple[str, ...]:
 def actors_of(script: Script) -> Mapping[str, Tasks]:
     """Return the parsed lines of each actor of a script, by the actor's name.
 
-    An actor is a list of actions that run in order: `first`, each list in `together`, and `last`.
+    An actor is a list of acts that run in order: `first`, each list in `together`, and `last`.
     """
     together = {f"actor {number}": lines for number, lines in enumerate(script.together, 1)}
     return {

@@ -26,7 +26,7 @@ from malachi_model.checker.system.space import Move, Space, State
 from malachi_model.checker.system.stepping import PLANE, Verdict
 
 WATCHED = "control"
-"""The name of the state component that holds the control plane.
+"""The name of the state variable that holds the control plane.
 
 This search requires that all invariants, except those of harm, read only this component.
 """

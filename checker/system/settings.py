@@ -1,4 +1,4 @@
-"""A script: the settings of a small cluster, and the actions that happen in it."""
+"""A script: the settings of a small cluster, and the acts that happen in it."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -28,7 +28,7 @@ KINDS_OF_ACTS = (
     *("produce", "roll", "reshape", "refresh", "recover", "restart", "wait", "read", "expire"),
     *("stop", "failover", "heal", "move", "membership", "commit", "topic"),
 )
-"""The kinds of actions that the search may choose freely, such as `produce` or `restart`.
+"""The kinds of acts that the search may choose freely, such as `produce` or `restart`.
 
 Each is a method of `choices.Situation`.
 """
@@ -44,10 +44,10 @@ class Script:
 
     first: tuple[str, ...] = ()
     together: tuple[tuple[str, ...], ...] = ()
-    """Lists of actions that run concurrently: their messages interleave in every order."""
+    """Lists of acts that run concurrently: their messages interleave in every order."""
     last: tuple[str, ...] = ("the audit",)
     unreliable: tuple[str, ...] = ()
-    """The kinds of faults, from `UNRELIABLE`, that may hit the actions in `together`."""
+    """The kinds of faults, from `UNRELIABLE`, that may hit the acts in `together`."""
     brokers: int = 1
     replicas: int = 1
     roll_at: int = 0
@@ -59,12 +59,12 @@ class Script:
     """Whether a segment is refused if its replicas cannot have different racks."""
     frontends: int = 2
     acts: int = 0
-    """How many actions the search may choose freely after the fixed ones in `first`.
+    """How many acts the search may choose freely after the fixed ones in `first`.
 
     They may begin at any time. If this is not 0, the script is called open.
     """
     anytime: tuple[str, ...] = ()
-    """The kinds of actions that the search may choose; empty for all of `KINDS_OF_ACTS`."""
+    """The kinds of acts that the search may choose; empty for all of `KINDS_OF_ACTS`."""
     callers: str = "documented"
     """Which code calls the frontends: `documented` as specified, or `today` as in Malachi.
 

@@ -25,21 +25,21 @@ from malachi_model.checker.system.stepping import (
 
 @dataclass(slots=True, eq=False)
 class Option:
-    """An action or a message that may run next, with the model's step that runs it."""
+    """An act or a message that may run next, with the model's step that runs it."""
 
     step: int
-    """The index of the model's step that runs this action or message."""
+    """The index of the model's step that runs this act or message."""
     work: Work
     leaves: Callable[[Sent], Parts]
     """Computes the work that remains after this option has run, from the messages it sent."""
     is_free: bool = False
-    """Whether this option is not counted against the allowed actions if it changes nothing."""
+    """Whether this option is not counted against the allowed acts if it changes nothing."""
     agendas: dict[Sent, "Agenda"] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
 class Agenda:
-    """The actions, messages and faults that may still happen. Equal agendas share one object."""
+    """The acts, messages and faults that may still happen. Equal agendas share one object."""
 
     parts: Parts
     options: tuple[Option, ...] | None = None
@@ -53,13 +53,13 @@ It has the step's index, the next state, the invariants' verdict, the task that 
 task's result.
 """
 Doing = tuple[Task, int | None]
-"""An action or a message, with the point (counted from 1) where it gets a fault, or None."""
+"""An act or a message, with the point (counted from 1) where it gets a fault, or None."""
 
 
 class Space(ABC):
     """The state space of the cluster.
 
-    A state is the cluster, the observer's history, and an `Agenda`: the actions, messages and
+    A state is the cluster, the observer's history, and an `Agenda`: the acts, messages and
     faults that may still happen.
     """
 
@@ -78,9 +78,9 @@ class Space(ABC):
 
     @abstractmethod
     def options_of(self, parts: Parts) -> Sequence[Option]:
-        """Return the actions and messages that may run next in any state of the cluster.
+        """Return the acts and messages that may run next in any state of the cluster.
 
-        `parts` are the actions, messages and faults that remain. The result is in the order of the
+        `parts` are the acts, messages and faults that remain. The result is in the order of the
         model's steps.
         """
 
@@ -113,7 +113,7 @@ class Space(ABC):
         return option.agendas.setdefault(sent, self.agenda(option.leaves(sent)))
 
     def agenda(self, parts: Parts) -> Agenda:
-        """Return the shared `Agenda` object for these remaining actions, messages and faults."""
+        """Return the shared `Agenda` object for these remaining acts, messages and faults."""
         return self._agendas.setdefault(parts, Agenda(parts))
 
     def state_of(self, values: Sequence[Hashable]) -> State:
@@ -135,7 +135,7 @@ class Space(ABC):
         return self.stepper.label(option.work.task, state[2], done)
 
     def doings(self, state: State, move: Move) -> Sequence[Doing]:
-        """Return the actions and messages that a transition runs, each with its fault's position.
+        """Return the acts and messages that a transition runs, each with its fault's position.
 
         The position says which possible point gets the fault, counted from 1. It is None for no
         fault.

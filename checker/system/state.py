@@ -40,7 +40,7 @@ RECORD_SIZE = 52
 STALE = -1
 """The value of `Task.incarnation` for a message whose sender has restarted since."""
 SHARED = ("control", "disks", "surroundings", "callers")
-"""The names of the state components that follow the frontends, ending with `history`."""
+"""The names of the state variables that follow the frontends, ending with `history`."""
 
 Disks = Map[SegmentId, Map[Broker, Log]]
 """Every copy of every segment."""

@@ -1,6 +1,6 @@
 """Runs the steps of the cluster, with memoisation.
 
-A step has two halves. First an action or a message changes the cluster and reports facts. Then the
+A step has two halves. First an act or a message changes the cluster and reports facts. Then the
 observer, which tracks what clients were told, processes the facts. Each half is memoised on the
 values that it actually read, so most steps of a search are looked up and not run.
 
@@ -129,7 +129,7 @@ class Done:
 
 @dataclass(slots=True, eq=False)
 class Work:
-    """An action or a message to run, either without a fault or once with each possible fault."""
+    """An act or a message to run, either without a fault or once with each possible fault."""
 
     task: Task
     is_faulty: bool
@@ -169,7 +169,7 @@ class Notes:
 
 
 class _Call(NamedTuple):
-    """An action or a message to run, with the faults to inject into it."""
+    """An act or a message to run, with the faults to inject into it."""
 
     task: Task
     is_whole: bool
@@ -204,7 +204,7 @@ class _Parts(dict[int, Any]):
         return value
 
     def place(self, at: int) -> int:
-        """Return the position of a state component in `Node.numbers`."""
+        """Return the position of a state variable in `Node.numbers`."""
         return FIELDS + at if at >= 0 else len(self.reads.numbers) + at - SURROUNDINGS
 
     def changes(self) -> Changes:
@@ -249,7 +249,7 @@ class Stepper:
         self.setup, self.rules = setup, rules
         self.values = Values()
         self.runs = 0
-        """The number of actions and messages that were really run, not found in the cache."""
+        """The number of acts and messages that were really run, not found in the cache."""
         self._configuration = configuration_of(setup)
         self._of_history = _places(OF_HISTORY, 0)
         self._of_exposures = {
@@ -347,9 +347,9 @@ class Stepper:
         return self._kept.get(key) or self._kept.setdefault(key, self.work(work.task))  # type: ignore[no-any-return]
 
     def _step(self, node: Node, work: Work, fault_at: int | None) -> tuple[Node, Done]:
-        """Run one action or message in the state `node`; return the next state and the result.
+        """Run one act or message in the state `node`; return the next state and the result.
 
-        An atomic action runs with all its messages. `fault_at` says which possible point gets a
+        An atomic act runs with all its messages. `fault_at` says which possible point gets a
         fault, counted from 1.
         """
         task, now = work.task, list(node.numbers)
@@ -385,7 +385,7 @@ class Stepper:
         return self._wholes.get(key) or self._wholes.setdefault(key, self._joined(pieces))
 
     def _joined(self, pieces: list[Done]) -> Done:
-        """Merge the results of an atomic action and its messages into one result.
+        """Merge the results of an atomic act and its messages into one result.
 
         Their changes to the state are already applied, and are left out.
         """
@@ -410,7 +410,7 @@ class Stepper:
     ) -> tuple[_Call, Tree]:
         """Return the `_Call` to run next, and the decision tree of its memoised results.
 
-        If `source` is a `Work`, the call runs its action or message. If `source` holds the messages
+        If `source` is a `Work`, the call runs its act or message. If `source` holds the messages
         that were sent earlier, the call runs the one with index `place`.
         """
         key = (source, place, fault_at, scripted)

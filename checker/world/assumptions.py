@@ -168,7 +168,7 @@ def with_duplicates(model: Model) -> Model:
 
 
 def _copy_of(step: Step) -> str:
-    """Return the name of the state component that holds a batch's duplicate while in transit."""
+    """Return the name of the state variable that holds a batch's duplicate while in transit."""
     return f"{step.reads[0]} once more"
 
 

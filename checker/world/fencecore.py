@@ -126,7 +126,7 @@ def _renamed(first: int, part: str, value: Hashable) -> Hashable:
 
 
 OF_FRONTENDS = {"view": (), "cached": None, "next": 0, "owed": None, "sent": 0}
-"""The state components of each frontend, named like `view f0`, with their initial values."""
+"""The state variables of each frontend, named like `view f0`, with their initial values."""
 OF_CHANNELS = ("requests", "refusals", "fences", "ends")
 """The message counters between each frontend and each segment, named like `fences f0 s1`."""
 
@@ -188,7 +188,7 @@ def _steps(size: Size) -> Iterator[Step]:
 def _step(f: int, s: int, name: str, rule_name: str, reads: str, writes: str, rule: Rule) -> Step:
     """Build a step of frontend `f`, of segment `s`, or of both.
 
-    `reads` and `writes` name state components in short form, such as `view` for `view f0`.
+    `reads` and `writes` name state variables in short form, such as `view` for `view f0`.
     """
 
     def parts(names: str) -> tuple[str, ...]:
@@ -265,7 +265,7 @@ def send(
 ) -> list[Outcome]:
     """Let frontend `f` send an append to its cached segment.
 
-    The outcome has new values for the state components `sent`, `next` and `requests`.
+    The outcome has new values for the state variables `sent`, `next` and `requests`.
     """
     if cached != s or sent >= batches:
         return []
@@ -277,7 +277,7 @@ def adopt(
 ) -> list[Outcome]:
     """Let frontend `f` cache the segment that its view lists as active.
 
-    The outcome has new values for the state components `cached` and `next`.
+    The outcome has new values for the state variables `cached` and `next`.
     """
     active = [s for s, segment in enumerate(view) if not segment.is_sealed]
     if cached is not None or sent >= batches or not active:
@@ -297,7 +297,7 @@ def register(
 ) -> list[Outcome]:
     """Let frontend `f` register a new segment if its view lists no active one.
 
-    The outcome has new values for the state components `cp` (the control plane), `view` and
+    The outcome has new values for the state variables `cp` (the control plane), `view` and
     `cached`.
     """
     batches, most = limits
@@ -330,7 +330,7 @@ def append(
 ) -> list[Outcome]:
     """Let the store of segment `s` take an append, or refuse it if the store is fenced.
 
-    The outcome has new values for the state components `requests`, `store`, `pending` and
+    The outcome has new values for the state variables `requests`, `store`, `pending` and
     `refusals`.
     """
     if not requests:
@@ -348,7 +348,7 @@ def acknowledge(
 ) -> list[Outcome]:
     """Deliver an append's acknowledgement to its frontend.
 
-    The outcome has new values for the state components `pending`, `acked` and `next`.
+    The outcome has new values for the state variables `pending`, `acked` and `next`.
     """
     return [
         Outcome(
@@ -372,7 +372,7 @@ def refuse(
 ) -> list[Outcome]:
     """Deliver to a frontend the answer that its append was refused by a fenced segment.
 
-    The outcome has new values for the state components `refusals`, `cached`, `owed` and `next`.
+    The outcome has new values for the state variables `refusals`, `cached`, `owed` and `next`.
     """
     if not refusals:
         return []
@@ -389,7 +389,7 @@ def refuse(
 def request_roll(f: int, cached: Cached, owed: Cached) -> list[Outcome]:
     """Mark the frontend's cached segment as due for a roll.
 
-    The outcome has a new value for the state component `owed`, which holds the pending roll.
+    The outcome has a new value for the state variable `owed`, which holds the pending roll.
     """
     if cached is None or owed is not None:
         return []
@@ -399,7 +399,7 @@ def request_roll(f: int, cached: Cached, owed: Cached) -> list[Outcome]:
 def send_fence(f: int, s: int, owed: Cached, fences: int, answers: int) -> list[Outcome]:
     """Send the fence for a pending roll, unless that fence or its answer is in transit.
 
-    The outcome has a new value for the state component `fences`.
+    The outcome has a new value for the state variable `fences`.
     """
     if owed != s or fences or answers:
         return []
@@ -409,7 +409,7 @@ def send_fence(f: int, s: int, owed: Cached, fences: int, answers: int) -> list[
 def fence(f: int, s: int, fences: int, store: Store, answers: int) -> list[Outcome]:
     """Deliver a fence to a store, which answers it and refuses all later appends.
 
-    The outcome has new values for the state components `fences`, `store` and `answers`.
+    The outcome has new values for the state variables `fences`, `store` and `answers`.
     """
     if not fences:
         return []
@@ -430,7 +430,7 @@ def seal(
 ) -> list[Outcome]:
     """Seal a segment at the control plane when its fence's answer arrives.
 
-    The outcome has new values for the state components `answers`, `cp`, `view`, `cached`, `owed`
+    The outcome has new values for the state variables `answers`, `cp`, `view`, `cached`, `owed`
     and `next`.
     """
     if not answers:
@@ -449,7 +449,7 @@ def seal(
 def refresh(f: int, view: Segments, cp: Segments, cached: Cached, offset: int) -> list[Outcome]:
     """Refresh a frontend's view from the control plane.
 
-    The outcome has new values for the state components `view`, `cached` and `next`.
+    The outcome has new values for the state variables `view`, `cached` and `next`.
     """
     is_stale = cached is not None and cp[cached].is_sealed
     if view == cp and not is_stale:
@@ -467,7 +467,7 @@ def lose(what: str, count: int) -> list[Outcome]:
 def lose_acknowledgement(s: int, pending: Pending) -> list[Outcome]:
     """Lose any one acknowledgement that is in transit from segment `s`.
 
-    Each outcome has a new value for the state component `pending`.
+    Each outcome has a new value for the state variable `pending`.
     """
     return [
         Outcome(

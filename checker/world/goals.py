@@ -58,7 +58,7 @@ SEVERAL: Mapping[str, str] = {
     "works": r"(f\d+\.work)",
     "first copies": r"(b\d+\.s0)",
 }
-"""For each kind of state component that can occur several times, a regex for their names."""
+"""For each kind of state variable that can occur several times, a regex for their names."""
 Fronts = tuple[Frontend, ...]
 Slots = tuple[Hashable, ...]
 When = Callable[[World], object]
@@ -68,7 +68,7 @@ Reached = Callable[..., bool]
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A coverage goal, with the state components that it reads and the scopes it applies to."""
+    """A coverage goal, with the state variables that it reads and the scopes it applies to."""
 
     name: str
     reached: Reached

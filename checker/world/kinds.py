@@ -55,7 +55,7 @@ class Scope:
     """
 
     roles: Mapping[str, str] = field(default_factory=dict)
-    """The roles of state components in a sequence diagram, where their values do not show them.
+    """The roles of state variables in a sequence diagram, where their values do not show them.
 
     A role is `frontend`, `plane` (the control plane), `store`, `coordinator` or `budget`.
     """

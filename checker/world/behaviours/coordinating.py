@@ -118,12 +118,12 @@ class _Task:
 
     @property
     def copies(self) -> dict[Broker, str]:
-        """For each broker, the name of the state component that holds its copy of the segment."""
+        """For each broker, the name of the state variable that holds its copy of the segment."""
         return {each: copy_named(each, self.segment_id.seq) for each in self.world.brokers}
 
     @property
     def own(self) -> tuple[str, str]:
-        """The names of the state components for the coordinator's job and for its frontend."""
+        """The names of the state variables for the coordinator's job and for its frontend."""
         return ("coordinator", self.world.coordinator)
 
     def recorder(self) -> Recorder:

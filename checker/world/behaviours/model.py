@@ -110,7 +110,7 @@ def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
 
 
 def _watched(step: Step, parts: tuple[str, ...]) -> Step:
-    """Add `parts` to the state components that a step reads, if it can affect consumers.
+    """Add `parts` to the state variables that a step reads, if it can affect consumers.
 
     That is so if it appends or changes the control plane. The invariants need these components to
     check the step.

@@ -1,4 +1,4 @@
-"""The values of a scope's state components: batches and fences in transit, copies, and reads.
+"""The values of a scope's state variables: batches and fences in transit, copies, and reads.
 
 Each value drops all data that no rule will read again. So two states with the same future are
 equal, and the search visits only one.
@@ -319,7 +319,7 @@ def by_broker(
 
 
 def copy_named(broker: Broker, segment: int) -> str:
-    """Return the name of the state component that holds a broker's copy of a segment: `b1.s0`."""
+    """Return the name of the state variable that holds a broker's copy of a segment: `b1.s0`."""
     return f"{broker}.s{segment}"
 
 

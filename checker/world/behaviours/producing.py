@@ -54,7 +54,7 @@ def producing(world: World, rules: Rules) -> Iterator[Step]:
 def overflows(world: World, rules: Rules) -> Iterator[tuple[tuple[str, ...], Overflow]]:
     """Yield for each batch a test that detects when the bound on segments blocks the batch.
 
-    Each item is a pair: the names of the state components that the test reads, and the test.
+    Each item is a pair: the names of the state variables that the test reads, and the test.
     """
     for slot, records in world.records.items():
         batch = Producing(world, rules, slot, records)
@@ -77,7 +77,7 @@ class Producing:
 
     @property
     def told(self) -> tuple[str, ...]:
-        """The names of the state components that are read to open a segment for this batch."""
+        """The names of the state variables that are read to open a segment for this batch."""
         number = int(self.slot.partition(".")[2])
         before = (f"{self.name}.{number - 1}",) if number > 1 else ()
         return (self.name, self.slot, "control", *before)

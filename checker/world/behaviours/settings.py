@@ -205,7 +205,7 @@ class World:
     def is_reshaped(self) -> bool:
         """Whether the scope splits or merges ranges, so that their number is not fixed.
 
-        In such a scope, one state component holds the logs of all segments. Frontends fence only
+        In such a scope, one state variable holds the logs of all segments. Frontends fence only
         for a split or a merge, and a refresh learns the ends of all ranges at once.
         """
         return bool(self.reshapes)
@@ -272,7 +272,7 @@ class World:
 
     @property
     def places(self) -> tuple[str, ...]:
-        """The names of the state components that hold the copies of segments."""
+        """The names of the state variables that hold the copies of segments."""
         return ("logs",) if self.is_reshaped else tuple(f"s{seq}" for seq in range(self.segments))
 
     def name_of(self, segment_id: SegmentId) -> str:
@@ -282,7 +282,7 @@ class World:
 
     @property
     def slots(self) -> tuple[str, ...]:
-        """The names of the state components that hold the batches: f1.1, f1.2, f2.1."""
+        """The names of the state variables that hold the batches: f1.1, f1.2, f2.1."""
         return tuple(self.records)
 
     @property

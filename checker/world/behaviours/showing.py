@@ -51,21 +51,21 @@ from malachi_model.spec.vocabulary import (
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The names of a scope's state components, grouped by what they hold."""
+    """The names of a scope's state variables, grouped by what they hold."""
 
     rules: Rules
     policies: Mapping[PolicyName, TopicPolicy]
     frontends: tuple[str, ...]
     slots: tuple[str, ...]
-    """The names of the state components that each hold one batch."""
+    """The names of the state variables that each hold one batch."""
     places: tuple[str, ...]
-    """The name of the state component with each segment's `Copies`, by segment number."""
+    """The name of the state variable with each segment's `Copies`, by segment number."""
     replicas: tuple[Mapping[Broker, str], ...]
-    """The names of the state components with each broker's copy, by segment number."""
+    """The names of the state variables with each broker's copy, by segment number."""
 
 
 def layout_of(world: World, rules: Rules, initial: Parts) -> Layout:
-    """Return the names of a scope's state components, grouped by what they hold."""
+    """Return the names of a scope's state variables, grouped by what they hold."""
     segments = range(world.segments if world.has_brokers else 0)
     return Layout(
         rules,
@@ -78,7 +78,7 @@ def layout_of(world: World, rules: Rules, initial: Parts) -> Layout:
 
 
 def parts_by_need(world: World, layout: Layout, initial: Parts) -> dict[Need, tuple[str, ...]]:
-    """Return the names of the state components that hold each kind of data that invariants ask for.
+    """Return the names of the state variables that hold each kind of data that invariants ask for.
 
     The kinds are the values of `Need`, such as `control` or `frontends`. Kinds that the scope lacks
     are left out.
@@ -123,7 +123,7 @@ class PartsState(State):
         self.layout = layout
         self.parts: Mapping[str, Any] = parts
         self.earlier: Any = earlier
-        """The values of the state components before the step that led to this state."""
+        """The values of the state variables before the step that led to this state."""
 
     @property
     def plane(self) -> View:  # type: ignore[override]

@@ -16,9 +16,9 @@ from malachi_model.spec.values import replace
 Outcomes = Sequence[Outcome]
 Function = TypeVar("Function", bound=Callable[..., object])
 Condition = Callable[[Any], bool]
-"""A predicate on the value of one state component."""
+"""A predicate on the value of one state variable."""
 Conditions = Mapping[str, Condition]
-"""The conditions that enable a step, by the name of the state component that each one tests."""
+"""The conditions that enable a step, by the name of the state variable that each one tests."""
 ALWAYS: Conditions = MappingProxyType({})
 
 
@@ -64,11 +64,11 @@ def fault(
 
 @dataclass(frozen=True, slots=True)
 class Conditional:
-    """A step's rule, wrapped so that it runs only if some conditions on state components hold."""
+    """A step's rule, wrapped so that it runs only if some conditions on state variables hold."""
 
     rule: Rule
     reads: int
-    """How many of the state components that the step reads are passed to the rule.
+    """How many of the state variables that the step reads are passed to the rule.
 
     The rule gets the first ones. The step reads the others only so that invariants can see them.
     """
@@ -76,7 +76,7 @@ class Conditional:
     """Each condition, with the index of the value that it tests among the step's arguments."""
     makes: frozenset[str]
     is_fault: bool = False
-    """Whether the last state component that the rule reads is the remaining budget of faults."""
+    """Whether the last state variable that the rule reads is the remaining budget of faults."""
 
     def __call__(self, *values: Any) -> Outcomes:  # noqa: ANN401 - parts of any kind
         """Return the rule's outcomes, or no outcome if a condition does not hold."""
@@ -189,7 +189,7 @@ is_under_way = being(Sent, Answered)
 
 
 def is_something(value: object) -> bool:
-    """Return whether a state component's value is not None."""
+    """Return whether a state variable's value is not None."""
     return value is not None
 
 

@@ -44,15 +44,15 @@ class Place:
     segment_id: SegmentId | None = None
 
     def takes(self, slot: object) -> bool:
-        """Return whether a batch is on its way to a segment that this state component holds."""
+        """Return whether a batch is on its way to a segment that this state variable holds."""
         return isinstance(slot, Sent) and self.holds(slot.dispatch.segment_id)
 
     def holds(self, segment_id: SegmentId) -> bool:
-        """Return whether this state component holds the copies of a segment."""
+        """Return whether this state variable holds the copies of a segment."""
         return self.segment_id is None or self.segment_id == segment_id
 
     def copies(self, held: Any, segment_id: SegmentId, start: Offset) -> Copies:  # noqa: ANN401
-        """Return a segment's copies from `held`, the value of this state component.
+        """Return a segment's copies from `held`, the value of this state variable.
 
         The logs are empty if the segment was never written.
         """
@@ -62,12 +62,12 @@ class Place:
         return held or Copies(Log(start), Log(start))
 
     def holding(self, held: Any, segment_id: SegmentId, copies: Copies) -> Hashable:  # noqa: ANN401
-        """Return `held`, the value of this state component, with a segment's copies replaced."""
+        """Return `held`, the value of this state variable, with a segment's copies replaced."""
         return copies if self.segment_id is not None else held.set(segment_id, copies.primary)
 
 
 def places_of(world: World) -> tuple[Place, ...]:
-    """Return every state component that holds copies of segments."""
+    """Return every state variable that holds copies of segments."""
     if world.is_reshaped:
         return (Place("logs"),)
     return tuple(Place(part, segment_of(seq)) for seq, part in enumerate(world.places))

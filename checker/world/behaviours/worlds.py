@@ -269,7 +269,7 @@ def world_named(name: str) -> World | None:
 def _script_resized(world: World, settings: str) -> World | None:
     """Apply the settings in a scope's name to its script; return None if one is invalid.
 
-    Every script accepts `faults` and the keys of `CHOICES`. An open script, whose actions the
+    Every script accepts `faults` and the keys of `CHOICES`. An open script, whose acts the
     search chooses, also accepts `acts` and `kinds`.
     """
     for setting in settings[1:].split(",") if settings else ():
