@@ -27,7 +27,7 @@ LONGEST = 100
 
 
 ADVICE = " into the header"
-"""How every note ends that suggests a setting for the header of a history."""
+"""The last words of each note that advises the user to change the history's header."""
 
 
 def brief(text: str) -> str:
@@ -36,7 +36,7 @@ def brief(text: str) -> str:
 
 
 class Spot(NamedTuple):
-    """The location of a line in the input. `file` is empty if there is only one file."""
+    """The file and the line number of an input line. `file` is empty if there is one file."""
 
     line: int
     file: str = ""
@@ -46,7 +46,7 @@ class Spot(NamedTuple):
 
 
 class Client(NamedTuple):
-    """A client, and the node that it asked, if the history names it."""
+    """A client's name, and the node that the client asked, if the history names that node."""
 
     name: str
     node: str | None = None
@@ -56,7 +56,7 @@ class Client(NamedTuple):
 
 
 class Sighting(NamedTuple):
-    """One observation of an anomaly: the line of the answer, the reader and the stream."""
+    """One observation of an anomaly: which reader saw it, in which stream, on which line."""
 
     spot: Spot
     reader: Client
@@ -98,12 +98,12 @@ class Subject(NamedTuple):
 
 @dataclass(slots=True)
 class Anomaly:
-    """Something that a reader saw, and that no correct log explains."""
+    """A wrong result that a reader saw, such as a lost, duplicated or reordered record."""
 
     kind: Kind
     record: Subject | None
     how: str
-    """What the first reader to see the anomaly observed, as text for the report."""
+    """The report's description of what the first reader saw of this anomaly."""
     sightings: dict[Client, Sighting]
     """For each reader that saw the anomaly, where it first saw it."""
     related: tuple[Spot, ...] = ()
@@ -121,7 +121,7 @@ class Anomaly:
 
     @property
     def value(self) -> str | None:
-        """Return the whole value of the record, if the anomaly is about one."""
+        """Return the untruncated value of the anomaly's record, if the anomaly has a record."""
         return None if self.record is None else self.record.value
 
     @property
@@ -162,12 +162,12 @@ class Anomalies:
         return (kind, about) in self._found
 
     def in_order(self) -> list[Anomaly]:
-        """Return the anomalies in the order of their lines."""
+        """Return the anomalies, sorted by the input line on which each was first seen."""
         return [each for _, each in sorted(self._found.values(), key=lambda each: each[0])]
 
 
 class TooMuchWorkError(Exception):
-    """Comparing the readers takes more steps than the size of the history justifies."""
+    """Raised when judging a history takes far more work than is normal for its size."""
 
     def __str__(self) -> str:
         return "too many readers lack too many records: not all of them were compared"
@@ -182,13 +182,13 @@ class Effort:
     FREE = 5_000_000
     PER_RECORD = 30
     KEPT = 10
-    """The steps charged to the work budget for keeping one missing record for the report."""
+    """How much of the work budget it costs to remember one missing record for the report."""
 
     def __init__(self, records: int) -> None:
         self._left = self.FREE + self.PER_RECORD * records
 
     def spend(self, steps: int = 1) -> None:
-        """Charge steps to the budget. Raises TooMuchWorkError when it is used up."""
+        """Subtract `steps` from the work budget. Raises TooMuchWorkError if none is left."""
         self._left -= steps
         if self._left < 0:
             raise TooMuchWorkError
@@ -212,28 +212,31 @@ class Verdict:
     delivered: int = 0
     """The number of records in the pages that readers received."""
     skipped: int = 0
-    """The number of records missing from a final reading because a page reported a skip.
+    """The number of records that readers did not get because a page reported a skip.
 
-    A final reading reads a stream to its end after all produces.
+    Only final readings count: those that read a stream to its end after all produces.
     """
     unread: int = 0
     """The number of records for which the history does not show if they are stored or lost."""
     earlier: int = 0
-    """The number of delivered records that predate the history, and so are not judged."""
+    """The number of delivered records that are older than the history, and so not judged."""
     unplaced: int = 0
-    """The number of readings (chains of pages) that begin at a cursor of unknown position."""
+    """How many reads start at a cursor whose position the history does not show.
+
+    A read is one reader's sequence of pages, linked by their cursors.
+    """
     final_readings: int = 0
     finished_readings: int = 0
-    """The number of final readings, made after all produces, that reached the stream's end."""
+    """How many times a reader read a stream to its end after all produces had ended."""
     anomalies: list[Anomaly] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    """Sentences that help to understand the verdict."""
+    """Remarks for the report that help the user to understand the verdict."""
     cut: str = ""
     """Why the file counts as truncated; empty if it is complete."""
     unfinished: str = ""
     """Why the judge gave up; empty if it finished."""
     unclear: list[str] = field(default_factory=list)
-    """Sentences about parts of the input that may show an anomaly, or may not."""
+    """A message for each place where the input neither proves nor rules out an anomaly."""
 
     @property
     def is_empty(self) -> bool:
@@ -241,7 +244,7 @@ class Verdict:
         return not self.produced and not self.delivered
 
     def doubts(self) -> Iterable[str]:
-        """Yield the reasons why a history without an anomaly does not pass."""
+        """Yield the reasons why the verdict is undecided although no anomaly was found."""
         if self.unfinished:
             yield self.unfinished
         yield from self.unclear

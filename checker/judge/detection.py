@@ -1,8 +1,8 @@
-"""Detects from its content what kind of file `judge` was given.
+"""Detects the kind of a file that was given to `judge`, from the file's content.
 
-The first line that is an event, or a header of one of our formats, decides at once. So an open pipe
-of events is judged as it comes, and an event log may begin with any other text. A file without such
-a line is read to its end, and may then be a case or the log of another tool.
+The first line that is an event, or a header of one of our formats, determines the kind. So events
+from an open pipe are judged as they arrive, and an event log may begin with any other text. A file
+without such a line is read to its end; it may then be a case or the log of another tool.
 """
 
 import io
@@ -42,7 +42,7 @@ BY_FORMAT: Mapping[str, Kind] = {
     "history": "history",
     "events": "events",
 }
-"""The kind of each of our formats, by the word after `malachi-` in the format's name."""
+"""Maps the `NAME` in a format name `malachi-NAME` to the kind of file."""
 BY_TOOL: Mapping[formats.Kind, Kind] = {
     formats.Kind.VERIFIABLE: "kafka",
     formats.Kind.JEPSEN_EDN: "jepsen",
@@ -52,7 +52,10 @@ NOT_JUDGED = {
     "mapping": "is a mapping: give it as --mapping, with the log that it describes",
     "model": "is a report of malachi-model: give the file that it is about",
 }
-"""What to say of our files that cannot be judged, by the word after `malachi-`."""
+"""The error message for each of our formats that `judge` does not take.
+
+The key is the `NAME` in the format name `malachi-NAME`.
+"""
 TAKEN = "judge takes cases, recordings, client histories and event logs (other logs with --mapping)"
 
 CLUE = re.compile(rb'malachi-|"event"|"resourceLogs"|\\u00[2-7]')
@@ -65,9 +68,15 @@ HEADERLESS: tuple[tuple[re.Pattern[str], Kind], ...] = (
     (re.compile(r'(?m)^(?=.*"frontend"\s*:)(?=.*"call"\s*:)\{'), "recording"),
     (re.compile(r'"invoke"\s*:\s*\d'), "history"),
 )
-"""Patterns for our formats without their header. The reader of the format then asks for it."""
+"""Patterns that recognise a file in one of our formats whose header is missing.
+
+The parser of that format then reports the missing header.
+"""
 QUOTED = 100
-"""The most events and headers that are taken for quotations in a case's comments and strings."""
+"""The most lines in a case file's comments and strings that may look like events or headers.
+
+A file with more such lines is not treated as a case.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,16 +88,16 @@ class Input:
     refusal: str = ""
     """The error message, if the kind is unknown."""
     pipe: Pipe | None = None
-    """The pipe, if reading has begun. Only a pipe of events is not yet read to its end."""
+    """The open pipe, if the input is one. It is already read to its end, unless it has events."""
 
     @property
     def name(self) -> str:
-        """The name in messages."""
+        """The name by which messages refer to this input."""
         return "standard input" if self.path == STANDARD_INPUT else str(self.path)
 
     @property
     def content(self) -> Path:
-        """The path of a regular file with the content."""
+        """The path of a regular file that holds this input's content."""
         return self.pipe.copy if self.pipe else self.path
 
 
@@ -125,21 +134,21 @@ def examined(path: Path, stack: ExitStack, kind: Kind | None = None) -> Input:
 
 @dataclass(frozen=True, slots=True)
 class Sign:
-    """What the lines of a file show, up to its first event or header."""
+    """What the start of a file, up to its first event or header, shows about the file's kind."""
 
     kind: Kind | None = None
     is_quoted: bool = False
-    """Whether that line is in a comment or a string of TOML, so that the file may be a case."""
+    """Whether the event or header is inside a TOML comment or string, as in a case file."""
     is_binary: bool = False
 
     @property
     def ends_reading(self) -> bool:
-        """Whether the rest of a pipe, which may have no end, must not be waited for."""
+        """Whether detection must stop here, and not wait for a pipe that may never end."""
         return self.is_binary or (self.kind == "events" and not self.is_quoted)
 
 
 def first_sign(source: Path | io.RawIOBase) -> Sign:
-    """Read a file up to its first event or header, and return what that shows."""
+    """Read a file up to its first event or header, and return what is known of the file's kind."""
     before, size = bytearray(), 0
     quoted: list[Kind] = []
     # The reader of the file's kind reports what cannot be read.
@@ -158,7 +167,10 @@ def first_sign(source: Path | io.RawIOBase) -> Sign:
 
 
 def kind_of_line(line: bytes) -> Kind | None:
-    """Return the kind that a line shows, if it is a header or an event with any text around it."""
+    """Return the kind of file that a line belongs to, or None if it has no header or event.
+
+    Other text around the header or event is ignored.
+    """
     try:
         found: Line = object_in(COLOUR.sub(b"", line), is_native=True) or {}
     except (MalformedError, orjson.JSONDecodeError, RecursionError):
@@ -169,14 +181,17 @@ def kind_of_line(line: bytes) -> Kind | None:
 
 
 def format_word(found: Mapping[str, object]) -> str:
-    """Return the word after `malachi-` in the field `format`, or an empty string."""
+    """Return `NAME` if an object's `format` is `malachi-NAME/...`, or else an empty string."""
     name = found.get("format")
     named = FORMAT_NAME.match(name) if isinstance(name, str) else None
     return named[1] if named else ""
 
 
 def begins_toml(lines: bytes) -> bool:
-    """Return whether lines are valid TOML, once a string or an array at their end is closed."""
+    """Return whether these lines can be the start of a TOML file.
+
+    They may end inside a string or an array.
+    """
     for closing in ("", '"""', "'''", "]"):
         with suppress(UnreadableError):
             toml_of(text_of(lines) + closing)
@@ -185,7 +200,10 @@ def begins_toml(lines: bytes) -> bool:
 
 
 def kind_of_whole(source: Source, sign: Sign) -> Kind:
-    """Return the kind of a file in which no line decides. Raises HistoryError if it has none."""
+    """Detect the kind of a file from its whole content, if no single line determines it.
+
+    Raises HistoryError if the kind is unknown.
+    """
     head = source.head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff").replace("\r", "\n")
     if not text.strip() and len(head) < HEAD:
@@ -214,6 +232,6 @@ def kind_of_whole(source: Source, sign: Sign) -> Kind:
 
 
 def kind_of_remains(text: str) -> Kind | None:
-    """Return the kind of a file without a header and without a whole event, if it shows one."""
+    """Guess the kind of a damaged file that has no header and no complete event, or return None."""
     found = (kind for pattern, kind in HEADERLESS if pattern.search(text))
     return next(found, "events" if holds_event(text) else None)

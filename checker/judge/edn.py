@@ -95,7 +95,7 @@ def form_at(text: str, start: int, end: int) -> tuple[str, int]:
 
 
 def shortened(string: str) -> str:
-    """Return a short literal that represents a long string: its beginning and its hash."""
+    """Return a short EDN string that replaces a long one: its beginning and its hash."""
     digest = blake2b(string.encode("utf-8", "surrogateescape"), digest_size=12).hexdigest()
     begin = re.sub(r'[\\"]', "", string[: LONGEST // 2])
     return f'"{begin}... (hash {digest})"'
@@ -143,7 +143,7 @@ def untagged(element: object) -> object:
 
 
 def name_of(term: object) -> str:
-    """Return a keyword, symbol, string or number as a string: JSON has `"ok"` for `:ok`."""
+    """Convert an EDN keyword, symbol or number to a string, so that `:ok` equals JSON's `"ok"`."""
     if isinstance(term, edn_format.Keyword):
         return str(term.name)
     return term.removeprefix(":") if isinstance(term, str) else str(term)

@@ -1,10 +1,11 @@
-"""Checks that each final reading, a read to a stream's end after all produces, lacks no record.
+"""Checks that a reader who reads a stream to its end, after all produces, gets every record.
 
-A record must be there if it was acknowledged, or delivered outside the final readings, before the
-last page was requested. The module also counts the records that stay undecided.
+Such a read is called a final reading. It must include each record that was acknowledged, or
+delivered outside the final readings, before its last page was requested. The module also counts the
+records that stay undecided.
 
-Each final reading is judged by itself. A record that one of them received is not therefore required
-in another, so their order does not matter.
+Each final reading is judged separately. A record that one of them received is not required in the
+others for that reason alone, so their order does not matter.
 """
 
 from collections import defaultdict
@@ -44,14 +45,14 @@ class Ends:
         self._homes: defaultdict[Queue, dict[Stream, None]] = defaultdict(dict)
         self._due: dict[Stream, list[Copy]] = {}
         self._strays: defaultdict[str, list[Copy]] = defaultdict(list)
-        """For each topic, the record copies that no reader got and whose stream is unknown."""
+        """For each topic, the records that no reader received, and whose stream is unknown."""
         self._finals: defaultdict[str, list[Stream]] = defaultdict(list)
         self._open: set[str] = set()
-        """The topics with a stream that readers tried to read to its end, but none finished."""
+        """The topics in which readers tried to read a stream to its end, and all failed to."""
         self._ends: defaultdict[Stream, list[End]] = defaultdict(list)
 
     def streams_of(self, queue: Queue) -> Sequence[Stream]:
-        """Return the streams in which a key was delivered."""
+        """Return the streams from which readers received records with this key."""
         return list(self._homes.get(queue, ()))
 
     def prepare(self, streams: Sequence[Stream], ledger: Ledger) -> None:
@@ -162,7 +163,7 @@ class Ends:
     def count(
         self, streams: Sequence[Stream], ledger: Ledger, found: Anomalies, verdict: Verdict
     ) -> None:
-        """Write into the verdict how much was judged, and why the rest was not."""
+        """Write into the verdict how many records were judged, and why the others were not."""
         skipped = self._excused[Gap.COUNTED] | self._excused[Gap.UNCOUNTED]
         unread: set[Copy] = set()
         for record in ledger.records.values():
@@ -190,7 +191,7 @@ class Ends:
             verdict.notes.append("final readings differ in records that were never acknowledged")
 
     def _is_open(self, copy: Copy, skipped: set[Copy]) -> bool:
-        """Return whether the history cannot tell if a copy of a record is stored or lost."""
+        """Return whether the history leaves it undecided if a record was stored or lost."""
         if copy in self._disputed or copy in self._excused[Gap.RETENTION]:
             return True
         if copy.is_in_final:

@@ -26,7 +26,7 @@ class Kind(Enum):
 
 
 class OtherFormatError(HistoryError):
-    """The file is in a format that holds no client history."""
+    """Raised for a file whose format is not a format of client histories."""
 
     def __init__(self, message: str, looks: str) -> None:
         super().__init__(message)
@@ -62,7 +62,10 @@ OURS: Mapping[str, str] = {
     "malachi-trace": "a recording of a frontend: `malachi-model judge FILE` judges it",
     "malachi-case": "a case: `malachi-model judge FILE` judges it",
 }
-"""Descriptions of this project's other file formats, by the prefix of the format's name."""
+"""Describes this project's formats that are not histories, for error messages.
+
+The key is the beginning of the format's name.
+"""
 
 TEXTS: tuple[tuple[re.Pattern[str], str], ...] = (
     (
@@ -80,7 +83,10 @@ TEXTS: tuple[tuple[re.Pattern[str], str], ...] = (
     (re.compile(r"(?m)^(\[[\w.\"-]+\]|\[\[[\w.\"-]+\]\]|[\w-]+ = .*)$"), "TOML"),
     (re.compile(r"\A(---\n|[\w-]+:( .*)?\n)"), "YAML"),
 )
-"""Patterns of unsupported text formats with their descriptions, the most specific first."""
+"""Patterns that recognise unsupported text formats, each with a name for the error message.
+
+The most specific pattern comes first.
+"""
 
 
 def kind_of(source: Source) -> Kind:
@@ -112,7 +118,7 @@ def kind_of(source: Source) -> Kind:
 
 
 def objects_in(text: str) -> Iterator[dict[str, Any]]:
-    """Yield each JSON object that fills one line of the text, or the whole text."""
+    """Yield the JSON objects of a text that has one object per line, or is a single object."""
     lines = [line.strip() for line in text.split("\n")]
     for each in [*(line for line in lines if line.startswith("{")), text]:
         try:
@@ -140,7 +146,10 @@ def kind_of_object(source: Source, found: dict[str, Any]) -> Kind:
 
 
 def kind_of_start(source: Source, text: str) -> Kind:
-    """Detect the format of a file whose first value is invalid, or longer than `text`."""
+    """Detect a file's format from its beginning, `text`, if its first value cannot be parsed.
+
+    That value may be invalid, or longer than `text`.
+    """
     is_json = ARRAY.match(text) or INDENTED.match(text)
     if is_json and FORMAT in text.replace("\\/", "/"):
         return Kind.NATIVE
@@ -190,7 +199,7 @@ def judge_native(source: Source) -> Verdict:
 
 
 def named_kind(source: Source, tool: str) -> Kind:
-    """Return the format of a file that is said to be a `history`, or of `kafka` or `jepsen`."""
+    """Return a file's format when the user has named its tool: `history`, `kafka` or `jepsen`."""
     if tool != "jepsen":
         return Kind.VERIFIABLE if tool == "kafka" else Kind.NATIVE
     head = source.head()
@@ -201,7 +210,10 @@ def named_kind(source: Source, tool: str) -> Kind:
 def judge_files(
     sources: Sequence[Source], *, is_complete: bool = False, tool: str | None = None
 ) -> Verdict:
-    """Judge a history in any supported format, or as one of `tool`. Raises HistoryError."""
+    """Judge a client history. Its format is detected, unless `tool` names it.
+
+    Raises HistoryError.
+    """
     kinds = [named_kind(source, tool) if tool else kind_of(source) for source in sources]
     if set(kinds) == {Kind.VERIFIABLE}:
         return kafka.judge(sources, is_complete=is_complete)

@@ -40,9 +40,9 @@ class Promise:
     delivery: Delivery = "exactly-once"
     """Whether a reader may receive the same record more than once."""
     without_key: WithoutKey = "one-queue"
-    """Whether records without a key keep their order, or are spread over streams."""
+    """Whether records without a key keep their order, or are spread over several streams."""
     retention: Retention = "reported"
-    """Whether a page reports it when it skips records that have expired."""
+    """Whether the system tells a reader when a page skips expired records."""
     topics: Topics = "new"
     """Whether the topics may hold records from before the history."""
 
@@ -54,7 +54,7 @@ class Promise:
 
 @dataclass(frozen=True, slots=True)
 class Produce:
-    """A client sends records, in this order."""
+    """The start of a produce call, in which a client sends a list of records."""
 
     op: ClassVar[str] = "produce"
     id: int
@@ -66,7 +66,7 @@ class Produce:
 
 @dataclass(frozen=True, slots=True)
 class Consume:
-    """A client asks for a page of a stream."""
+    """The start of a consume call, in which a client asks for a page of a stream."""
 
     op: ClassVar[str] = "consume"
     id: int
@@ -76,12 +76,12 @@ class Consume:
     origin: str | None
     """The cursor that the read starts from: `start` for the beginning, None if unknown."""
     is_final: bool = False
-    """Whether the call is part of a final reading, which reads to the end after all produces."""
+    """Whether the call belongs to a read to the stream's end, made after all produces."""
 
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """A group commits a position in a stream."""
+    """The start of a call in which a consumer group commits its position in a stream."""
 
     op: ClassVar[str] = "commit"
     id: int
@@ -94,7 +94,7 @@ class Commit:
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """A client asks for the position of a group in a stream."""
+    """The start of a call in which a client asks for a consumer group's committed position."""
 
     op: ClassVar[str] = "committed"
     id: int
@@ -121,7 +121,7 @@ class Ended:
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """A line that is no part of a call, such as the note that a node was killed."""
+    """A line of a history that belongs to no call, such as a note that a node was killed."""
 
     fields: Mapping[str, Any]
 
@@ -249,7 +249,7 @@ def event_of(found: object, calls: Calls) -> Event | int:
 
 
 def footer(found: dict[str, Any]) -> int:
-    """Return how many events a footer counts."""
+    """Return the number of events that a history's footer declares."""
     match found:
         case {"footer": {"events": int(count), **more}, **others} if not more and not others:
             return count
@@ -258,9 +258,9 @@ def footer(found: dict[str, Any]) -> int:
 
 
 def is_fault(found: dict[str, Any]) -> bool:
-    """Return whether a line that is no part of a call is a note, such as of a killed node.
+    """Return whether a line that belongs to no call is a note, for example on a killed node.
 
-    Returns False if it looks like a mistyped start or end of a call.
+    Returns False if the line looks like a mistyped start or end of a call.
     """
     if "fault" in found:
         return True
@@ -295,7 +295,7 @@ def invoked(found: dict[str, Any], calls: Calls) -> Invoked:
 
 
 def missing(name: str, found: dict[str, Any]) -> str:
-    """Return the message for a missing field, naming an unknown field that may be a typo."""
+    """Return the error message for a missing field. It names any field that may be a typo of it."""
     strange = next((each for each in found if each not in FIELDS), None)
     return f"{name} is missing" + ("" if strange is None else f", and {shown(strange)} is unknown")
 
@@ -348,7 +348,7 @@ def flag(value: object, name: str) -> bool:
 
 
 def text(value: object, name: str) -> str:
-    """Return a name, given as a string or an integer, as a string. Raises HistoryError."""
+    """Convert a name, which may be a string or an integer, to a string. Raises HistoryError."""
     if not isinstance(value, str) and type(value) is not int:
         raise HistoryError(f"{name} is {shown(value)}, and neither a string nor an integer")
     return str(value)

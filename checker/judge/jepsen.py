@@ -60,13 +60,13 @@ class Position:
 
     run: Run
     time: int = 0
-    """The time at which the process was moved to the beginning of the key."""
+    """The time at which the process started to read the key from its beginning."""
     empty: int = 0
     """The number of empty polls in a row, up to the latest poll."""
     empty_since: int = 0
     """The time at which the current series of empty polls began."""
     polled: Spot | None = None
-    """The line of the latest empty poll."""
+    """The input line of the process's latest poll that returned no records."""
 
 
 @dataclass(slots=True)
@@ -78,7 +78,7 @@ class Key:
     acknowledged: int = 0
     """The time of the latest successful send."""
     finals: dict[Client, Position] = field(default_factory=dict)
-    """For each process, its progress in its latest read from the beginning of the key."""
+    """For each process, how far its latest read from the beginning of the key has come."""
 
     def log(self, name: str) -> Log:
         """Return the sends and reads of this key as a `Log`.
@@ -148,7 +148,7 @@ class History:
             self._others.add(name)
 
     def _begin(self, who: int, reader: Client, keys: Iterable[str]) -> None:
-        """Start a new reading by a process from the beginning of each key."""
+        """Note that a process starts to read each of these keys from its beginning."""
         for key in keys:
             position = Position(Run(reader, is_from_start=True), self._time)
             self._positions[who][key] = position

@@ -1,7 +1,7 @@
 """Reads the logs of Kafka's VerifiableProducer and VerifiableConsumer: one JSON event a line.
 
-A producer logs a record when its send ends, never when it begins. So the sends in flight when a
-producer stops are in no log, and only offsets show the order between two producers.
+A producer logs a record only when its send ends. So no log has the sends that were in flight when a
+producer stopped, and only offsets show the order between the records of two producers.
 """
 
 import re
@@ -30,7 +30,7 @@ CONSUMER = frozenset(
 BOTH = frozenset({"startup_complete", "shutdown_complete", "tool_data"})
 NAMES = PRODUCER | CONSUMER | BOTH
 SHARED = "offsets_acknowledged"
-"""The event that identifies a consumer in a share group, which has no ordering guarantee."""
+"""The event name that shows a consumer to be in a Kafka share group, which keeps no order."""
 PRODUCING = Client("a producer")
 EVENT = re.compile(rb'"name\\?"\s*:\s*\\?"(?:%b)\\?"' % "|".join([*NAMES, SHARED]).encode())
 """Matches the event name in a log line, even if the line's JSON is escaped inside a string."""
@@ -101,7 +101,7 @@ def event_in(source: Source, number: int, line: bytes) -> tuple[str, dict[str, A
 
 
 class Stop(NamedTuple):
-    """The point at which a consumer stopped, and what it had read of one assigned partition."""
+    """Where a Kafka consumer stopped in one of its partitions, and what it had read there."""
 
     run: Run
     spot: Spot
@@ -119,7 +119,10 @@ class Logs:
 
     sent: defaultdict[Partition, list[Sent]] = field(default_factory=lambda: defaultdict(list))
     uncertain: defaultdict[str, list[Sent]] = field(default_factory=lambda: defaultdict(list))
-    """The sends that ended with an error, by topic, because their partition is unknown."""
+    """The sends that ended with an error.
+
+    They are grouped by topic, as their partition is unknown.
+    """
     runs: defaultdict[Partition, list[Run]] = field(default_factory=lambda: defaultdict(list))
     stops: defaultdict[Partition, list[Stop]] = field(default_factory=lambda: defaultdict(list))
     acknowledged: dict[Partition, int] = field(default_factory=dict)
@@ -127,11 +130,11 @@ class Logs:
     verdict: Verdict = field(default_factory=Verdict)
     sessions: int = 0
     producers: set[int] = field(default_factory=set)
-    """The ids of the producer sessions (one start of the tool each) that sent a record."""
+    """The ids of the producer sessions that sent a record. A session is one start of the tool."""
     consumers: list[Sighting] = field(default_factory=list)
     """For each consumer, the location of the last line that it logged."""
     open_producers: set[str] = field(default_factory=set)
-    """The files with a producer that did not log all of its sends."""
+    """The files in which a producer may have sent records that it did not log."""
 
     def judged(self, *, is_complete: bool) -> Verdict:
         """Judge the partitions. Raises HistoryError."""
@@ -263,7 +266,7 @@ class OneLog:
         self._is_verbose = False
         self._counted = 0
         self._hole: HistoryError | None = None
-        """The error for the first summary event whose counts differ from the logged records."""
+        """The error to raise if a summary event counts other records than the log shows."""
         self._is_consumer = False
         self.is_sending = False
         """Whether a producer has sent something, and has not ended yet."""
@@ -301,7 +304,7 @@ class OneLog:
             self._turn(line, is_end=name == "shutdown_complete")
 
     def end(self) -> None:
-        """Finish the log. Raises HistoryError."""
+        """Process the end of the log file. Raises HistoryError."""
         logs, source = self._logs, self._source
         if self._counted and not self._is_verbose:
             raise HistoryError(
@@ -335,7 +338,10 @@ class OneLog:
         self._is_assigned = self._is_commit_refused = False
 
     def _turn(self, line: int, *, is_end: bool) -> None:
-        """Handle the startup or the shutdown of a session. A killed session logs no shutdown."""
+        """Handle an event in which the Kafka tool starts or shuts down.
+
+        A tool that is killed logs no shutdown.
+        """
         if is_end and self._is_ended:
             said = "a second tool ends where one had begun: give the log of each by itself"
             raise self._source.error(line, said)

@@ -1,7 +1,7 @@
-"""Judges logs with offsets, as the clients of Kafka and of systems like it saw them.
+"""Judges client logs in which records have offsets, as in Kafka and similar systems.
 
 A partition has one order, and an offset with a value identifies a record in it. So equal values at
-other offsets are other records.
+different offsets are different records.
 """
 
 from bisect import bisect_left, bisect_right
@@ -49,7 +49,7 @@ class Sent:
 
 @dataclass(slots=True)
 class Page:
-    """The records of one partition in one poll."""
+    """The records that one poll returned from one partition."""
 
     spot: Spot
     cells: list[Cell]
@@ -58,7 +58,7 @@ class Page:
 
 @dataclass(slots=True, eq=False)
 class Run:
-    """An unbroken read of one partition by one reader, with no jump in its position."""
+    """A continuous read: one reader's polls of one partition, with no jump in its position."""
 
     reader: Client
     is_from_start: bool = False
@@ -92,9 +92,9 @@ class Log:
     name: str
     sent: list[Sent] = field(default_factory=list)
     runs: list[Run] = field(default_factory=list)
-    """The unbroken reads of the partition. Those of one reader are in time order."""
+    """The continuous reads of the partition. The reads of each reader are in time order."""
     unlogged: bool = False
-    """Whether a producer may have sent records that no line shows."""
+    """Whether a producer may have sent records that are missing from its log."""
     counted_alike: bool = False
     """Whether unlogged records may have the same values as logged ones."""
 
@@ -140,7 +140,7 @@ def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> V
 
 
 class Partition:
-    """Judges one partition."""
+    """Checks the sends and the reads of one partition for anomalies."""
 
     def __init__(self, log: Log, found: Anomalies, effort: Effort) -> None:
         self._log, self._found, self._effort = log, found, effort
@@ -151,7 +151,10 @@ class Partition:
         If two were acknowledged at the same offset, both are listed, and one of them is lost.
         """
         self._unplaced: defaultdict[str, list[Sent]] = defaultdict(list)
-        """For each value, the sends whose offset is unknown; the likeliest to be stored is last."""
+        """For each value, its sends whose offset is unknown.
+
+        The send that most likely stored the value comes last.
+        """
         for each in sorted(log.sent, key=lambda each: ("fail", "lost", "ok").index(each.outcome)):
             if each.outcome == "ok" and each.offset is not None:
                 self._records.append(Record(each.offset, each.value, each, due=0))
@@ -199,7 +202,7 @@ class Partition:
                 record.due = min(record.due, page.time)
 
     def _explains(self, cells: list[Cell]) -> bool:
-        """Return whether the sends with unknown offsets can account for all these records."""
+        """Return whether all these records can come from sends whose offset is unknown."""
         needed: defaultdict[str, int] = defaultdict(int)
         for _, value in cells:
             needed[value] += 1
@@ -219,11 +222,11 @@ class Partition:
         self._judge_strangers()
 
     def _judge_run(self, run: Run) -> None:
-        """Check that one unbroken read gets each record in its offset span once, and in order."""
+        """Check that a continuous read gets every record between its offsets once, and in order."""
         got: dict[Record, Spot] = {}
         at_offset: dict[int, Record] = {}
         steps: list[tuple[int, Spot]] = []
-        """Each offset that exceeded all earlier ones of this read, with its input line."""
+        """Each new highest offset of this read, with the input line that shows it."""
         for page in run.pages:
             for cell in page.cells:
                 offset, record = cell[0], self._cells.get(cell)
@@ -257,9 +260,9 @@ class Partition:
         replaced: Record | None,
         highest: tuple[int, Spot],
     ) -> None:
-        """Report a delivery whose offset is not above all earlier ones of the same read.
+        """Report a record that a reader got at an offset that it had already reached or passed.
 
-        It shows a duplicated, a replaced or a reordered record.
+        This shows a duplicated, a replaced or a reordered record.
         """
         seen = self._sighting(run, page.spot)
         if record in got:
@@ -272,7 +275,7 @@ class Partition:
             self._add("reordered", record, seen, how, highest[1])
 
     def _judge_end(self, run: Run, end: Spot, beyond: list[Record]) -> None:
-        """Report as lost the stored records that lie beyond the end that a reader reached.
+        """Report stored records as lost if a reader reached the end before their offsets.
 
         A record counts as stored if it was acknowledged, or delivered earlier in a read that does
         not cover the whole partition.
@@ -329,7 +332,7 @@ class Partition:
                 self._add("phantom", record, seen, how + "nobody had sent it at that offset")
 
     def count(self, verdict: Verdict) -> None:
-        """Add to the verdict how much of the partition was judged."""
+        """Add this partition's counts of judged and unjudged records to the verdict."""
         for each in self._records:
             is_acknowledged = each.sent is not None and each.sent.outcome == "ok"
             verdict.acknowledged += is_acknowledged

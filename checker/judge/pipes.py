@@ -14,7 +14,7 @@ STANDARD_INPUT = Path("-")
 
 
 class Stream(io.RawIOBase):
-    """A binary stream that gets its bytes from a function, which returns none at the end."""
+    """A binary stream that gets its bytes from a function. An empty result ends the stream."""
 
     def __init__(self, read: Callable[[int], bytes]) -> None:
         self._read = read
@@ -52,7 +52,10 @@ class Pipe:
             raise UnreadableError(error.strerror or str(error)) from None
 
     def from_the_start(self) -> Stream:
-        """Return a stream of the copied bytes and then of the pipe, which is copied no further."""
+        """Return a stream of the pipe's whole content: the bytes already read, then the rest.
+
+        The rest is not written to the temporary file.
+        """
         self._kept.seek(0)
         return Stream(lambda size: self._kept.read(size) or self._next(size))
 

@@ -1,8 +1,8 @@
-"""Readings: the chains of pages that readers got, linked by their cursors.
+"""Links the pages that readers received into chains, by their cursors.
 
-Each page is linked to the page that returned its cursor. The pages of a stream form trees, since a
-reader may ask twice with one cursor. A reading is a path from a root. Readings are never merged, so
-an anomaly in one is what its reader really saw.
+Each page is linked to the page that returned its cursor. The pages of a stream form trees, because
+a reader may use one cursor twice. A path from a root is called a reading. Readings are never
+merged, so an anomaly in one is what its reader really saw.
 """
 
 from collections import defaultdict
@@ -19,9 +19,9 @@ class Gap(IntEnum):
     """A valid reason why a reader may lack records. The reasons are tried in this order."""
 
     RESUMED = auto()
-    """The read resumes at an unknown cursor, perhaps past records that another member received."""
+    """The reader resumed at an unknown cursor, so another group member may have got the records."""
     UNCOUNTED = auto()
-    """The page reports a skip, but not its size."""
+    """The page reports that it skipped records, but not how many."""
     COUNTED = auto()
     """The page reports how many records it skips."""
     OUTSIDE = auto()
@@ -46,11 +46,11 @@ class Page:
     cursor: str | None = None
     skipped: float = 0
     root: int = 0
-    """The input line of the first page in the chain of pages that this page continues."""
+    """The input line of the first page in this page's chain of pages, linked by cursors."""
     digest: int | None = None
-    """An order-independent hash of the records in this page and in all pages that it continues.
+    """A hash of all records that the reader has received up to and including this page.
 
-    It is None if records may have been skipped on the way.
+    It does not depend on their order. It is None if records may have been skipped on the way.
     """
     children: tuple["Page", ...] | list["Page"] = ()
     is_end: bool = False
@@ -59,9 +59,9 @@ class Page:
     The page is then empty, and its reader got no further page.
     """
     leads_to_final: bool = False
-    """Whether this page is marked as final, or a consume call marked as final continues it.
+    """Whether this page belongs to a read to the stream's end, made after all produces.
 
-    Final calls read a stream to its end after all produces.
+    It does if it is marked as final, or if a consume call marked as final continues from it.
     """
 
     def sighting(self) -> Sighting:
@@ -71,7 +71,7 @@ class Page:
 
 @dataclass(slots=True, eq=False)
 class Stream:
-    """The pages of one stream."""
+    """The pages that all readers received from one stream, linked by their cursors."""
 
     topic: str
     name: str
@@ -80,18 +80,18 @@ class Stream:
     final_readers: dict[Client, None] = field(default_factory=dict)
     """The readers that began a read to the stream's end after all produces, as an ordered set."""
     disputes: dict[str, dict[int, Page]] = field(default_factory=dict)
-    """The cursors that readers reached after receiving different sets of records.
+    """The cursors that two readers reached although they had received different records.
 
-    Each maps the hash of such a set to a page that returned the cursor.
+    For each cursor, it maps the hash of each set of records to a page that returned the cursor.
     """
     commits: dict[str, int] = field(default_factory=dict)
     """The last two clients that committed a position, each with the line where its commit began."""
     _answered: dict[str, Page] = field(default_factory=dict)
     """For each cursor, the first page that returned it with no records skipped on the way."""
     _handed: dict[str | None, Page | None] = field(default_factory=dict)
-    """For each cursor, the page that a reader continues if it got the cursor from another reader.
+    """For each cursor, the page that precedes it, for a reader that got it from another reader.
 
-    It is None if pages with different records before them returned that cursor.
+    It is None if several pages returned that cursor, and different records came before them.
     """
     _own: defaultdict[Client, dict[str | None, Page]] = field(
         default_factory=lambda: defaultdict(dict)
@@ -127,7 +127,7 @@ class Stream:
         return Page(reader, self, line, asked.is_final, parent, gaps)
 
     def _parent(self, asked: Consume) -> Page | None:
-        """Return the page that a call continues: the reader's own, or else another reader's."""
+        """Return the page that gave a consume call its cursor, preferably the reader's own."""
         origin = asked.origin
         own = self._own[asked.client].get(origin)
         if origin == START:
@@ -165,10 +165,10 @@ class Stream:
             self._compare(page.cursor, page)
 
     def _go_back(self, page: Page) -> None:
-        """Link a page that was requested without a cursor, if its reader went back.
+        """Link a page that was requested without a cursor, if it repeats an earlier page.
 
-        If an earlier such page of the reader began with the same record, this page continues from
-        the same place as that one.
+        If an earlier such page of the same reader began with the same record, this page continues
+        from the same place as that one.
         """
         first = page.records[0]
         if len(first.attempts) == 1:
@@ -204,7 +204,7 @@ class Stream:
 
 
 def lead_to_final(page: Page | None) -> None:
-    """Mark a page, and all pages that it continues, as part of a read to the stream's end."""
+    """Mark a page and all earlier pages of its chain as part of a read to the stream's end."""
     while page is not None and not page.leads_to_final:
         page.leads_to_final, page = True, page.parent
 
@@ -216,15 +216,15 @@ class Delivery:
     copy: Copy
     page: Page
     at: int
-    """The number of records delivered before this one in the same chain of pages."""
+    """The number of records that the reader received before this one, in this chain of pages."""
     previous: "Delivery | None"
     """The previous delivery with the same key."""
     latest: Copy
     """Of the records with this key that the reader has received so far, the one sent last."""
     oldest: float
-    """The earliest time by which one of this key's received records was certainly stored.
+    """The earliest time by which a received record with this key is known to have been stored.
 
-    Only deliveries since the reader last may have skipped records count.
+    Deliveries from before the reader's last possible skip do not count.
     """
 
 
@@ -240,7 +240,7 @@ class Missing:
     It is None if the record was found missing at a cursor or at the end of the stream.
     """
     witness: Page | None = None
-    """Another reader's page that shows where the record belongs, if the sends do not show that."""
+    """Another reader's page that proves the record's position, if the sends do not prove it."""
     excuse: Gap | None = None
     came: bool = False
     """Whether the reader did receive the missing record later."""
@@ -255,7 +255,7 @@ class Reading:
 
     def __init__(self) -> None:
         self.followed: dict[Copy, tuple[Delivery, ...]] = {}
-        """For each record copy, the deliveries of its key that came right before it for any reader.
+        """For each record, the records of its key that any reader received directly before it.
 
         `restore` does not roll this back.
         """
@@ -269,26 +269,29 @@ class Reading:
         keys too, with the value None.
         """
         self.repeats: dict[Record, list[int]] = {}
-        """For each record sent several times, the indexes of the copies received so far."""
+        """For each record that was sent several times, which copies the reader has got."""
         self.gaps: dict[Gap, int] = {}
-        """For each valid reason to lack records, the line of the last page that it applied to."""
+        """For each valid reason for missing records, the line of the last page with it."""
         self.skips: float = 0
-        """How many more missing records the reported skips can account for."""
+        """How many records pages reported as skipped, minus those already found missing."""
         self.gapless: float = 0
-        """The index of the first delivery after the last place where records may be skipped."""
+        """The index of the first record that the reader received after its last possible skip."""
         self.oldest: float = NEVER
-        """The earliest time by which one of the received records was certainly stored.
+        """The earliest time by which one of the received records is known to have been stored.
 
-        Only deliveries since the reader last may have skipped records count.
+        Deliveries from before the reader's last possible skip do not count.
         """
         self.complete = 0
-        """How many of the stream's required records the reader has, counted until one is missing.
+        """The index of the first required record that the reader has not received.
 
-        The records are ordered by the time from which they are required.
+        The stream's required records are sorted by the time from which they are required.
         """
 
     def walk(self, stream: Stream) -> Iterator[Page]:
-        """Yield each page of a stream, after setting this object to what was read before it."""
+        """Yield each page of a stream.
+
+        At each, this object holds what its reader had received before.
+        """
         stack = [(page, self.state()) for page in reversed(stream.roots)]
         empty = self.state()
         while stack:
@@ -315,7 +318,7 @@ class Reading:
             self.gapless = len(self.got)
 
     def next_copy(self, record: Record, page: Page) -> Copy | None:
-        """Return which stored copy of a record a delivery is: the earliest one that it can be.
+        """Match a delivered record to the earliest of its stored copies that it can be.
 
         Each attempt to send the record may store one copy. Returns None if no copy is left.
         """
@@ -337,7 +340,7 @@ class Reading:
         return None if copy in self.got or copy.begun > page.line else copy
 
     def _is_excused(self, copy: Copy, page: Page) -> bool:
-        """Return whether a delivery may be a record's next copy, as `copy` was validly skipped.
+        """Return whether the reader may have validly skipped `copy`, and received the next copy.
 
         Each attempt to send a record may store one copy. The next attempt must have begun before
         the page was returned.
@@ -366,7 +369,7 @@ class Reading:
         return made
 
     def passes(self, copy: Copy) -> Iterator[Missing]:
-        """Yield a `Missing` for each time that the reader's cursor moved past this record copy."""
+        """Yield a `Missing` for each time that the reader skipped this copy of a record."""
         count = 0
         while found := self.passed.get((copy, count)):
             yield found
@@ -422,9 +425,9 @@ class Reading:
         return None
 
     def _follows_the_gaps(self, copy: Copy) -> bool:
-        """Return whether a missing record lies after every place where the reader may skip records.
+        """Return whether a missing record comes after the reader's last possible skip.
 
-        It does if the reader received an earlier record of the same key after the last such place.
+        It does if the reader received an earlier record of the same key after that skip.
         """
         last = self.last.get(copy.record.queue)
         if last is None or last.at < self.gapless:

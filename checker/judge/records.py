@@ -17,7 +17,7 @@ Name = tuple[str, str | None, str]
 
 @dataclass(slots=True, eq=False)
 class Attempt:
-    """One produce call."""
+    """One produce call: an attempt to store each of its records."""
 
     client: Client
     begun: int
@@ -33,10 +33,10 @@ class Attempt:
 
 @dataclass(slots=True, eq=False)
 class Queue:
-    """The records of one key."""
+    """The records that have the same key, and so must keep their order."""
 
     stored: list["Copy"] = field(default_factory=list)
-    """The key's certainly stored record copies, sorted by the time by which each was stored."""
+    """This key's records that are known to be stored, sorted by the time by which each was."""
 
 
 @dataclass(slots=True, eq=False)
@@ -47,7 +47,10 @@ class Record:
     queue: Queue
     attempts: tuple[Attempt, ...] | list[Attempt] = ()
     copies: tuple["Copy", ...] = ()
-    """The record's possible copies in the log: one for each send that was not refused, in order."""
+    """The copies of this record that the log may hold: one for each send that was not refused.
+
+    They are in the order of the sends.
+    """
 
     def subject(self) -> Subject:
         """Return the record as a `Subject`, for use in an anomaly."""
@@ -70,7 +73,7 @@ class Copy:
     index: int = 0
     """The record's index in the batch of the produce call that stored it."""
     previous: "Copy | None" = None
-    """The preceding stored copy with the same key in the same batch, if the batch is known."""
+    """The stored record with the same key that comes before this one in its batch, if known."""
     is_acknowledged: bool = False
     delivered: float = NEVER
     """The time of the copy's first delivery."""
@@ -83,13 +86,13 @@ class Copy:
     final, whichever is earlier.
     """
     stored: float = NEVER
-    """The time of the copy's acknowledgement or first delivery, whichever is earlier."""
+    """When this copy of the record was first known to be stored: acknowledged or delivered."""
     is_in_final: bool = False
     """Whether a read to the stream's end, made after all produces, received this record copy."""
 
     @property
     def ended(self) -> float:
-        """The time by which every copy of the record was stored; `NEVER` if it is unknown."""
+        """The time by which all copies of the record had been stored; `NEVER` if it is unknown."""
         return self.stored if self.is_single else NEVER
 
     def precedes(self, other: "Copy") -> bool:

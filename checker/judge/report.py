@@ -30,7 +30,10 @@ RESULTS = {
 
 
 def lines(verdict: Verdict, shown: int = SHOWN) -> Iterator[str]:
-    """Yield the text report on a history, with `shown` readers and anomalies of each kind."""
+    """Yield the lines of the text report on a history.
+
+    It lists at most `shown` readers, and `shown` anomalies of each kind.
+    """
     counts: Counter[Kind] = Counter()
     readers: defaultdict[Client, Counter[Kind]] = defaultdict(Counter)
     for each in verdict.anomalies:
@@ -124,7 +127,10 @@ def content(verdict: Verdict) -> dict[str, object]:
 
 
 def anomaly_content(anomaly: Anomaly) -> dict[str, object]:
-    """Return an anomaly as JSON, with the first sighting at the top and all of them in `seen`."""
+    """Return an anomaly as JSON.
+
+    Its first observation is at the top level, and all its observations are in `seen`.
+    """
     seen: Iterable[Sighting] = sorted(anomaly.sightings.values(), key=lambda each: each.spot)
     return {
         "kind": anomaly.kind,
@@ -157,7 +163,7 @@ def record_content(record: Subject) -> dict[str, object]:
 
 
 def sighting_content(seen: Sighting) -> dict[str, object]:
-    """Return the reader, stream and line of a sighting as JSON."""
+    """Return one observation of an anomaly as JSON: its reader, its stream and its line."""
     name, node = seen.reader
     said = {"reader": brief(name), "node": node and brief(node), "stream": brief(seen.stream)}
     return spot_content(seen.spot) | said

@@ -22,7 +22,7 @@ from malachi_model.checker.inputs import (
 from malachi_model.checker.judge.logs.documents import one_a_line
 
 WHOLE_BYTES = 256 << 20
-"""The greatest length of a line, which is large because a whole history may be on one line."""
+"""The maximum length of a line. It is large because a whole history may be on one line."""
 HEAD = 1 << 16
 """The number of bytes that are read to detect a file's format."""
 ARRAY = re.compile(rb"\s*\[\s*(\{|$)")
@@ -44,10 +44,10 @@ class Source:
     path: Path
     name: str
     label: str = ""
-    """A short name for reports. It is empty where there is only one file."""
+    """The file's short name for reports; empty if only one file is judged."""
 
     def head(self) -> bytes:
-        """Return the first bytes. Raises HistoryError."""
+        """Return the first bytes of the file. Raises HistoryError."""
         try:
             with self.path.open("rb") as file:
                 return file.read(HEAD)
@@ -85,7 +85,7 @@ class Source:
             raise HistoryError(error.located(Path(self.name))) from None
 
     def error(self, line: int | None, said: str) -> HistoryError:
-        """Return the error for a line, or for the whole file."""
+        """Return a HistoryError that names this file and, if one is given, the line."""
         if line is None:
             return HistoryError(f"{self.name} cannot be read: {said}")
         return HistoryError(f"{self.name}, line {line}: {said}")
@@ -100,7 +100,7 @@ def short(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, bytes]]:
 
 
 def joined(lines: Iterator[tuple[int, bytes]]) -> str:
-    """Return numbered lines as one text, with the blank lines between them."""
+    """Join numbered lines into one string, and restore the blank lines between them."""
     text, last = bytearray(), 0
     for number, line in lines:
         text += b"\n" * (number - last - 1) + line

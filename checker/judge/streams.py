@@ -1,8 +1,8 @@
-"""Checks what each reader of a history received against the sends and the other readers.
+"""Compares what each reader received with what was sent, and with what other readers received.
 
 A reading is one reader's chain of pages, linked by cursors. A first pass over all readings collects
-what they show of each record. A second pass judges them. So no reading is the standard for the
-others, and their order does not change the verdict.
+what they show of each record. A second pass judges them. So no reading is trusted more than
+another, and their order does not change the verdict.
 """
 
 from bisect import bisect_left
@@ -37,21 +37,26 @@ class Judge:
         self._reading = Reading()
         self._ends = Ends(self._reading, self._effort)
         self._next: dict[Copy | Queue, Delivery] = {}
-        """Maps each record copy to the next delivery of its key, and each key to its first.
+        """Maps each record to the next delivery with the same key.
 
-        Each entry comes from the first reader that got there with no possible skip.
+        It also maps each key to its first delivery. Each entry comes from the first reader that got
+        that far without any possible skip.
         """
         self._forks: list[tuple[Delivery, Delivery]] = []
-        """Pairs of deliveries where two readers got different records at one place in a key.
+        """Pairs of deliveries in which two readers disagree on the next record of a key.
 
         Neither reader had a valid reason to skip records.
         """
         self._copies: defaultdict[Page, list[Copy]] = defaultdict(list)
-        """The records of each page, in streams where readers disagree on what precedes a cursor."""
+        """The records of each page.
+
+        They are kept only for streams in which two readers got different records before the same
+        cursor.
+        """
         self._passed: list[Missing] = []
         """The records that one reader received before a cursor, and another reader did not."""
         self._blamed: set[Queue] = set()
-        """The keys with an anomaly."""
+        """The record keys for which an anomaly has already been reported."""
         self._earlier: set[Record] = set()
         self._advice: dict[str, None] = {}
 
@@ -109,7 +114,10 @@ class Judge:
                     self._forks.append((first, got))
 
     def _note_order(self, copy: Copy, previous: Delivery) -> None:
-        """Record, once per pair, that a reader got `previous` right before `copy` in their key."""
+        """Note that a reader got `previous` and then `copy` as consecutive records of one key.
+
+        Each pair is noted only once.
+        """
         known = self._reading.followed.get(copy, ())
         self._effort.spend(len(known))
         for each in known:
@@ -301,7 +309,7 @@ class Judge:
             self._advise("records without a key go to any stream", '"without_key": "spread"')
 
     def _report_forks(self) -> None:
-        """Report a loss where two readers got different records at the same place in a key.
+        """Report a lost record where two readers disagree on the next record of a key.
 
         Keys that already have an anomaly are skipped.
         """
@@ -338,7 +346,7 @@ def name_of(page: Page) -> str:
 
 
 def ordinal(copy: Copy) -> str:
-    """Return a copy's ordinal for a message, such as `second` for the copy with number 1."""
+    """Return which copy of its record this is, as a word: `second` for the copy with index 1."""
     return {1: "second", 2: "third"}.get(copy.number, f"{copy.number + 1}th")
 
 

@@ -35,16 +35,16 @@ Group = tuple[str, str, str]
 
 @dataclass(slots=True)
 class Commits:
-    """All commits of one position by one group."""
+    """All calls in which one consumer group committed the same position."""
 
     possible: int = 0
-    """The number of these commits that were not definitely refused."""
+    """How many of these commits may have taken effect, because they were not clearly refused."""
     acknowledged: int = 0
     last_acknowledged: float = NEVER
 
     @property
     def ended(self) -> float:
-        """The line by which all these commits had taken effect; `NEVER` if it is unknown."""
+        """The input line by which all these commits had taken effect; `NEVER` if it is unknown."""
         return self.last_acknowledged if self.acknowledged == self.possible else NEVER
 
 
@@ -55,14 +55,14 @@ class Positions:
     found: Anomalies
     commits: dict[tuple[Group, str], Commits] = field(default_factory=dict)
     own: dict[tuple[str | None, Group], int] = field(default_factory=dict)
-    """For each (node, group), the line where the last acknowledged commit there began."""
+    """The input line on which the last acknowledged commit began, by node and consumer group."""
 
     def begin(self, asked: Commit) -> None:
         """Note that a commit begins."""
         self.commits.setdefault((group_of(asked), asked.cursor), Commits()).possible += 1
 
     def end(self, line: int, began: int, asked: Commit, outcome: Outcome) -> None:
-        """Note how a commit ends."""
+        """Record the outcome of a commit call."""
         group = group_of(asked)
         commits = self.commits[group, asked.cursor]
         if outcome == "fail":
@@ -79,7 +79,10 @@ class Positions:
         return self.own.get((asked.client.node, group_of(asked)), 0)
 
     def answered(self, line: int, own: int, asked: Committed, cursor: str) -> None:
-        """Check that a reported position was committed, and not since replaced at the same node."""
+        """Check the committed position that a node reports for a consumer group.
+
+        It must have been committed, and no later commit at the same node may have replaced it.
+        """
         commits = self.commits.get((group_of(asked), cursor))
         is_known = commits is not None and commits.possible > 0
         if commits is not None and is_known and commits.ended >= own:
@@ -167,7 +170,10 @@ class History:
 
 
 def judge(events: Iterable[tuple[int, Event]]) -> Verdict:
-    """Judge a history. One that is cut off is judged as far as it goes. Raises HistoryError."""
+    """Judge a client history; if it is truncated, judge the part that exists.
+
+    Raises HistoryError.
+    """
     history = History()
     cut = ""
     with collector_paused():

@@ -81,19 +81,19 @@ class Observed:
     mode: Mode
     policies: Map[PolicyName, TopicPolicy] = NO_POLICIES
     planned: frozenset[RangeId] = frozenset()
-    """The ranges whose offset counter may come only from `produce_plan` reserving offsets.
+    """The ranges whose real end offset the frontend may not know.
 
-    For these, the frontend may not know the real end offset.
+    Their offset counter may come only from the offsets that `produce_plan` reserved.
     """
     brings_view: bool = False
-    """Whether the log shows that a new view came with the answer to a command."""
+    """Whether the log shows that the frontend got a new view with the reply to a command."""
     repairs: Repairs = NONE
     authorities: Sequence[View] = ()
     """The control plane's state before the call and after each command; empty if unknown."""
 
 
 class Mismatch(NamedTuple):
-    """The first path at which an observed value differs from the allowed one."""
+    """The first field in which a logged value differs from the one that is allowed."""
 
     path: str
     allowed: Term
@@ -116,7 +116,7 @@ def reply_term(op: str, reply: object) -> Term:
 
 
 def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
-    """Return the first difference between two terms, or None.
+    """Return the first difference between two JSON values, or None.
 
     Only the fields that both objects have are compared.
     """
@@ -141,7 +141,7 @@ def mismatch(path: str, allowed: Term, observed: Term) -> Mismatch | None:
 
 
 class OtherEffectError(Exception):
-    """The reference made a request (command, batch or read) other than the next logged one."""
+    """Raised when the reference's next command, batch or read is not the one in the log."""
 
 
 class Replay:
@@ -172,7 +172,7 @@ class Replay:
         return self._answer(ReadEffect(broker, segment_id, offset, max_records))
 
     def policy(self, name: PolicyName) -> TopicPolicy | None:
-        """Look up a policy."""
+        """Return the topic policy with this name."""
         return self._seen.policies.get(name)
 
     def _answer(self, effect: Effect) -> Any:  # noqa: ANN401 # what was seen
@@ -235,7 +235,7 @@ def judge_call(
 
 
 def allowance_of(op: str) -> str:
-    """Return a text that names the ways in which a call may differ from the reference.
+    """Return a description of the ways in which a call may differ from the reference.
 
     These are the choices that the specification leaves open (freedoms), and the remedies of
     findings.
@@ -270,7 +270,10 @@ def allowed_ways(front: Frontend, seen: Observed) -> Iterator[Way]:
 
 
 def script_of(seen: Observed) -> Iterator[Fault]:
-    """Yield faults that make the environment give the logged answers to commands and batches."""
+    """Yield `Fault` entries that make the simulated environment answer as the log shows.
+
+    There is one for each logged answer to a command or a batch.
+    """
     for kind in ("command", "replicate"):
         answers = (got for effect, got in seen.effects if KINDS[type(effect)] == kind)
         for at, got in enumerate(answers):
@@ -288,7 +291,7 @@ Reads = Sequence[tuple[ReadEffect, ReadReply]]
 def reading_way(
     reads: Reads, knows: Frontend | None, asked: Asked, front: Frontend, world: World
 ) -> Way:
-    """Run a read call against stores that hold what the logged reads returned."""
+    """Run a read call against simulated stores that hold the records that the log shows."""
     stores = SeenStores(world, reads, knows)
     return stores.way(asked.operation, *asked.operation.run(front, asked.args, stores))
 
@@ -303,7 +306,7 @@ class SeenStores(Ahead):
         super().__init__(world)
         self._reads = reads
         self._knows = knows
-        """If set, the frontend whose offset counter limits the reads of an active segment."""
+        """If set, reads of an active segment stop at this frontend's offset counter."""
 
     def read(
         self, broker: Broker, segment_id: SegmentId, offset: Offset, max_records: Count
@@ -332,7 +335,7 @@ class SeenStores(Ahead):
 
 
 def of_effects(way: Way, seen: Observed) -> Mismatch | None:
-    """Return the mismatch for the first effect that is missing or not allowed, or None."""
+    """Compare a call's logged requests with the allowed ones; return the first mismatch or None."""
     due: list[Effect | None] = [each.effect for each in way.exchanges]
     made: list[Effect | None] = [effect for effect, _ in seen.effects]
     if seen.op in READS.calls:

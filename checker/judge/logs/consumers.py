@@ -1,7 +1,8 @@
-"""Finds signs that a consumer silently missed records that were acknowledged or read.
+"""Finds hints in an event log that a consumer missed records, and was not told.
 
-Whether it really missed one depends on the keys and on the consumers' positions, which only a
-client history shows. So a sign found here counts neither as harm nor as a pass.
+These are records that were acknowledged or read before. Whether the consumer really missed one
+depends on the keys and on the consumers' positions, which only a client history shows. So such a
+hint counts neither as harm nor as a pass.
 """
 
 from collections import OrderedDict
@@ -43,9 +44,9 @@ class Source:
     top: Top | None = None
     read: Top | None = None
     block: tuple[object, Place] | None = None
-    """The range's key bounds and ancestors in a frontend's view, and the event that shows them."""
+    """The range's key bounds and ancestors as a frontend logged them, with that event."""
     left: tuple[float, Place] | None = None
-    """The lowest offset at which a consumer of a descendant range stopped reading this range."""
+    """The lowest offset at which a consumer left this range to go on in a descendant range."""
 
 
 class Consumers:
@@ -137,9 +138,9 @@ class Consumers:
             del self._read[at]
 
     def _close(self, range_id: RangeId, source: Source) -> None:
-        """[RDG-20] Warn if a consumer passed records of a range without a reported skip.
+        """[RDG-20] Warn if a consumer skipped records of a range and was not told so.
 
-        Expired records must be reported too.
+        A consumer must be told of expired records too.
         """
         for top, verb in ((source.top, "acknowledged"), (source.read, "read")):
             if top and source.left and source.left[0] <= top.offset:

@@ -70,7 +70,7 @@ RAISES: Mapping[str, set[str]] = {
 For a range's offset counter, this holds only while the frontend has a head segment for the range.
 """
 SEQUENCING = RAISES.keys() - {"recover"}
-"""The kinds of calls that may raise a range's segment number while it has no offset counter."""
+"""The kinds of calls that may raise a range's segment number even if it has no offset counter."""
 CLEARS: Mapping[str, set[str]] = {
     "produce": {"unrecovered"},
     "seal": {"head", "roll", "fence"},
@@ -82,12 +82,12 @@ CLEARS: Mapping[str, set[str]] = {
 A call that clears a range's head segment or pending roll may also set its offset counter.
 """
 COUNTED = {op: kind for op, kind in KIND_OF.items() if kind in SETS and not CALLS[op].is_query}
-"""Maps each call that an event's `unlogged` field counts to its kind of call.
+"""The calls that an event's `unlogged` field counts, each mapped to its kind.
 
 These are the calls that can change a frontend's state.
 """
 REFRESH = len(KINDS["refresh"])
-"""[RFR-3] The number of calls in one refresh. No other call comes between them."""
+"""[RFR-3] The number of consecutive calls that make up one refresh of a frontend's view."""
 DROP = Observed("drop_stale_active_segments", {}, (), UNSAID, "raft")
 ALL = frozenset(SETS)
 Counts = Mapping[str, float]
@@ -215,7 +215,7 @@ def can_count(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
 
 
 def can_list(last: RangeStamp, now: RangeStamp, may: Unseen) -> bool:
-    """Return whether unlogged seals and deletions can explain a change in the segment list."""
+    """Return whether unlogged seals and deletions explain how a view's list of segments changed."""
     known = dict(last.segments)
     for each, new in now.segments:
         old = known.get(each, new)
@@ -233,7 +233,10 @@ def segments_held(one: RangeStamp) -> list[SegmentId]:
 
 
 def difference(range_id: RangeId, part: str, due: RangeStamp, now: RangeStamp) -> Mismatch:
-    """Return the mismatch for one part of a range's state that differs from its value in `due`."""
+    """Return the mismatch for a field of a range's logged state that differs from `due`.
+
+    `due` is the expected state, and `part` names the field.
+    """
     allowed, observed = (written_range(range_id, each)[part] for each in (due, now))
     return Mismatch(f"before the call, {part} of {key_text(range_id)}", allowed, observed, part)
 
@@ -316,7 +319,7 @@ class Known:
 
     stamp: RangeStamp
     place: Place
-    """The event that first showed the range in this state."""
+    """The first event that logged this state of the range."""
     views: int
     counts: Counts
 
@@ -423,13 +426,13 @@ class LastStamps:
             self._ranges.popitem(last=False)
 
     def places(self, stamp: Stamp) -> tuple[Place, ...]:
-        """Return the two latest events that changed the ranges in a logged state."""
+        """Return the two latest events that changed any range that this logged state includes."""
         known = {self._ranges[each].place for each in stamp.ranges if each in self._ranges}
         return tuple(sorted(known)[-2:])
 
 
 def is_sampled_refresh(event: Event, made: Counts) -> bool:
-    """Return whether an event may be one call of a refresh whose other calls are not logged."""
+    """Return whether an event may belong to a refresh of which only some calls are logged."""
     return "refresh" in made and KIND_OF[event.name] == "refresh"
 
 
@@ -446,6 +449,6 @@ def journal_bounds(event: Event, held: int, made: Counts) -> tuple[float, float]
 
 
 def with_calls(found: Mismatch, made: Counts) -> Mismatch:
-    """Return the mismatch with the kinds of the preceding unlogged calls added to its path."""
+    """Add to a mismatch's path which kinds of unlogged calls came before it, for the report."""
     said = f"behind unlogged calls ({', '.join(sorted(made))}), " if made else ""
     return found._replace(path=said + found.path)

@@ -35,7 +35,7 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Position, Range, RangeId, Segment, SegmentId
 
 VERSIONS = 4096
-"""The number of past states that are kept for each vnode."""
+"""How many past states are kept for each vnode (shard of the control plane)."""
 ASSUMED = Range(Position(0), Position(2), 2)
 """A placeholder for a range that is known only because a segment was registered in it."""
 OF_SEGMENT = commands.SealSegment | commands.DeleteSegment | commands.SetSegmentReplicas
@@ -43,7 +43,7 @@ MIDDLE = "the log does not show how the range began: add a snapshot"
 
 
 class Version(NamedTuple):
-    """The state of a vnode after one entry of its replicated log."""
+    """The state of a vnode (shard of the control plane) after one entry of its log."""
 
     place: Place
     entry: Term
@@ -64,13 +64,13 @@ def tops_of(listed: Iterable[Listed]) -> tuple[SegmentId, ...]:
 
 
 class CommandLog:
-    """Replays and checks the replicated command log of one vnode."""
+    """Replays and checks the command log of one vnode (shard of the control plane)."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
         self.index = 0
         self.time = -inf
-        """When the last entry was logged."""
+        """The time at which the vnode's latest log entry was logged."""
         self.versions: OrderedDict[int, Version] = OrderedDict()
         self._metadata = Metadata()
         self._is_whole = True
@@ -81,7 +81,7 @@ class CommandLog:
         self._tops: Map[RangeId, tuple[SegmentId, ...]] = Map()
 
     def restore(self, event: Event) -> Mapping[SegmentId, Segment]:
-        """Continue from a snapshot, and return its segments.
+        """Continue the replay from a snapshot of the control plane, and return its segments.
 
         If the replay has already reached the snapshot's index, compare the two instead.
         """
@@ -145,7 +145,7 @@ class CommandLog:
         return command, reply
 
     def _compare(self, event: Event, index: int, entry: Term) -> None:
-        """Check that an entry logged again by another replica equals the first one."""
+        """Check that two replicas of the control plane logged the same entry at one log index."""
         known = self.versions.get(index)
         if known is None or known.entry is None:
             self._report.tally["commands", "an entry comes behind later ones"] += 1
@@ -219,7 +219,7 @@ class CommandLog:
         )
 
     def _assume(self, command: Command, reply: CommandReply) -> None:
-        """Update the known state from a command whose reply could not be checked."""
+        """Apply a command whose logged reply cannot be checked, and trust that reply."""
         match command:
             case _ if isinstance(reply, Refusal | replies.Unexpected):
                 pass

@@ -1,4 +1,4 @@
-"""Converts a log that is a JSON array, or has indented objects, to one object a line."""
+"""Reformats a log that is a JSON array, or has indented objects, to one object per line."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -9,12 +9,15 @@ from malachi_model.checker.inputs import LINE_BYTES, UnreadableError
 Batch = Sequence[tuple[int, bytes]]
 """A batch of lines, each with its line number."""
 BEGINNING = re.compile(rb'\s*(\{\s*$|\[\s*(\]\s*$|\{\s*"|\{?\s*$))')
-"""Matches the first line of a JSON array or an indented object, but not `[info] ...`."""
+"""Matches the first line of a JSON array or an indented object.
+
+It does not match an ordinary log line such as `[info] ...`.
+"""
 TOKEN = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[{}]')
 PUNCTUATION = b"[], \t\r\n"
 """The characters that a JSON array has between and around its objects."""
 AT_ONCE = 512
-"""The number of objects yielded in one batch. An array on one line may hold many more."""
+"""The most objects in one batch of lines. A one-line JSON array is split into such batches."""
 
 
 def one_a_line(batches: Iterable[Batch]) -> Iterator[Batch]:
@@ -45,7 +48,7 @@ class Joiner:
         self._depth = 0
 
     def take(self, number: int, raw: bytes) -> Iterator[tuple[int, bytes]]:
-        """Yield the objects that end in a line, and any text between them."""
+        """Add one line; yield each JSON object that it completes, and any text between objects."""
         start = 0
         for token in TOKEN.finditer(raw):
             if token[0] == b"{":

@@ -1,4 +1,7 @@
-"""Parses the effects in a call's event, and infers the frontend's options from them."""
+"""Parses the requests that a logged call made, and infers the frontend's options from them.
+
+These requests (commands, batches and reads) are the call's effects.
+"""
 
 from typing import Any
 
@@ -73,7 +76,7 @@ def observed_in(event: Event) -> Observed:
 
 
 def effect_of(term: Line) -> tuple[Effect, object]:
-    """Parse one logged effect into the request and its answer."""
+    """Parse one request that a logged call made, such as a command, with its answer."""
     kind, request, reply = term.get("kind"), term.get("request"), field(term, "reply", "effects")
     if kind == "command":
         effect = CommandEffect(command_of(request, "effects.request"))
@@ -101,7 +104,7 @@ def effect_of(term: Line) -> tuple[Effect, object]:
 
 @remembered
 def answer_of(term: Term, name: str) -> CommandAnswer:
-    """Parse the reply to a command that came without a view."""
+    """Parse the control plane's reply to a command, for a reply that brought no new view."""
     got = command_reply_of(term, name)
     return CommandAnswer(got, "keep" if isinstance(got, Failed | Unexpected) else "apply")
 
@@ -135,10 +138,10 @@ def placing_as_seen(options: Options, seen: Observed) -> Options:
 
 
 def rolling_as_seen(options: Options, limit: int | None, before: Stamp, after: Stamp) -> Options:
-    """Return the options with `limit` as the greatest size of a segment.
+    """Return a frontend's options with the maximum segment size set to `limit`.
 
-    If the log gives no limit, infer one under which the call rolls the segments that its logged
-    states show it to roll.
+    If the log gives no limit, choose one that makes the call roll exactly the segments that its
+    logged states show as rolled.
     """
     full = (
         one.head.bytes

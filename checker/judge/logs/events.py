@@ -81,13 +81,13 @@ RECOMMENDED = ("produce", "read", "seal", "roll", "refresh", "recover")
 """The kinds of events that are most worth logging, the most valuable first."""
 MODES: tuple[Mode, ...] = ("raft", "authoritative")
 KEPT = 1024
-"""The most decoded JSON values that one decoder's cache holds."""
+"""The most decoded values that each decoder of JSON values keeps in its cache."""
 
 ZEROS = bytes.maketrans(b"-123456789", b"0" * 10)
 LONG = b"0" * 20
-"""The bytes to search for in a line whose digits were all replaced by 0 (see `ZEROS`).
+"""A run of 20 zeros, used to find numbers that may not fit into 64 bits.
 
-If they occur, the line may hold a number beyond 64 bits.
+It is searched for in a line after all its digits were replaced by 0 (see `ZEROS`).
 """
 
 Value = TypeVar("Value")
@@ -99,12 +99,12 @@ class Header:
     """The header of an event log, which describes the events that follow it."""
 
     kinds: frozenset[str] = frozenset()
-    """The kinds of events that the file's nodes log completely."""
+    """The kinds of events of which the nodes in this file log every occurrence."""
     mode: Mode = "raft"
     skew: float | None = None
     """The greatest error of a node's clock, in milliseconds."""
     since: float | None = None
-    """The time from which all of the file's nodes were recorded."""
+    """The time from which this file has the events of all its nodes."""
     time_unit: str | None = None
     """The unit of numeric times, if the header names one."""
     ring: View = field(default_factory=vnodes.single)
@@ -190,7 +190,7 @@ class Event:
     node: str
     place: Place
     until: float
-    """The latest time at which the event can have ended."""
+    """The latest time at which the logged call or operation can have ended."""
     fields: Line
     header: Header
     is_behind_gap: bool = False
@@ -198,11 +198,14 @@ class Event:
     ahead: Collection["Event"] = ()
     """The later events of the same file that have already been read."""
     prepared: object = None
-    """The parsed call and its checks, if `stamped.prepare` computed them in advance."""
+    """The parsed call with the results of its checks, if they were computed in advance.
+
+    `stamped.prepare` computes them.
+    """
 
 
 def remembered(read: Reader[Value]) -> Reader[Value]:
-    """Wrap a decoder with a cache, so that equal terms are decoded only once."""
+    """Wrap a decoding function with a cache, so that equal JSON values are decoded only once."""
     known: dict[bytes, Value] = {}
 
     def recall(term: Term, name: str) -> Value:
@@ -228,7 +231,7 @@ class Unshown(str):
 
 
 def stand_ins(record: Line) -> Line:
-    """Add placeholders for the key and value to a record logged only by its hash and size."""
+    """Fill in a placeholder key and value for a record that is logged only by hash and size."""
     key, value = f"hash {record.get('hash')}", f"{record.get('size')} bytes"
     return {"key": Unshown(key), "value": Unshown(value), **record}
 
@@ -315,9 +318,9 @@ def command_of(term: Term, name: str) -> Command:
 
 
 def listed_of(term: Term, name: str) -> tuple[SegmentId, Segment]:
-    """Parse a segment with its id, as a periodic sweep passes it to a frontend's call.
+    """Parse a segment and its id, from the arguments of a call that a periodic sweep makes.
 
-    Its start offset may be negative.
+    The segment's start offset may be negative.
     """
     given = terms.fields(term, name)
     start = Offset(whole(terms.field(given, "start_offset", name), name))
@@ -331,7 +334,7 @@ command_reply_of = remembered(recorded.ANSWERS["command"])
 
 
 def roll_of(term: Any, name: str) -> Roll:  # noqa: ANN401 # any value of JSON
-    """Parse a roll, a fence that a frontend owes.
+    """Parse a pending roll: a segment whose fence the frontend still has to get.
 
     Only its fields are cached and not the whole roll, because each roll has a different time.
     """
@@ -375,7 +378,7 @@ def arguments_in(call: str, term: Term) -> dict[str, Any]:
 
 
 def ids_in(term: Any) -> Iterator[RangeId | SegmentId]:  # noqa: ANN401 # any value of JSON
-    """Yield each range id and segment id that occurs in a term."""
+    """Yield each range id and segment id that occurs in a JSON value."""
     left = [term]
     while left:
         one = left.pop()
@@ -406,5 +409,5 @@ def effects_in(line: Line) -> list[Line]:
 
 
 def range_of(one: RangeId | SegmentId) -> RangeId:
-    """Return a range id unchanged, or the range id of a segment id."""
+    """Return the range that an id belongs to; the id may be of a range or of a segment."""
     return one.range_id if isinstance(one, SegmentId) else one

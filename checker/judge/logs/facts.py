@@ -1,4 +1,4 @@
-"""The facts that all nodes log about one segment, and the losses that follow from them."""
+"""Collects what all nodes log about one segment, and finds the lost records that this shows."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -20,7 +20,7 @@ class Loss(NamedTuple):
 
 @dataclass(slots=True)
 class Batch:
-    """The appends and acknowledgements of the batch that ends at one offset of a segment."""
+    """The logged appends and acknowledgements of one batch, identified by its last offset."""
 
     appended: Place | None = None
     count: int = 1
@@ -33,11 +33,11 @@ class Batch:
 
 @dataclass(slots=True)
 class Facts:
-    """Everything that the log shows about one segment id."""
+    """Everything that the event log shows about the segment with one id."""
 
     latest: float = -inf
     opened: float = inf
-    """When a registration first succeeded."""
+    """When the segment was first registered successfully in the control plane."""
     starts: set[int] = field(default_factory=set)
     """The start offsets with which frontends tried to register the segment.
 
@@ -48,7 +48,10 @@ class Facts:
     listed: tuple[str, ...] = ()
     """The segment's replicas according to the control plane."""
     latches: dict[tuple[int, str], Place] = field(default_factory=dict)
-    """For each (end offset, store), the first event in which its fenced copy reported that end."""
+    """The first event in which a store's fenced copy reported an end offset.
+
+    The key is the pair (end offset, store).
+    """
     stored: tuple[int, Place] | None = None
     """The highest end offset that an append reached, with its event."""
     is_rising: bool = True
@@ -56,7 +59,7 @@ class Facts:
     ends: dict[str, int] = field(default_factory=dict)
     """The last known end offset of each store's copy."""
     dropped: dict[str, Place] = field(default_factory=dict)
-    """The stores that last dropped their copy of the segment, each with that `drop` event."""
+    """The stores whose last action was to drop their copy of the segment, with that event."""
     lowest: tuple[int, Place] | None = None
     """The lowest acknowledged offset in the segment, with its event."""
     acknowledged: tuple[int, Place] | None = None
@@ -64,7 +67,7 @@ class Facts:
     begun: tuple[int, Place] | None = None
     """The lowest start offset of any acknowledged append, with its event."""
     overwritten: Loss | None = None
-    """The loss at the first offset that was acknowledged for two different batches."""
+    """The lost record at the first offset that was acknowledged for two different batches."""
     newest: tuple[Place, int, Place] | None = None
     """The latest acknowledged append: its event, its last offset, and the acknowledging event."""
     rewound: Loss | None = None
@@ -76,14 +79,14 @@ class Facts:
     appended: dict[str, Place] = field(default_factory=dict)
     """The event of the last batch that each store accepted."""
     rewritten: Place | None = None
-    """The first read of a page from a store that had accepted a batch after the segment's seal."""
+    """The first read from a store that had accepted a batch after the segment was sealed."""
     doubled: tuple[int, Place] | None = None
     """An acknowledged offset at which two batches were stored, with the second append.
 
     The log does not show which of the two was acknowledged.
     """
     vnode: VnodeId | None = None
-    """The vnode whose replicated log holds the segment's commands."""
+    """The vnode (shard of the control plane) whose log holds the segment's commands."""
     registered: tuple[int, Place] | None = None
     """The segment's start offset in the control plane, with the registering event."""
     refused: Place | None = None
@@ -141,7 +144,10 @@ def signs_of_loss(facts: Facts, margin: float) -> Iterator[tuple[Place, str]]:
 
 
 def open_losses(facts: Facts) -> Iterator[Loss]:
-    """[ROL-35] Yield the losses that a later registration, copy or deletion could still undo."""
+    """[ROL-35] Yield the losses of records that are not yet final.
+
+    A later registration, copy or deletion could still undo them.
+    """
     if not facts.acknowledged or facts.deleted:
         return
     end, place = facts.acknowledged

@@ -1,8 +1,8 @@
-"""Judges each event of one frontend by running the reference function that it names.
+"""Judges each logged call of one frontend by running the same call on the reference.
 
-The function runs on the event's stamp, the logged state before the call. Without stamps it runs on
-the state derived from the earlier events, which is known as long as every call since `open` is
-logged.
+The reference starts from the state that the event logs before the call (its stamp). If events have
+no stamps, the state is derived from the earlier events. That works as long as every call since
+`open` is logged.
 """
 
 from collections.abc import Mapping
@@ -58,9 +58,9 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import RangeId, VnodeId
 
 STATES = 64
-"""The most possible states tracked for a frontend whose events do not include its state."""
+"""The most candidate states that are tracked for a frontend that does not log its state."""
 JOURNAL = 4096
-"""The most commands that are tracked of a frontend's journal, its list of recent commands."""
+"""The most commands that the judge remembers of a frontend's journal of recent commands."""
 TELLING = frozenset({"seed_range_state", "adopt_offsets", "forget_sealed", "produce"})
 """The calls through which a frontend may learn the end offset of a range."""
 CHANGING = frozenset({*SETS, "start"})
@@ -73,7 +73,10 @@ Read = Mapping[VnodeId, Version | None]
 It is None if the vnode is empty or was not reached.
 """
 Outcome = list[Frontend] | Mismatch | str
-"""The result of judging a call: the possible states, a mismatch, or why it is undecided."""
+"""The result of judging a call.
+
+It is the frontend's possible next states, or a mismatch, or the reason why the call is undecided.
+"""
 
 
 class FrontendLog:
@@ -89,10 +92,13 @@ class FrontendLog:
         self._last = LastStamps()
         self.options: Options | None = None
         self._journal: tuple[Command, ...] | None = None
-        """The commands known to be in the frontend's journal, or None. Unlogged calls add more."""
+        """The commands that are known to be in the frontend's journal, or None.
+
+        Unlogged calls may have added more.
+        """
         self._learned: set[RangeId] = set()
         self._states: list[Frontend] = []
-        """The frontend's possible full states, tracked while its events carry no state."""
+        """The states that the frontend may be in; used while its events do not log its state."""
         self._planned: frozenset[RangeId] = frozenset()
         self._changed: tuple[Place, ...] = ()
 
@@ -186,7 +192,7 @@ class FrontendLog:
     def _run_otherwise(
         self, event: Event, seen: Observed, front: Frontend, before: Stamp, check: StateCheck
     ) -> Outcome:
-        """Judge a call that differs from the reference against the allowed alternatives.
+        """Check whether a call that differs from the reference is one of the allowed alternatives.
 
         The log does not show which offset counters are only guesses, so several possibilities are
         tried.
@@ -204,7 +210,7 @@ class FrontendLog:
         return outcome
 
     def _follow(self, event: Event, seen: Observed, front: Frontend) -> None:
-        """Track the frontend's options and journal, which logged states omit."""
+        """Update the frontend's known options and journal, which logged states leave out."""
         op = seen.op
         if KIND_OF[op] == "start" and "start" in event.header.kinds:
             self.options = front.options if op == "open" or self.options else None
@@ -276,7 +282,10 @@ class FrontendLog:
 def taken(
     front: Frontend, seen: Observed, before: Stamp, after: Stamp, known: tuple[Command, ...]
 ) -> Outcome:
-    """Judge a `take_journal` call when only the journal's length and some commands are known."""
+    """Judge a `take_journal` call, although the journal's content is only partly known.
+
+    Only its length and some of its commands are known.
+    """
     clause = clause_of_call(seen.op)
     if isinstance(seen.reply, list) and len(seen.reply) != before.journal:
         return Mismatch("the number of commands", before.journal, len(seen.reply), clause)
@@ -292,7 +301,7 @@ def taken(
 
 
 def sliced(ring: View, read: Read, shown: tuple[Stamp, ...] = ()) -> View:
-    """Build the view that a frontend installed, from the state that it read of each vnode.
+    """Build the view that a frontend installed, from what it read of each control plane shard.
 
     If logged states are given in `shown`, keep only the segments that they list or should list.
     """
@@ -334,6 +343,9 @@ def lack_of_event(event: Event, seen: Observed, front: Frontend) -> str:
 
 
 def lack_of_reply(seen: Observed) -> str:
-    """Return a reason if the event omits a reply that is not always `ok`, else an empty string."""
+    """Return a message if an event lacks a reply that the judge needs, else an empty string.
+
+    A reply that is always `ok` may be left out.
+    """
     is_lacking = seen.reply == UNSAID and CALLS[seen.op].reply is not Ok
     return "an event has no reply" if is_lacking else ""

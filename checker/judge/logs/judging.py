@@ -46,15 +46,15 @@ from malachi_model.spec.replies import Appended, Eof, Failed, Records, Sealed, U
 from malachi_model.spec.vocabulary import VnodeId
 
 WAITING = 10_000
-"""The most calls that may be queued until the control plane log entries they name are read."""
+"""The most calls that may wait for the control plane log entries that they refer to."""
 NODES = 1024
-"""The most frontends, and the most stores, that are tracked."""
+"""The most frontends that the judge tracks. The same limit applies to stores."""
 ROUTING = frozenset({"produce", "produce_plan", "read_consume"})
 Indexes = list[tuple[VnodeId, int]]
 
 
 class Judge:
-    """Passes each event of a log to the judge of its frontend, store or vnode."""
+    """Passes each event of a log to the judge of its frontend, store or control plane shard."""
 
     def __init__(self, report: Report) -> None:
         self.report = report
@@ -157,7 +157,7 @@ class Judge:
         return True
 
     def _release(self, node: str, forced: int = 0) -> None:
-        """Judge a node's queued calls for which the control plane's log entries have been read.
+        """Judge those queued calls of a node whose control plane log entries have now been read.
 
         The first `forced` calls are judged even without their entries.
         """
@@ -196,7 +196,7 @@ class Judge:
             self._claim(event, seen)
 
     def _read_by(self, event: Event, seen: Observed) -> Read | None:
-        """Return the state of each vnode that a call read, or None if any of them is unknown."""
+        """Return the state of each control plane shard that a call read; None if one is unknown."""
         indexes = indexes_reached(event, seen)
         read = {}
         for vnode in event.header.ring.vnodes:
@@ -228,9 +228,9 @@ class Judge:
                 )
 
     def _claim(self, event: Event, seen: Observed) -> None:
-        """Pass the answers that a call says it got from stores and the control plane to `Segments`.
+        """Collect the answers that a logged call got from stores and the control plane.
 
-        There they are compared with what the other nodes logged.
+        `Segments` compares them with what those nodes logged themselves.
         """
         segments, args, is_page = self.segments, seen.args, seen.op == "read_consume"
         for effect, got in seen.effects:
@@ -260,7 +260,7 @@ class Judge:
 
 
 def indexes_read(event: Event) -> Indexes:
-    """Return each vnode with the log index up to which a call read it."""
+    """Return the log index at which a call read each vnode (shard of the control plane)."""
     index, ring = event.fields.get("index"), event.header.ring
     if index is None:
         return []
@@ -272,17 +272,17 @@ def indexes_read(event: Event) -> Indexes:
 
 
 def indexes_reached(event: Event, seen: Observed) -> dict[VnodeId, int]:
-    """Map each vnode to the log index that a call read, with 0 for an unreachable vnode."""
+    """Map each vnode (control plane shard) to the log index that a call read; 0 if unreachable."""
     return dict(indexes_read(event)) | dict.fromkeys(seen.args.get("unreachable", ()), 0)
 
 
 def indexes_heard(event: Event) -> Indexes:
-    """Return the vnode and the log index of each command that a call sent."""
+    """Return the vnode (control plane shard) and log index of each command that a call sent."""
     return [entry_of(event.header, each) for each in effects_in(event.fields) if "index" in each]
 
 
 def entry_of(header: Header, effect: Line) -> tuple[VnodeId, int]:
-    """Return the vnode that a command went to, and its log index there, or 0 if unknown."""
+    """Return a command's vnode (control plane shard) and its log index there; 0 if unknown."""
     ring, index = header.ring, count(effect.get("index") or 0, "effects.index")
     if len(ring.ring) == 1:
         return ring.ring[0][1], index
@@ -291,7 +291,11 @@ def entry_of(header: Header, effect: Line) -> tuple[VnodeId, int]:
 
 
 def judge_events(events: Iterable[Event], judge: Judge, beyond: int | None = None) -> None:
-    """Judge a log. If `beyond` is given, stop that many events after the first impossible one."""
+    """Judge the events of a log.
+
+    If `beyond` is given, stop that many events after the first event that no correct node could
+    log.
+    """
     report = judge.report
     for event in events:
         judge.take(event)

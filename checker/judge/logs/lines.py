@@ -40,13 +40,16 @@ from malachi_model.checker.wording import unknown
 from malachi_model.spec.values import replace
 
 NODES = 4096
-"""The most nodes for which the number of the last event is kept."""
+"""The most nodes whose last sequence number is remembered, to detect lost events."""
 AHEAD = 1 << 18
-"""The most bytes that are read ahead, over all files together."""
+"""The most bytes that are buffered ahead of the judge, summed over all files."""
 LINE = 512
 """The usual size in bytes of an event that includes the frontend's state."""
 ROLES = {name: ROLE_OF[kind] for name, kind in KIND_OF.items()}
-"""The node role of each event name. A node numbers its events separately in each role."""
+"""Maps each event name to the role, such as frontend or store, of the node that logs it.
+
+A node numbers its events separately in each role.
+"""
 OBJECT = re.compile(rb'\{\s*"[^"]*("\s*(:|$)|$)|^\{\s*$')
 """Matches the start of a JSON object, even a truncated one, but not an Elixir tuple."""
 PIECE = re.compile(rb'\{("[^"{]*("\s*)?)?$')
@@ -56,13 +59,13 @@ PLAIN = re.compile(rb"[ -~]{40,}")
 SWAPPED = re.compile("[" + "".join(chr(each << 8) for each in range(0x20, 0x7F)) + "]{40,}")
 """Matches ASCII text that was decoded as UTF-16 in the wrong byte order."""
 VARIED = 16
-"""The number of distinct characters from which a suspicious text counts as misdecoded ASCII.
+"""How many distinct characters a text needs before it counts as wrongly decoded ASCII.
 
-It applies to matches of `PLAIN` and `SWAPPED`. Matches in real Chinese text and in box drawings
+This applies to matches of `PLAIN` and `SWAPPED`. Matches in real Chinese text and in box drawings
 have fewer.
 """
 DISORDER = 1000
-"""The tolerance, in milliseconds, for a node that logs its events out of time order."""
+"""By how many milliseconds a node's events may be out of time order without a warning."""
 TIME = attrgetter("place.time")
 OTHERS = {**OURS, "malachi-history": "a client history: give it as --history"}
 
@@ -79,11 +82,11 @@ class Last:
     begun: float | None = None
     """The time of the node's first event, the one with sequence number 1."""
     time: float = -inf
-    """The time of the last event, if that event has no number."""
+    """The time of the node's last event, if that event has no sequence number."""
 
 
 class Numbering:
-    """Finds lost and repeated events by their numbers, over all files."""
+    """Finds lost and repeated events in all log files, by their sequence numbers."""
 
     def __init__(self, report: Report) -> None:
         self._report = report
@@ -150,7 +153,10 @@ class Numbering:
         return True
 
     def _goes_back(self, event: Event, last: Last) -> bool:
-        """Report and return whether an unnumbered event is much older than its node's last one."""
+        """Return whether an event is much older than the previous one of its node, and report it.
+
+        This is for events without a sequence number.
+        """
         if is_back := event.until + self._report.margin + DISORDER < last.time:
             said = f"{event.place} is {last.time - event.until:,.0f} ms older than its node's last"
             said += " event: a time is damaged, or lines are repeated or out of order"
@@ -184,10 +190,11 @@ class LogFile:
             report.begin(self._header)
 
     def events(self, batches: Iterable[Batch]) -> Iterator[Event]:
-        """Yield the events in numbered lines. Raises CommandError for a file of another format.
+        """Parse batches of numbered lines, and yield their events.
 
-        Consecutive events in a batch are parsed together. Any other line, such as a header or a
-        footer, is processed only after the events before it have been yielded.
+        Raises CommandError for a file of another format. Consecutive events in a batch are parsed
+        together. Any other line, such as a header or a footer, is processed only after the events
+        before it have been yielded.
         """
         number = 0
         ahead: list[Event] = []
@@ -218,7 +225,7 @@ class LogFile:
             self._report.flawed("idle", Exit.UNDETERMINED, said)
 
     def _items(self, number: int, raw: bytes) -> Sequence[Item]:
-        """Return the objects in a line, or a list with the error if it cannot be read."""
+        """Return the JSON objects in a line. If the line is malformed, return `[error]` instead."""
         try:
             return self._objects(number, raw)
         except (MalformedError, RecursionError) as error:
@@ -302,7 +309,7 @@ class LogFile:
             self._flawed("other", Exit.OK, number, f"skipped, as it is no event: {quoted(raw)}")
 
     def _end(self, number: int, footer: Line) -> bool:
-        """Process a footer, and return whether no event is missing before it."""
+        """Process the footer of a log, and return whether all events before it are present."""
         due = None if footer.get("events") is None else count(footer["events"], "footer.events")
         counted, self._count, self._has_footer = self._count, 0, True
         is_whole = not (self._has_damage or self._unfit) if due is None else due == counted
@@ -408,7 +415,7 @@ def object_in(raw: bytes, *, is_native: bool) -> Line | None:
 
 
 def is_remark(behind: str) -> bool:
-    """Return whether the text after a JSON object is a logger's addition, not part of an event."""
+    """Return whether the text after a JSON object was added by a logger, and can be ignored."""
     is_closed = behind.count("{") == behind.count("}") and behind.find("{") < behind.find("}")
     return is_closed and not re.search(r'"(event|node|footer|format)"', behind)
 

@@ -1,4 +1,4 @@
-"""Mapping files, malachi-mapping/1: how the lines of an existing log become events."""
+"""Reads mapping files (malachi-mapping/1), which convert an existing log's lines to events."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -41,7 +41,7 @@ SEPARATOR = re.compile(r"""[\s,;|)\]}"']|[.:](?!\S)|$""")
 Item = Line | otlp.Cut | Exception
 """One thing read from a log line: a JSON object, a truncated record body, or a parse error."""
 Template = Callable[[Line], Any]
-"""A function that computes a value from a line of the log."""
+"""A function that computes one field of an event from a line of the user's log."""
 
 
 def looked_up(value: Any, path: str) -> Any:  # noqa: ANN401 # any value of JSON
@@ -82,7 +82,7 @@ def template_of(term: object) -> Template:
 
 
 def reference_of(term: str) -> Template:
-    """Compile a field reference to a `Template`.
+    """Compile a mapping's reference to a log field, such as `$path`, to a function that reads it.
 
     The forms are `$path`, `$one|other`, `$path:conversion`, and `$path?` for a field that may be
     missing.
@@ -118,7 +118,7 @@ class Rule:
 
     @property
     def text_pattern(self) -> re.Pattern[str] | None:
-        """The rule's pattern if the rule can match plain text lines, else None."""
+        """The rule's regular expression, or None if the rule cannot match lines of plain text."""
         return None if self.when else self.pattern
 
     def applied(self, line: Line, raw: str) -> Line | None:
@@ -147,7 +147,7 @@ class LogMapping:
     is_otlp: bool
     rules: tuple[Rule, ...]
     skip: re.Pattern[str] | None = None
-    """A pattern for text that is known not to be an event."""
+    """A regular expression for the log text that is not an event, and is to be ignored."""
 
     def skips(self, said: str) -> bool:
         """Return whether a text is blank or fully matches the `skip` pattern."""
@@ -155,11 +155,14 @@ class LogMapping:
         return not said or bool(self.skip and self.skip.fullmatch(said))
 
     def skips_event(self, value: Line | None, raw: bytes) -> bool:
-        """Return whether `skip` also matches a line that a rule reads, and so is too broad."""
+        """Return whether the `skip` pattern is too broad: it matches a line that holds an event."""
         return bool(self.skip) and not is_footer(value) and self.skips(raw.decode(errors="replace"))
 
     def has_unfit_text(self, value: Line | None, raw: bytes) -> bool:
-        """Whether a line has text that no rule reads, which may be a piece of a damaged event."""
+        """Whether a line has text that no rule matches.
+
+        That text may be part of a damaged event.
+        """
         if self.is_otlp or not any(rule.text_pattern for rule in self.rules):
             return False
         said = raw.decode(errors="replace").rstrip("\r\n")
@@ -173,7 +176,10 @@ class LogMapping:
         return not (self.skips(said[:start]) and self.skips(said[end:]))
 
     def lines_of(self, value: Line | None, raw: bytes) -> list[Item]:
-        """Convert a log line into its events, with an empty object for each non-event record."""
+        """Convert a log line to its events.
+
+        A log record that is not an event gives an empty object.
+        """
         if value and is_footer(value):
             return [value]
         if self.is_otlp:
@@ -226,7 +232,7 @@ class LogMapping:
         return found.end() in map(found.end, found.groupdict())
 
     def _has_two(self, said: str) -> bool:
-        """Return whether a text line holds two events: one rule match, and another beside it."""
+        """Return whether one line of text holds two events, each of which matches a rule."""
         patterns = [each for rule in self.rules if (each := rule.text_pattern)]
         found = next(filter(None, (each.search(said) for each in patterns)), None)
         rests = filter(None, (said[: found.start()], said[found.end() :]) if found else ())
@@ -237,7 +243,7 @@ class LogMapping:
 
 
 def is_footer(value: Line | None) -> bool:
-    """Whether an object is the footer, which needs no rule."""
+    """Whether a JSON object is the log's footer, which is recognised without a mapping rule."""
     return value is not None and value.keys() == {"footer"}
 
 

@@ -1,8 +1,8 @@
 """Converts broker names that are not strings, such as Erlang's `{name, node}`, to strings.
 
-The reference names a broker by a string. So each such name in an event is replaced by one string,
-the same in all files. The first broker on a node gets the node's name: the events of its store may
-then name either the broker or the node.
+The reference identifies a broker by a string. So each such name is replaced by a string, the same
+in all files. The first broker on a node gets the node's name, so that its store's events may name
+either the broker or the node.
 """
 
 import json
@@ -93,7 +93,7 @@ class Names:
                 self._in_term(each)
 
     def _by_name(self, pairs: Any) -> object:  # noqa: ANN401 # any JSON value
-        """Convert a map by broker, logged as a list of pairs, to an object with string keys."""
+        """Convert a logged list of (broker, value) pairs to an object keyed by broker name."""
         if type(pairs) is not list or any(type(each) is not list for each in pairs):
             return pairs
         for each in filter(None, pairs):
@@ -108,7 +108,7 @@ class Names:
                 return
 
     def _name_of(self, term: object) -> object:
-        """Return the string for a structured broker name. Any other term is returned unchanged."""
+        """Convert a broker name such as `{name, node}` to a string; keep other values."""
         if not term or not isinstance(term, list | dict):
             return term
         self._is_met, whole = True, json.dumps(term, sort_keys=True, ensure_ascii=False)
@@ -128,19 +128,22 @@ class Names:
 
 
 def listed(term: object) -> list[Any]:
-    """Return a list as it is, and an empty one for anything else."""
+    """Return the value if it is a list, and otherwise an empty list."""
     return term if type(term) is list else []
 
 
 def node_of(name: object) -> str | None:
-    """Return the node in a broker's name: its last string with an @, or else its final string."""
+    """Return the Erlang node in a structured broker name.
+
+    That is the name's last string that contains an @, or else its last string.
+    """
     parts = list(leaves(name))
     nodes = [each for each in parts if type(each) is str and "@" in each] or parts[-1:]
     return nodes[-1] if nodes and type(nodes[-1]) is str else None
 
 
 def leaves(term: object) -> Iterator[object]:
-    """Yield the plain values in a term, in their order."""
+    """Yield the strings, numbers and other scalars inside a JSON value, in order."""
     if isinstance(term, list | dict):
         for each in term.values() if isinstance(term, dict) else term:
             yield from leaves(each)

@@ -16,7 +16,7 @@ from malachi_model.checker.protocol.terms import MalformedError, fields, items
 OWN = frozenset(
     {"args", "reply", "effects", "before", "after", "segment", "command", "state", "incarnation"}
 )
-"""The fields that identify an event of ours among other records that have an `event` field."""
+"""The fields that distinguish our events from other log records with an `event` field."""
 FIRST_KEY = re.compile(r'\{\s*"([^"]*)("?)')
 SURROGATE = re.compile(r"(?i)(\\ud[89ab]..\\ud[c-f]..)|\\ud[89a-f]..")
 """Matches an escaped surrogate pair (captured in group 1), or an escaped lone surrogate."""
@@ -24,20 +24,26 @@ UNDECODED = "\N{REPLACEMENT CHARACTER}"
 
 
 class Cut(str):
-    """A record body that starts like a JSON object but is invalid. It may be a lost event."""
+    """The body of a log record that starts like a JSON object, but is invalid JSON.
+
+    It may be a truncated event.
+    """
 
     __slots__ = ()
 
 
 def repaired(raw: bytes) -> bytes:
-    """Return a request with a placeholder for each character that was cut in half."""
+    """Replace each half of a broken Unicode character in an export request by a placeholder."""
     said = raw.decode(errors="replace").replace("\\\\", "\0")  # no valid line has a zero byte
     said = SURROGATE.sub(lambda found: found[1] or UNDECODED, said)
     return said.replace("\0", "\\\\").encode()
 
 
 def records_of(request: Line) -> Iterator[Line]:
-    """Yield each record, with its resource and scope. Raises MalformedError for the envelope."""
+    """Yield each log record of an export request, with its OpenTelemetry resource and scope.
+
+    Raises MalformedError if the structure around the records is invalid.
+    """
     for resource in objects(request, "resourceLogs"):
         shared = plain_pairs(resource.get("resource"), "attributes")
         for scope in objects(resource, "scopeLogs"):
@@ -47,7 +53,7 @@ def records_of(request: Line) -> Iterator[Line]:
 
 
 def with_plain_values(record: Line) -> tuple[Line, str]:
-    """Return a record with plain values, as mapping rules see it, and its body as a string.
+    """Unwrap a log record's typed values for the mapping rules; also return its body as a string.
 
     Raises MalformedError.
     """
@@ -75,7 +81,10 @@ def object_of(body: str) -> object:
 
 
 def objects(term: Line, key: str) -> list[Line]:
-    """Return a list of objects, which may be left out or null. Raises MalformedError."""
+    """Return the list of objects under `key`; empty if it is missing or null.
+
+    Raises MalformedError.
+    """
     return [fields(each, key) for each in items(term.get(key) or [], key) if each is not None]
 
 

@@ -5,7 +5,7 @@ import re
 from malachi_model.checker.protocol.terms import MalformedError, Term, text
 
 LONGEST = 100_000
-"""The greatest length of a pattern. Compiling takes 150 bytes for each character."""
+"""The maximum length of a regular expression, as compiling needs 150 bytes per character."""
 CLASSES = {
     "alnum": "a-zA-Z0-9",
     "alpha": "a-zA-Z",
@@ -20,7 +20,7 @@ CLASSES = {
     "word": r"\w",
     "xdigit": "0-9a-fA-F",
 }
-"""The classes of POSIX. Python would read `[[:digit:]]` as some letters and a bracket."""
+"""Translations of POSIX character classes such as `[[:digit:]]`, which Python misreads."""
 POSIX = re.compile(rf"\[:({'|'.join(CLASSES)}):\]")
 PIECE = re.compile(
     r"""\\k[<{'](?P<again>\w+)[>}']
@@ -36,7 +36,7 @@ It also matches escapes and character sets, so that their content is not mistake
 
 
 def in_python(piece: re.Match[str]) -> str:
-    """Return a piece of a pattern in the syntax of `re`."""
+    """Translate one piece of a regular expression to the syntax of Python's `re`."""
     if piece["group"]:
         return f"(?P<{piece['group']}>"
     if piece["again"]:

@@ -1,4 +1,4 @@
-"""The report on a log: impossible events, harm, and how much of each invariant was judged."""
+"""The report on an event log: its violations, and how completely each invariant was checked."""
 
 from bisect import insort
 from collections import Counter, defaultdict
@@ -57,7 +57,7 @@ class Violation(NamedTuple):
     law: str
     clause: str
     text: str
-    """What was seen, and what was allowed."""
+    """A description of what the log shows, and of what the specification allows."""
     contradicts: tuple[Place, ...] = ()
     about: frozenset[RangeId | SegmentId] = frozenset()
 
@@ -84,16 +84,16 @@ class Sign(NamedTuple):
 
 
 class Variation(NamedTuple):
-    """A summary of the calls of one function that differ from the reference in allowed ways."""
+    """Counts the calls of one function that differ from the reference, but are allowed."""
 
     first: Place
     times: int
     allowance: str
-    """A text that names what allows the difference: open choices of the spec, or remedies."""
+    """What allows the difference: choices that the specification leaves open, or remedies."""
 
 
 class Share(NamedTuple):
-    """How often an invariant could be judged, out of how often it applied."""
+    """How often an invariant applied to an event, and how often it could be checked."""
 
     law: str
     judged: int
@@ -104,7 +104,7 @@ class Share(NamedTuple):
 
 @dataclass(slots=True)
 class Report:
-    """Collects the violations, the flaws of the log and the coverage counts found so far."""
+    """Collects the violations, the problems of the log itself, and the counts of checks."""
 
     events: int = 0
     produces: int = 0
@@ -122,18 +122,18 @@ class Report:
     signs: list[Sign] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     tally: dict[tuple[str, str], int] = field(default_factory=lambda: defaultdict(int))
-    """How often each invariant was skipped, by (invariant, reason for skipping it).
+    """Counts the skipped checks, by invariant and by the reason for skipping.
 
-    The empty reason counts how often it was judged.
+    The entry with an empty reason counts the checks that were made.
     """
     kinds: set[str] = field(default_factory=set)
-    """The kinds of events that some header declares to be logged completely."""
+    """The kinds of events that are logged completely, according to at least one header."""
     flaws: dict[str, tuple[Exit, str]] = field(default_factory=dict)
     """For each sort of problem with the log itself, its exit code and its first message."""
     nodes: dict[str, set[str]] = field(default_factory=dict)
     """The nodes that have events, by role."""
     lacking: dict[str, str] = field(default_factory=dict)
-    """For each kind of event, a file that has nodes of that role but does not declare the kind."""
+    """For each kind of event, a file whose nodes could log it but whose header omits it."""
     margin: float = 0
     """The greatest difference between two nodes' clocks, in milliseconds."""
     has_history: bool = False
@@ -144,7 +144,10 @@ class Report:
     A violation is an event that no correct node could log, or a broken guarantee to clients.
     """
     warn: Callable[[str, str], None] | None = None
-    """A callback for the first problem of each sort with the log itself, if it prevents exit 0."""
+    """A callback that warns of a problem with the log itself, such as missing lines.
+
+    It is called for the first problem of each sort that prevents exit code 0.
+    """
     seen: set[str] = field(default_factory=set)
     """The kinds of events that occurred in the log."""
     has_unnumbered: bool = False
@@ -156,7 +159,7 @@ class Report:
         self.margin = max(self.margin, 2 * (header.skew or 0))
 
     def meet(self, role: str, place: Place, header: Header) -> None:
-        """Register a node and its role at its first event after a header."""
+        """Register a node and its role, such as store, at its first event after a header."""
         if len(self.nodes.setdefault(role, set())) < KEPT:
             self.nodes[role].add(place.node)
         # Of the replicated log, one whole replica is enough.
@@ -172,7 +175,7 @@ class Report:
         self._keep("harm", self.harm, found)
 
     def allow(self, place: Place, allowance: str) -> None:
-        """Note a call that is allowed, and is not what the reference does."""
+        """Count a call that differs from the reference in a way that the specification allows."""
         first, times, _ = self.variations.get(place.name, (place, 0, allowance))
         self.variations[place.name] = Variation(min(first, place), times + 1, allowance)
 
@@ -223,7 +226,7 @@ class Report:
         ]
 
     def shares(self) -> Iterator[Share]:
-        """Yield, for each invariant, how often it was judged and why not always."""
+        """Yield for each invariant how often it was checked, and why some checks were skipped."""
         for name, law in LAWS.items():
             reasons = Counter({why: n for (each, why), n in self.tally.items() if each == name})
             total, judged = reasons.total(), reasons.pop("", 0)
@@ -310,6 +313,6 @@ class Report:
 
 
 def listing(role: str, nodes: set[str]) -> str:
-    """List the nodes of a role, so that the user can see whose file is missing."""
+    """List the nodes with one role, such as store, so that the user can see if a log is missing."""
     names = sorted(nodes)[:TOLD] + ["..."] * (len(nodes) > TOLD)
     return f"{counted(len(nodes), role)} ({', '.join(names)})"

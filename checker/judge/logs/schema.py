@@ -1,4 +1,4 @@
-"""The JSON Schema of a line of malachi-events/1. The arguments follow from the table of calls."""
+"""The JSON Schema of one line of an event log; arguments are derived from the table of calls."""
 
 from malachi_model.checker.judge.logs.events import FORMAT, FRONTEND_KINDS, KINDS, MODES
 from malachi_model.checker.judge.logs.stamps import stamp_schema

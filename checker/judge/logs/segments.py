@@ -32,18 +32,18 @@ from malachi_model.spec.replies import CommandReply, Created, Ok, Refusal, Segme
 from malachi_model.spec.vocabulary import RangeId, Record, Segment, SegmentId, Sequence, VnodeId
 
 SEGMENTS = 8192
-"""The most segments whose facts are kept. The least recently mentioned are dropped."""
+"""The most segments that are tracked. Those that were mentioned least recently are dropped."""
 CLAIMS = 20_000
-"""The most store answers that other nodes reported and that may await the store's own event.
+"""The most reported store answers that may wait for the store's own log to confirm them.
 
 It is also the most batches that are kept for comparison with later ones.
 """
 GAPS = 64
-"""The most gaps in the replicated log that are tracked separately. Older ones are merged."""
+"""The most gaps in the control plane's log that are tracked singly; older ones are merged."""
 LAG = 60_000
-"""The milliseconds to wait for a store's own event after another node reported its answer."""
+"""How many milliseconds to wait for a store to log an answer that another node reported."""
 STALE = 600_000
-"""The longest time, in milliseconds, that a heal is assumed to take.
+"""The longest time, in milliseconds, that the repair of a segment's replicas is assumed to take.
 
 A frontend is also assumed to use a segment that the control plane does not list for at most this
 long.
@@ -87,16 +87,16 @@ class Segments:
         self._facts: OrderedDict[SegmentId, Facts] = OrderedDict()
         self._claims: deque[Claim] = deque()
         self._forgotten = -inf
-        """The time up to which facts about segments have been discarded."""
+        """The time before which the judge no longer remembers what was logged about segments."""
         self._gaps: list[tuple[float, float]] = []
         """The time intervals in which commands are missing from the log."""
         self._created: OrderedDict[RangeId, float] = OrderedDict()
-        """When the newest ranges were created."""
+        """The creation time of each recently created range."""
         self._edges: OrderedDict[RangeId, float] = OrderedDict()
         """For each range, the offset below which no new segment can start."""
         self._last_entry: Event | None = None
         self._entries: dict[VnodeId | None, Event] = {}
-        """The latest entry of each vnode's replicated log."""
+        """The latest log entry of each vnode (shard of the control plane)."""
         self._batches: OrderedDict[tuple[SegmentId, int], Batch] = OrderedDict()
         """The appends and acknowledgements of each batch, by its segment and last offset."""
         self._suspects: set[SegmentId] = set()
@@ -125,7 +125,10 @@ class Segments:
                 facts.starts.add(segment.start_offset)
 
     def of(self, segment_id: SegmentId, time: float) -> Facts:
-        """Return a segment's facts, creating them if needed, and mark them as recently used."""
+        """Return what is known of a segment, and mark it as recently used.
+
+        An unknown segment gets an empty `Facts`.
+        """
         facts = self._facts.get(segment_id)
         if facts is None:
             facts = self._facts[segment_id] = Facts()
@@ -138,7 +141,7 @@ class Segments:
         return facts
 
     def asked(self, event: Event, command: Command, reply: CommandReply) -> None:
-        """Update a segment's facts from a command that a frontend or the control plane logged."""
+        """Update what is known of a segment from a logged control plane command."""
         if isinstance(command, commands.RegisterSegment | commands.SetSegmentReplicas):
             facts = self.of(command.segment_id, event.until)
             facts.replicas.update(command.replica_set)
@@ -150,7 +153,7 @@ class Segments:
                     facts.opened = min(facts.opened, event.place.time)
 
     def applied(self, event: Event, vnode: VnodeId, command: Command, reply: CommandReply) -> None:
-        """Update the facts about segments and ranges from an entry of the replicated log."""
+        """Update what is known of segments and ranges from an entry of the control plane's log."""
         self.asked(event, command, reply)
         self._last_entry = self._entries[vnode] = event
         match command, reply:
@@ -298,7 +301,7 @@ class Segments:
         return self._batches.setdefault((segment_id, last), Batch())
 
     def _pair(self, facts: Facts, last: int, batch: Batch) -> None:
-        """Update a segment's facts once a batch has both an append and an acknowledgement."""
+        """Update what is known of a segment once a batch is both appended and acknowledged."""
         appended, told, margin = batch.appended, batch.acknowledged, self._report.margin
         if appended is None or told is None:
             return
@@ -337,9 +340,10 @@ class Segments:
         return [batch.appended if batch and batch.appended and facts.is_rising else claim.place]
 
     def _in_time(self, claim: Claim, facts: Facts) -> list[Place]:
-        """Return the store events that confirm a reported answer, and may be earlier than it.
+        """Return the store events that confirm a reported answer, and are early enough.
 
-        `claim` is another node's report of that answer. Clock skew is allowed for.
+        `claim` is another node's report of that answer. An event is early enough if it may have
+        come before the report, given the clock skew.
         """
         latest = inf if claim.header.skew is None else claim.until + self._report.margin + LATE
         return [each for each in self._answers(claim, facts) if each.time <= latest]
@@ -434,7 +438,7 @@ class Segments:
             self._close(*pair)
 
     def _suspect(self, segment_id: SegmentId, facts: Facts) -> None:
-        """Report a permanent loss in a segment as soon as no missing command can explain it."""
+        """Report that a segment lost records for good, unless a missing command may explain it."""
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(lasting_losses(facts, margin), None)
@@ -487,9 +491,10 @@ class Segments:
         return ""
 
     def _may_be_copied_back(self, facts: Facts) -> bool:
-        """Return whether a heal after the end of the log may still restore a dropped segment.
+        """Return whether a repair after the end of the log may still restore a dropped segment.
 
-        It may if the log of a listed replica is cut off while another store may have a copy.
+        That is possible if the log of one of its replicas is cut off, and another store may have a
+        copy.
         """
         for last in (self._stores[each].last for each in facts.listed if each in self._stores):
             if last.header.is_ended or last.until >= facts.latest + STALE:
@@ -544,7 +549,7 @@ def text_of(segment_id: SegmentId, loss: Loss) -> str:
 
 
 def ends_before(last: Event, loss: Loss, margin: float) -> bool:
-    """Return whether the replicated log is cut off before the events that show a loss."""
+    """Return whether the control plane's log ends before the events that show a lost record."""
     shown = (each for each in (loss.acknowledged, loss.cause) if KIND_OF[each.name] != "command")
     time, header = max(shown).time + margin, last.header
     return not header.is_ended and last.until <= time and header.until <= time + LAG

@@ -1,4 +1,4 @@
-"""Precomputes the checks of a call that need only its own event and its logged states.
+"""Runs in advance the checks that need only a call's own event, not the earlier events.
 
 These checks do not depend on the order of events. So they run for many events at once, sorted by
 the name of the call: the processor then runs the same code many times in a row, which is much
@@ -54,12 +54,12 @@ class Stamped:
     documented: Frontend | None = None
     """The frontend after the call, if the call is known to match the reference exactly."""
     options: Options | None = None
-    """For a produce call, the frontend options assumed when the reference was run in advance."""
+    """The frontend options that were assumed when this produce call was checked in advance."""
 
 
 @remembered
 def before_of(term: Term, name: str) -> tuple[Stamp, Frontend]:
-    """Parse a logged state, and return it with a frontend built from it."""
+    """Parse a frontend's logged state, and return it together with a `Frontend` in that state."""
     stamp = stamps.read_stamp(term, name)
     return stamp, stamps.frontend_of(stamp)
 
@@ -133,20 +133,23 @@ def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | No
 
 
 def lacks_range(call: Stamped) -> bool:
-    """Return whether the logged state before a call lacks the range that an argument names."""
+    """Return whether a call's arguments name a range that is missing from its logged state."""
     args = call.seen.args
     one = args["roll"].range_id if "roll" in args else args.get("range")
     return one is not None and one not in call.before.ranges
 
 
 def told_options(event: Event) -> Options | None:
-    """Return the options that a produce event reports, or None."""
+    """Return the frontend options that a produce event includes, or None."""
     told = event.fields.get("options")
     return None if told is None else options_of(told, "options")
 
 
 def producing(event: Event, call: Stamped, options: Options | None) -> Frontend:
-    """Return the frontend before a produce, with its known options or else inferred ones."""
+    """Return the frontend's state before a logged produce call, with its options filled in.
+
+    Options that the log does not give are inferred from the call.
+    """
     seen, front, limit = call.seen, call.front, event.header.segment_max_bytes
     known = options or rolling_as_seen(UNKNOWN_OPTIONS, limit, call.before, call.after)
     is_known = options is not None and is_placement_known(event, seen, front)
@@ -154,7 +157,10 @@ def producing(event: Event, call: Stamped, options: Options | None) -> Frontend:
 
 
 def is_placement_known(event: Event, seen: Observed, front: Frontend) -> bool:
-    """Return whether the options and the logged policies determine a produce's replica choice."""
+    """Return whether the log shows enough to know which replicas a produce call must choose.
+
+    That depends on the frontend's options and on the topic's policy.
+    """
     views = [front.view]
     # A view that comes with one registration may name another policy for the next.
     for _, got in seen.effects if seen.brings_view else ():

@@ -1,6 +1,7 @@
-"""Stamps: the part of a frontend's state that one call concerns, as an event logs it.
+"""Reads and writes stamps: the part of a frontend's state that an event logs for one call.
 
-A stamp is parsed into a small frontend, on which the reference behaves as on the full one.
+A stamp is parsed into a small frontend. For that call, the reference behaves on it as on the full
+one.
 """
 
 from bisect import bisect_left
@@ -84,7 +85,7 @@ FIELDS = {
     "fence": "fencing",
     "unrecovered": "unrecovered",
 }
-"""Maps each part of a range's logged state outside the view to its field in `Frontend`."""
+"""Maps each field of a range's logged state, except the view, to its field in `Frontend`."""
 HELD = len(FIELDS)
 NOTHING = RangeStamp(None, None, None, None, None, False, None, ())
 
@@ -173,7 +174,7 @@ def frontend_of(stamp: Stamp) -> Frontend:
 
 
 def held_of(front: Frontend, one: RangeId) -> tuple[Any, ...]:
-    """Return a frontend's own fields for one range, in the order of `FIELDS`."""
+    """Return what a frontend stores for one range outside its view, in the order of `FIELDS`."""
     return (
         front.offsets.get(one),
         front.sequences.get(one),
@@ -212,7 +213,10 @@ def bare(one: Segment) -> Segment:
 OF_HELD = frozenset(
     {"fences_to_send", "due_rolls", "range_awaiting_fence", "drop_stale_active_segments"}
 )
-"""The calls that inspect every range with a head segment, a pending roll or an awaited fence."""
+"""The calls that look at all ranges in which the frontend has work in progress.
+
+These are the ranges with a head segment, a pending roll or an awaited fence.
+"""
 
 
 def has_positions(event: Line) -> bool:
@@ -237,7 +241,7 @@ def topics_due(event: Line, ranges: Iterable[RangeId]) -> set[TopicName]:
 
 
 def ranges_due(event: Line, named: Iterable[RangeId | SegmentId], view: View) -> set[RangeId]:
-    """Return the ranges that an event names and, for a read of history, their ancestors."""
+    """Return the ranges that an event names. For a read of history, add their ancestors."""
     ranges = set(map(range_of, named))
     if KIND_OF[event["event"]] == "read" and event["event"] != "read":
         for each in list(ranges):
@@ -379,7 +383,7 @@ ROWS = {
     "block": "key start, key end, keyspace size, state, ancestors",
     "segments": "number, start, length, replicas",
 }
-"""The parts of a range's logged state that are written as lists, with their item names."""
+"""The fields of a range's logged state that are JSON lists, with the names of their items."""
 PARTS = itemgetter("range", *RangeStamp._fields)
 NUMBER = (int, NoneType)
 SHAPES: Mapping[str, set[tuple[type, ...]]] = {
@@ -393,9 +397,9 @@ SHAPES: Mapping[str, set[tuple[type, ...]]] = {
 
 @remembered
 def row_of(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
-    """Parse one list in a range's logged state.
+    """Parse a field of a range's logged state that is written as a JSON list.
 
-    `term` is the part's name, the range, and the list.
+    `term` holds the field's name, the range, and the list.
     """
     part, range_id, row = term[0], range_id_of(term[1], name), term[2]
     if type(row) is not list or tuple(map(type, row)) not in SHAPES[part]:
@@ -420,7 +424,7 @@ def row_of(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
 
 @remembered
 def listing_of(term: Any, name: str) -> tuple[RangeId, Range | None, tuple[Listed, ...]]:  # noqa: ANN401
-    """Parse the view's part of a range's logged state: its id, its `Range` and its segments."""
+    """Parse what a logged view says about one range: its id, its `Range` and its segments."""
     one, block, segments = term
     listed = dict([row_of(["segments", one, each], name) for each in items(segments, name)])
     return (

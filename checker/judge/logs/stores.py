@@ -18,7 +18,7 @@ COPIES = 4096
 """The most segment copies that are remembered for one store."""
 ONE = (Record(None, b""),)
 GROWING = frozenset({"append", "copy"})
-"""The kinds of events that make an unfenced copy grow."""
+"""The kinds of store events that add records to a segment copy that is not fenced."""
 
 
 class Copy(NamedTuple):
@@ -67,10 +67,10 @@ class Store:
         """The segments whose copy may have been changed by events that are missing from the log."""
         self.last = first
         self.since = first.place.time if first.header.since is None else first.header.since
-        """The time since which none of the store's events is missing."""
+        """The time from which the log has every event of this store."""
 
     def lose(self, event: Event) -> None:
-        """Record that events are missing before this one, so every known copy is uncertain."""
+        """Note that events are missing before this one, so the store's copies may have changed."""
         self._unsure = set(self._copies)
         self.since = event.until
 

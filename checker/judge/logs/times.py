@@ -1,4 +1,4 @@
-"""The times in an event log: dates, or numbers in the unit that the header names."""
+"""Parses the times in an event log: dates, or numbers in the unit that the header names."""
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -14,10 +14,10 @@ UNITS: Mapping[str, tuple[str, int]] = {
 }
 """The name of each unit, and its length in nanoseconds."""
 LATEST = 10**14
-"""The upper limit of a timestamp.
+"""The largest valid timestamp, used to detect a wrong unit.
 
-As milliseconds since 1970 it is after the year 5000. Current times in microseconds exceed it, as
-they have since 1973.
+As milliseconds since 1970 it is after the year 5000. Times in microseconds have exceeded it since
+1973.
 """
 SECONDS = 1_577_836_800, 2_840_140_800
 """The Unix times of the years 2020 to 2059 in seconds, used to detect a wrong unit.
@@ -34,13 +34,13 @@ class Milliseconds(float):
 
 
 def converted(value: Any, unit: str) -> Milliseconds:  # noqa: ANN401 # a number, or its digits
-    """Return a time in some unit as milliseconds."""
+    """Convert a time from the given unit to milliseconds."""
     factor = UNITS[unit][1] / UNITS["ms"][1]
     return Milliseconds(float(value) * factor if factor >= 1 else float(value) / round(1 / factor))
 
 
 def is_ordinary(time: float) -> bool:
-    """Return whether a number can be taken for milliseconds although nobody named its unit."""
+    """Return whether a timestamp without a declared unit is plausible as milliseconds."""
     return abs(time) < LATEST and not SECONDS[0] <= time < SECONDS[1]
 
 

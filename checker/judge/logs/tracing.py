@@ -36,7 +36,7 @@ from malachi_model.spec.words import rank_of
 
 POSITION = form_of(ConsumeCursor)
 FOLLOWED = 20
-"""The most anomalies that are traced."""
+"""The most anomalies of a client history whose cause is looked for in the event log."""
 SIGHTINGS = 50
 """The most log events of each sort that are kept while one client anomaly is traced."""
 PROBABLY = "probably it follows from this event, which names that {} and is impossible"
@@ -63,18 +63,18 @@ class Trail:
     positions: list[Position] = field(default_factory=list)
     delivered: list[Place] = field(default_factory=list)
     passed: list[Cause] = field(default_factory=list)
-    """The pages that skipped the record, or the events that moved a group's position back."""
+    """The events whose page skipped the record, or that moved a consumer group's position back."""
     learned: list[Cause] = field(default_factory=list)
-    """The events that gave a frontend a consumer group's wrong position without rewinding it."""
+    """The events that put a wrong committed position into a view, without moving it backwards."""
 
     @property
     def position(self) -> Position | None:
-        """The record's latest stored position, or else its latest planned one."""
+        """The segment and offset where the record was last stored, or else last planned to be."""
         return max(reversed(self.positions), key=lambda each: each.is_certain, default=None)
 
 
 class Traced(NamedTuple):
-    """An anomaly with its cause."""
+    """An anomaly that clients saw, with the logged event that caused it."""
 
     anomaly: Anomaly
     cause: Place | None
@@ -82,7 +82,7 @@ class Traced(NamedTuple):
 
 
 class Tracer:
-    """Finds the log events that concern the data records of a client history's anomalies."""
+    """Finds the log events that concern the records of the anomalies in a client history."""
 
     def __init__(self, judge: Judge, anomalies: list[Anomaly]) -> None:
         self._judge = judge

@@ -28,7 +28,10 @@ Each is kept with the vnode and the log index at which it was read.
 
 
 class Views:
-    """[RFR-1] Checks that all frontends that read a vnode at the same index get the same view."""
+    """[RFR-1] Checks that frontends get the same view if they read at the same log index.
+
+    The index is that of one vnode (shard of the control plane).
+    """
 
     def __init__(self, report: Report) -> None:
         self._report = report

@@ -22,9 +22,9 @@ from malachi_model.spec.replies import Refusal
 COOKIE = "MALACHI_COOKIE"
 """The environment variable that holds the node's cookie."""
 DELAY_SECONDS = 5
-"""The tracer detaches when an event has waited this long on the node."""
+"""The tracer detaches if an event waits this many seconds on the traced node."""
 PATIENCE_SECONDS = 60
-"""A node has this long to attach the tracer."""
+"""The time limit, in seconds, for attaching the tracer to a node."""
 DETACHING_SECONDS = 3 * DELAY_SECONDS
 POLL_SECONDS = 0.1
 LENGTH = 4
@@ -37,7 +37,7 @@ SHARED = files("malachi_model.checker.judge.logs") / "events.ex"
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """How a node is traced."""
+    """The options for tracing a node."""
 
     seconds: float | None
     queue_bytes: int
@@ -91,7 +91,10 @@ class Relay:
                 left = left[self._outgoing.write(left) :]
 
     def receive(self) -> tuple[str, bytes] | None:
-        """Return the next frame's type and payload, or None if none comes within `POLL_SECONDS`."""
+        """Return the type and payload of the local Erlang node's next message.
+
+        Return None if no message comes within `POLL_SECONDS`.
+        """
         if not select.select([self._incoming], [], [], POLL_SECONDS)[0]:
             return None
         try:
