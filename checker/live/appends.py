@@ -24,12 +24,12 @@ NOT_STORED = frozenset(
         *("overloaded", "no_such_topic", "sequence_gap"),
     }
 )
-"""The errors after which an append is certainly not stored. After any other, that is unknown."""
+"""The errors that prove an append was not stored. After other errors, its outcome is unknown."""
 WINDOW = {"window_appends": 64, "window_bytes": 16 << 20}
 
 
 class Opened:
-    """One open producer stream, which lives until the last of its appends is answered."""
+    """One open producer stream. It is kept until all its appends are answered."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection

@@ -9,7 +9,7 @@ from malachi_model.checker.live.recorder import Recorder
 
 GROUP = "conform"
 WHOLE = "all-ranges"
-"""The stream name under which the history records a reader that reads all ranges of the topic."""
+"""The stream name that the history uses when a reader reads all ranges of the topic."""
 NO_TOPIC = "no_such_topic"
 PAGES = 3
 """The number of pages that a consumer group's member reads before the next member takes over."""
@@ -23,7 +23,7 @@ class Reader(ABC):
         self.got: set[str] = set()
         """The record values that this reader has received."""
         self.error = ""
-        """The error of this reader's last read at the end of the run; empty if it succeeded."""
+        """The error of this reader's last read in the final check; empty if that read succeeded."""
 
     @abstractmethod
     async def read(self, most: int, *, is_final: bool = False) -> bool:
@@ -61,9 +61,9 @@ class Client(ABC):
 
     @abstractmethod
     async def take_turn(self, name: str, most: int) -> None:
-        """Act as the consumer group's member: resume at its commit, read a few pages, and commit.
+        """Read a few pages as a member of the consumer group, and commit the new position.
 
-        Raises CallError.
+        The read starts at the group's committed position. Raises CallError.
         """
 
     @abstractmethod

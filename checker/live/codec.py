@@ -12,7 +12,11 @@ from typing import Any, NamedTuple, Protocol
 
 Fields = dict[str, Any]
 LENGTH, REQUEST, RESPONSE = Struct(">I"), Struct(">HI"), Struct(">IH")
-"""The frame headers: the length, then key and correlation id, or correlation id and status."""
+"""The `struct` formats of a frame's length prefix, a request header and a response header.
+
+A request header has the API key and the correlation id. A response header has the correlation id
+and the status.
+"""
 FORMS = {1: Struct(">B"), 2: Struct(">H"), 4: LENGTH, 8: Struct(">Q")}
 """The formats of unsigned big-endian integers, by their size in bytes."""
 LONGEST_TOKEN = 64
@@ -194,7 +198,7 @@ class Row:
 
 
 class Kinds:
-    """The layout of a tagged union: the byte `kind`, then the fields of the row with that index."""
+    """The layout of a tagged union: one byte, `kind`, selects which fields follow."""
 
     def __init__(self, *rows: Row) -> None:
         self.rows, self._kind = rows, Integer(1, range(len(rows)))
@@ -238,7 +242,7 @@ HEADER = Row(name=BINARY, value=BINARY)
 
 
 class Record(Row):
-    """The layout of a record. It decodes several fields at once, as clients mostly read records."""
+    """The layout of a record. For speed, it decodes several fields at once."""
 
     TAIL = Struct(">QI")
 
@@ -351,7 +355,7 @@ def split(head: Struct, body: bytes) -> tuple[int, int, bytes]:
 
 
 def decoded(layout: Row | Kinds, payload: bytes) -> Fields:
-    """Return the fields of a payload, which has to end where its layout ends. Raises FrameError."""
+    """Decode a whole payload into its fields. Raises FrameError, also if bytes are left over."""
     cursor = Cursor(payload)
     fields = layout.read(cursor)
     if cursor.at != len(payload):

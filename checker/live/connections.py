@@ -19,11 +19,14 @@ PASSWORD = "MALACHI_PASSWORD"  # noqa: S105 - the name of the variable
 LOGIN_BYTES, FRAME_BYTES = 1 << 16, 32 << 20
 """The size limits for the reply to a login and for any other frame. Pages are far smaller."""
 LOGIN_WINDOW = 61.0
-"""The server's one-minute window for counting logins, plus one second for network delay."""
+"""The period, in seconds, over which the server limits logins: a minute, plus a margin.
+
+The margin of one second allows for network delay.
+"""
 RETRY_SECONDS, BUSY_SECONDS = 0.25, 5.0
 """The seconds to wait before reconnecting: after a failure, and after a node says it is busy."""
 BUSY = frozenset({"rate_limit_exceeded", "connection_limit_exceeded", "global_limit_exceeded"})
-"""The only login errors after which the login is retried."""
+"""The login errors that mean that the node is busy. Only these logins are retried."""
 TLS_ALERT = b"\x15\x03"
 ADVICE: Mapping[str, str] = {
     "invalid_credentials": f"check --user and {PASSWORD}",
@@ -32,13 +35,13 @@ ADVICE: Mapping[str, str] = {
     "mtls_auth_disabled": f"give --user and {PASSWORD}",
 }
 Lane = Literal["writes", "reads"]
-"""Which of the two connections to a node is meant: that for writes or that for reads.
+"""Selects one of the two connections to a node: one for writes, and one for reads.
 
 They are separate because a server stops reading a connection while a stream on it has too many
 unacknowledged appends.
 """
 OnPush = Callable[[Fields | None], None]
-"""A callback that receives each push of a stream, and None when the stream has failed."""
+"""A callback for each frame that the server pushes on a stream. It gets None on a failure."""
 
 
 class CallError(Exception):
@@ -50,7 +53,7 @@ class UnsentError(CallError):
 
 
 class RefusedError(CallError):
-    """The server answered with an error."""
+    """Raised when the server answers a call with an error."""
 
     @property
     def word(self) -> str:
@@ -134,7 +137,7 @@ class Connection:
         return await self.wait(self.send(key, fields, on_push))
 
     def forget(self, on_push: OnPush) -> None:
-        """Ignore further pushes of a stream."""
+        """Stop passing a stream's pushed frames to the callback `on_push`."""
         self._streams = {own: each for own, each in self._streams.items() if each != on_push}
 
     def close(self, why: str) -> None:
@@ -199,7 +202,7 @@ class Connection:
 
 
 class Node:
-    """One node, and the connections to it."""
+    """One node of the tested cluster, and the connections to it."""
 
     def __init__(self, nodes: "Nodes", address: Address, certified: str) -> None:
         self._nodes, self.access = nodes, nodes.access
@@ -218,7 +221,7 @@ class Node:
 
     @property
     def is_resting(self) -> bool:
-        """Return whether a connection to this node has failed, and no new one can be made yet."""
+        """Return whether a connection to this node failed, and it is too early to retry."""
         is_whole = not any(each.ended for each in self._connections.values())
         return not is_whole and (self._lock.locked() or self.login_at > monotonic())
 
@@ -318,7 +321,10 @@ class Nodes:
         self._turns = count()
 
     def at(self, address: Address) -> Node:
-        """Return the node for an address, after applying the user's address mapping."""
+        """Return the node at an address.
+
+        An address that the user has remapped is translated first.
+        """
         target = self.access.mapped.get(address, address)
         if target not in self.known:
             self.known[target] = Node(self, target, address.host)

@@ -1,4 +1,4 @@
-"""Faults: the user's commands from a TOML file, and the seeded schedule on which they run."""
+"""Reads the user's fault commands from a TOML file, and runs them on a seeded schedule."""
 
 import asyncio
 import os
@@ -28,7 +28,7 @@ LASTING = frozenset({"kill", "pause", "cut", "cut-off", "cut_off"})
 """The names of the faults that last until they are undone, and so need an `undo` command."""
 RANGE = re.compile(r"\bRANGE\b")
 MOST_RANGES = 8
-"""The number of active ranges at which splitting stops; the workload has as many keys."""
+"""The `split` fault stops at this many active ranges, the number of keys in the workload."""
 UNDO_TRIES, RANGE_TRIES = 3, 6
 
 Action = Callable[[Mapping[str, str]], Awaitable[None]]
@@ -59,7 +59,7 @@ class Plan:
     faults: Sequence[Fault]
     nodes: Sequence[str]
     every: float
-    """The mean time from the end of a fault to the next one."""
+    """The mean time, in seconds, from the end of one fault to the start of the next."""
     lasts: float
 
 
@@ -85,7 +85,7 @@ def schedule(plan: Plan, seed: int) -> Iterator[Turn]:
 
 
 def read_plan(path: Path) -> Plan:
-    """Return the plan of a fault file. Raises CommandError."""
+    """Read a TOML file of faults, and return its `Plan`. Raises CommandError."""
     try:
         content = read_toml(path)
     except UnreadableError as error:
@@ -206,7 +206,7 @@ class Faults:
         return [each for each in names if not self.done[each] and each not in self._failed]
 
     async def run(self, seed: int, seconds: float, stop: asyncio.Event) -> None:
-        """Run faults until told to stop. The first begins within a third of `seconds`."""
+        """Inject faults until `stop` is set. The first one begins within a third of `seconds`."""
         for number, turn in enumerate(schedule(self._plan, seed)):
             if await is_set_within(stop, turn.after if number else min(turn.after, seconds / 3)):
                 return
@@ -275,7 +275,7 @@ class Faults:
 
 
 async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
-    """Wait for an event for some time, and return whether it is set."""
+    """Wait at most `seconds` for an asyncio event, and return whether it is set."""
     with suppress(TimeoutError):
         await asyncio.wait_for(event.wait(), seconds)
     return event.is_set()

@@ -23,7 +23,10 @@ server.
 NOT_IN_RANGE = NOT_STORED | {
     *("segment_exists", "not_primary", "sealed", "nodedown", "timeout", "noproc", "migrating")
 }
-"""The errors after which the failing range stored nothing, although other ranges may have."""
+"""The produce errors that prove only that one range stored nothing.
+
+Other ranges may have stored their records.
+"""
 NOT_COMMITTED = frozenset({"invalid_cursor", "permission_denied"})
 
 
@@ -33,7 +36,7 @@ class G1(Client):
     repeats_after_splits = True
 
     async def produce(self, name: str, records: Sequence[Fields]) -> None:
-        """Send records through the next node."""
+        """Send records through the next node in round-robin order."""
         node = self.nodes.next()
         harmless = NOT_IN_RANGE if len({each["key"] for each in records}) == 1 else NOT_STORED
         async with self.recorder.call(name, "produce", node, {"records": shown(records)}, harmless):
@@ -64,7 +67,7 @@ class G1(Client):
         return [CursorReader(self, f"auditor {number}", node) for number, node in nodes]
 
     async def take_turn(self, name: str, most: int) -> None:
-        """Resume at the consumer group's commit, read, and commit again, all through one node."""
+        """Read from the group's committed position, and commit the new one, at one node."""
         node, cursor = self.nodes.next(), None
         for _ in range(PAGES):
             how = {"group": GROUP} if cursor is None else {}
@@ -86,7 +89,7 @@ class G1(Client):
 
 
 class CursorReader(Reader):
-    """A reader that follows the returned cursors, through one node or through all in turn."""
+    """A reader that pages through the topic by cursor, at one node or at all nodes in turn."""
 
     def __init__(self, client: G1, name: str, node: Node | None) -> None:
         super().__init__(name)

@@ -73,7 +73,7 @@ class G3(Client):
         self._routing = asyncio.Lock()
         self._streams: dict[tuple[Node, int], AppendStream] = {}
         self._committed: set[tuple[Node, int]] = set()
-        """The pairs of a node and a range for which that node has acknowledged a commit."""
+        """The pairs (node, range) for which the node has acknowledged a commit in the range."""
 
     # Routes
 
@@ -92,7 +92,7 @@ class G3(Client):
         return alive
 
     async def routes(self) -> Routes:
-        """Return the topic's routing table, reloaded if a call has failed since.
+        """Return the topic's routing table. Reload it if a call has failed since it was loaded.
 
         Raises CallError.
         """
@@ -179,13 +179,16 @@ class G3(Client):
         return RangeReader(self, name)
 
     def auditors(self) -> list[Reader]:
-        """Return a single reader for the final check, as only its primary serves a range."""
+        """Return one reader for the final check.
+
+        One is enough, as only a range's primary serves it.
+        """
         return [RangeReader(self, "auditor")]
 
     # The group
 
     async def take_turn(self, name: str, most: int) -> None:
-        """Join the group at one node, resume each assigned range from its commit, and leave."""
+        """Join the consumer group, read each assigned range from its last commit, and leave."""
         node, member = self.nodes.next(), {"group": GROUP, "member": "member"}
         assigned = await self.ask(node, Key.JOIN_GROUP, **member)
         try:
@@ -243,14 +246,14 @@ class Place(NamedTuple):
     keys: range
     token: bytes | None
     said: str
-    """A description of the reader's position for the history: the range, and the place in it."""
+    """The reader's position as the history records it: a range, and a position in that range."""
 
 
 class RangeReader(Reader):
-    """A reader of all ranges in turn, which continues in a split range's children where it was.
+    """A reader that reads all ranges in turn.
 
-    The history records all this as one stream of reads, so that the judge sees what happens at a
-    split.
+    After a split, it continues in the child ranges from its position in the parent. The history
+    records all this as one stream of reads, so that the judge sees what happens at a split.
     """
 
     def __init__(self, client: G3, name: str) -> None:
@@ -260,7 +263,10 @@ class RangeReader(Reader):
         self._cursor = START
 
     def _begin_again(self) -> None:
-        """Read from the beginning under a new client name, as a merge invalidates all positions."""
+        """Start again from the beginning, under a new client name.
+
+        This is needed after a merge, which makes all positions invalid.
+        """
         self._beginnings += 1
         self.name = f"{self._first_name}.{self._beginnings}"
         self._places, self._cursor, self.got = {}, START, set()
@@ -324,7 +330,7 @@ class RangeReader(Reader):
         return not page["records"] and not page["backlog"]
 
     async def _read_nothing(self, *, is_final: bool) -> bool:
-        """Record a `no_such_topic` reply as an empty page, as protocol generation G1 returns it."""
+        """Record a `no_such_topic` reply as an empty page, which is what protocol G1 returns."""
         client, asked = self._client, self._asked(is_final=is_final)
         node = client.nodes.next()
         async with client.recorder.call(self.name, "consume", node, asked, None) as answer:

@@ -32,7 +32,7 @@ class Chart(NamedTuple):
     lines: list[tuple[str, str, str]]
     """The label, the style and the SVG path of each line."""
     ticks: list[tuple[float, str]]
-    """The height and the label of each line of the grid."""
+    """The height and the label of each horizontal grid line."""
 
 
 class Label(NamedTuple):
@@ -75,7 +75,10 @@ def html(result: Result) -> str:
 
 
 def labels_of(faults: Sequence[Span], seconds: float) -> Iterator[Label]:
-    """Yield a chart label for each fault, in the lowest row that has room; skip it if none has."""
+    """Yield a chart label for each fault, placed in the lowest row that has room for it.
+
+    A fault gets no label if no row has room.
+    """
     ends = [0.0] * ROWS
     for fault in faults:
         is_long = len(fault.name) > LONGEST_LABEL

@@ -12,9 +12,10 @@ from zlib import crc32
 from malachi_model.checker.live.codec import BYTES, U8, U32, Cursor, FrameError
 
 Position = tuple[int, int]
-"""A position in reading a range: the index of the source being read, and an offset in it.
+"""A reader's position in a range: which source range it is reading, and the offset there.
 
-The sources are the range's ancestors, followed by the range itself.
+The sources are the range's ancestors, followed by the range itself; the position holds an index
+into that list.
 """
 BEGINNING: Position = (0, 0)
 MAP, PAIR, BINARY, SMALL, INTEGER = b"\x83t", b"h\2", b"m", b"a", b"b"
@@ -55,7 +56,10 @@ def token_of(topic: str, issuer: int, position: Position) -> bytes:
 
 
 def position_in(token: bytes, topic: str) -> tuple[int, Position] | None:
-    """Decode a token to its issuing range and its position; None if invalid for the topic."""
+    """Decode a position token of protocol G3 to the range that issued it, and the position.
+
+    Return None if the token is not valid for the topic.
+    """
     if len(token) != TOKEN.size:
         return None
     _, _, issuer, source, offset = TOKEN.unpack(token)

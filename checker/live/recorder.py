@@ -33,12 +33,12 @@ class Recorder:
         return monotonic() - self._began
 
     def begin(self, **header: object) -> None:
-        """Write the header."""
+        """Write the header line of the history."""
         self._began = monotonic()
         self._write({"format": FORMAT, **header})
 
     def end(self) -> None:
-        """Write the footer."""
+        """Write the footer line, which marks the history as complete."""
         self._write({"footer": {"events": self._events}})
         self._file.flush()
 
@@ -51,7 +51,7 @@ class Recorder:
         self._file.write(orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE))
 
     async def pace(self) -> None:
-        """Wait until the rate allows another call."""
+        """Wait until the limit on calls per second allows another call."""
         if self._gap:
             now = monotonic()
             self._next = max(self._next + self._gap, now)

@@ -1,4 +1,4 @@
-"""The result of a run: as text, JSON, JUnit, Markdown and annotations."""
+"""Formats the result of `conform live` as text, JSON, JUnit, Markdown and GitHub annotations."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -19,7 +19,10 @@ from malachi_model.checker.wording import counted
 
 RESULTS = {**report.RESULTS, Exit.USAGE: "not carried out as asked", Exit.UNFINISHED: "interrupted"}
 SHOWN = 3
-"""The most anomalies of each kind, and the most readers, in the text report. The page has more."""
+"""The most anomalies of each kind, and the most readers, that the text report lists.
+
+The HTML report lists more.
+"""
 WIDTH = 100
 PROMISES: dict[Kind, str] = {
     "lost": "no acknowledged record is lost",
@@ -32,7 +35,7 @@ PROMISES: dict[Kind, str] = {
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """A run, and the verdict on its history."""
+    """A finished run of `conform live`, with the verdict on its client history."""
 
     ran: Ran
     verdict: Verdict
@@ -165,6 +168,6 @@ def markdown(result: Result) -> str:
 
 
 def annotations(result: Result) -> Iterator[str]:
-    """Yield a GitHub annotation command for each of the first anomalies."""
+    """Yield a GitHub Actions annotation for each anomaly, up to a limit."""
     for each in result.verdict.anomalies[:ANNOTATIONS]:
         yield f"::error title={each.kind}::{data_of(plain(each.text))}"

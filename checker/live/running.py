@@ -1,4 +1,8 @@
-"""One run against a cluster: log in, detect the protocol, create a topic, work, and finish."""
+"""Performs one run of `conform live` against a cluster.
+
+It logs in, detects the protocol generation, creates a topic, runs the clients, and reads the topic
+to its end.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -28,7 +32,7 @@ Generation = Literal["G1", "G2", "G3"]
 BITS = 8
 NAME = "conform-{now:%Y%m%d-%H%M%S}-{token}"
 TICK = 0.1
-"""The interval in seconds at which the run checks the clock and for interrupts."""
+"""How often, in seconds, the run checks whether its time is over or the user interrupted it."""
 
 
 def new_topic() -> str:
@@ -57,7 +61,7 @@ class Watcher:
     """The callbacks through which a run reports progress and learns of an interrupt."""
 
     show: Callable[[str], None] = lambda _: None
-    """Receives each progress line."""
+    """A callback that is given each progress line."""
     complain: Callable[[str], None] = lambda _: None
     is_interrupted: Callable[[], bool] = lambda: False
 
@@ -77,11 +81,14 @@ class Ran:
     gaps: list[str] = field(default_factory=list)
     """The reasons why the run does not pass even if its history has no anomaly."""
     problems: list[str] = field(default_factory=list)
-    """The problems that the user must fix."""
+    """Messages about problems during the run that the user must fix."""
 
 
 async def generation_of(node: Node, topic: str) -> Generation:
-    """Detect a node's protocol generation by trying API keys; the server sends no version."""
+    """Detect which generation of the client protocol a node speaks, by trying requests.
+
+    The server does not send its version.
+    """
     if not await _knows(node, Key.CLUSTER_STATE, topic):
         return "G1"
     return "G2" if await _knows(node, Key.FETCH, topic) else "G3"

@@ -16,12 +16,12 @@ from malachi_model.checker.wording import counted
 
 BUCKETS = 100
 DELIVERIES = 8
-"""The most deliveries of a record that the report lists, beside those in the anomaly itself."""
+"""The most deliveries of a record that the report lists, besides those that show the anomaly."""
 ENDS = {"ok": "acknowledged", "fail": "refused, so not stored", "lost": "outcome unknown"}
 
 
 class Span(NamedTuple):
-    """A fault, from the beginning of its command to the end of its undo, in seconds."""
+    """The time span of a fault in seconds, from the start of its command until it is undone."""
 
     name: str
     node: str
@@ -31,7 +31,7 @@ class Span(NamedTuple):
 
 
 class Moment(NamedTuple):
-    """One event in the history of a record."""
+    """One thing that happened to a record, such as its send or a delivery."""
 
     line: int
     seconds: float
@@ -42,7 +42,7 @@ class Moment(NamedTuple):
 
 @dataclass(slots=True)
 class Life:
-    """The events in the history of the record that an anomaly concerns."""
+    """Everything that happened to the record of one anomaly, for the HTML report."""
 
     anomaly: Anomaly
     moments: list[Moment] = field(default_factory=list)

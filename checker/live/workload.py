@@ -24,7 +24,7 @@ REST = 0.05
 
 
 class Workload:
-    """The clients of one run."""
+    """The producers, readers and consumer group of one run of `conform live`."""
 
     def __init__(self, client: Client, seed: int, text: str, patience: float) -> None:
         self._client, self._random, self._text = client, Random(seed), text  # noqa: S311
@@ -61,8 +61,8 @@ class Workload:
     async def _produce(self, name: str) -> None:
         """Send a few records, usually all with the same key.
 
-        In protocol generation G1, a refusal proves that nothing was stored only if there is one
-        key.
+        One key is preferred because in protocol generation G1, only then does a refusal prove that
+        nothing was stored.
         """
         random = self._random
         size, is_mixed = random.choice(BATCHES), not random.randrange(4)
@@ -94,9 +94,9 @@ class Workload:
     async def finish(self) -> None:
         """Append a marker record for each key, and read until the markers appear.
 
-        The history marks a reader's page as final, meaning that it has read everything, once the
-        reader has the markers. It does so too if the pages stay empty although the markers were
-        acknowledged, or if they stay empty and the cluster says that the topic does not exist.
+        The history then marks the reader's page as final, which means that it has read everything.
+        A page is also marked as final if the pages stay empty, and either the markers were
+        acknowledged or the cluster says that the topic does not exist.
         """
         await self._reconnect()
         deadline, errors = monotonic() + self._patience, set[str]()
@@ -120,7 +120,10 @@ class Workload:
         )
 
     async def _reconnect(self) -> None:
-        """Wait until each node accepts logins again, if reconnecting after faults hit its limit."""
+        """Wait until each node accepts logins again.
+
+        The reconnects after faults may have used up a node's limit of logins per minute.
+        """
         nodes = [each for each in self._client.nodes.in_use if each.is_resting]
         await asyncio.sleep(max([0, *(each.login_at - monotonic() for each in nodes)]))
 
@@ -173,7 +176,10 @@ class Workload:
         self.gaps.append(f"{reader.name} could not read to the end{why}")
 
     async def _read_on(self, reader: Reader, *, is_final: bool = False) -> bool:
-        """Let a reader read pages of the maximum size; return whether they came and were empty."""
+        """Let a reader read pages of the maximum size.
+
+        Return True if the read succeeded and all its pages were empty.
+        """
         reader.error = ""
         try:
             return await reader.read(LARGEST_PAGE, is_final=is_final)

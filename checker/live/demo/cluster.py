@@ -1,4 +1,4 @@
-"""Runs the simulated cluster in real time: clients and timers start acts; messages are delayed."""
+"""Runs the simulated cluster in real time, driven by clients and timers, with message delays."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -40,7 +40,7 @@ from malachi_model.spec.vocabulary import (
 )
 
 BROKERS: Mapping[str, Broker] = {f"f{number}": Broker(f"b{number}") for number in (1, 2, 3)}
-"""The broker of each frontend; a node consists of one frontend and one broker."""
+"""Maps each frontend to the storage broker on the same node."""
 BITS = 8
 SETUP = Setup(
     frontends=tuple(BROKERS),
@@ -53,13 +53,16 @@ SETUP = Setup(
     window=Millis(100),
 )
 TICK, DELAY, LATE = 0.03, 0.004, 0.2
-"""In seconds: the period of a node's timers, the longest message delay, and that of a late one."""
-LOSS = 0.1
-"""The share of the messages that get lost while the network is lossy."""
-UNANSWERED = frozenset({"timeout", "lost", "unanswered"})
-"""The simulated cluster's errors for a missing reply, which clients get as `unreachable`.
+"""The period of a node's timers, and the longest delay of a normal and of a late message.
 
-In the client protocol, `timeout` would mean that nothing is stored.
+All are in seconds.
+"""
+LOSS = 0.1
+"""The fraction of messages that are lost while the demo's network fault is on."""
+UNANSWERED = frozenset({"timeout", "lost", "unanswered"})
+"""The simulated cluster's errors for a missing reply. Clients get them as `unreachable`.
+
+They do not get `timeout`, because in the client protocol that means that nothing is stored.
 """
 
 
@@ -93,7 +96,10 @@ class RunningCluster(Cluster):
         """The frontends that are killed or paused."""
         self.is_lossy = False
         self.crash: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        """A future for the simulation's first exception; cancelled when the cluster ends."""
+        """A future that gets the first exception that the simulation raises.
+
+        It is cancelled when the cluster ends.
+        """
 
     # Acts
 
@@ -104,7 +110,7 @@ class RunningCluster(Cluster):
         *given: Given.args,
         **_: Given.kwargs,
     ) -> None:
-        """Start an act of the simulated cluster, such as a produce or a refresh, at a frontend."""
+        """Start an action, such as a produce or a refresh, at a simulated frontend."""
         self._step(Task(act.__name__, front, given))
 
     def _step(self, task: Task) -> None:
@@ -126,7 +132,10 @@ class RunningCluster(Cluster):
         self.is_stale = False
 
     def _send(self) -> None:
-        """Schedule the messages that a step sent, and drop data that only invariant checks need."""
+        """Schedule each message of the last step for delivery after a random delay.
+
+        Also drop the data that only invariant checks need.
+        """
         loop = asyncio.get_running_loop()
         for tasks, longest in ((self.following, DELAY), (self.late, LATE)):
             for each in tasks:
@@ -157,9 +166,9 @@ class RunningCluster(Cluster):
         return self.is_lossy and self._random.random() < LOSS
 
     def report(self, fact: Fact) -> None:
-        """Complete the pending produce that an acknowledgement or a refusal belongs to.
+        """Pass an acknowledgement or a refusal to the produce request that waits for it.
 
-        No invariant is checked here, because the clients' history judges this cluster.
+        No invariant is checked here, because this cluster is judged by its clients' history.
         """
         if isinstance(fact, facts.Acknowledged | facts.Refused):
             for record in fact.records:
@@ -171,7 +180,7 @@ class RunningCluster(Cluster):
                         request.answer.set_result(request.error)
 
     def count_copies(self) -> None:
-        """Skip counting each record's copies: it is slow, and only invariant checks need it."""
+        """Do nothing: counting each record's copies is slow, and only invariant checks need it."""
         self._has_lost = False
 
     def is_in_fenced_copy(self, _record: Record) -> bool:
@@ -222,7 +231,10 @@ class RunningCluster(Cluster):
     def page(
         self, front: str, range_id: RangeId, cursor: ConsumeCursor, most: int
     ) -> tuple[Page, list[RangeId]]:
-        """Read a page of records; return it with the range that holds each. Raises RequestError."""
+        """Read a page of records; return it with the range that each record came from.
+
+        Raises RequestError.
+        """
         sources: dict[bytes, RangeId] = {}
         self._begin(front)
         serve = partial(self._read, sources)

@@ -43,7 +43,10 @@ class G1Session(Session):
         }
 
     def refusal_of(self, key: int) -> str:
-        """Return why an API key is refused now, if it is. A subscriber may only acknowledge."""
+        """Return why a request with this API key is refused now, or an empty string.
+
+        After it has subscribed, a client may only send acknowledgements.
+        """
         if self._credit is not None:
             return "" if key == Key.STREAM_ACK else "unexpected_frame"
         return "unknown_api_key" if key == Key.STREAM_ACK else super().refusal_of(key)
@@ -74,9 +77,9 @@ class G1Session(Session):
         return {at.seq: each for at, each in found.items() if isinstance(each, Cursor)}
 
     def _page(self, asked: Fields, positions: Mapping[int, Position], most: int) -> Fields:
-        """Return a page of records from each active range, or from a group member's ranges.
+        """Return a page of records from all active ranges, or from a group member's ranges.
 
-        The returned cursor keeps the positions of retired ranges.
+        The returned cursor keeps the positions of ranges that were split or merged.
         """
         topic, after, records = topic_of(asked), dict(positions), list[Fields]()
         ranges = self.cluster.known_ranges(self.front, topic)

@@ -48,7 +48,10 @@ class Producer:
     answered: int = 0
     """The sequence number below which every append of this stream has been answered."""
     ended: dict[int, str] = field(default_factory=dict)
-    """The results of appends that finished out of order, by sequence: an error, or empty."""
+    """The results of the appends that finished out of order, by sequence number.
+
+    A result is an error, or an empty string for success.
+    """
 
 
 @dataclass(slots=True)
@@ -133,7 +136,7 @@ class G3Session(Session):
         return block
 
     def _is_here(self, range_id: RangeId) -> bool:
-        """Return whether this node serves a range: it is the primary, or there is none yet."""
+        """Return whether this node serves a range: it is the primary, or the range has none."""
         head = self._head(range_id)
         is_own = head is None or head["primary"] == BROKERS[self.front]
         return is_own and self._block(range_id).state is State.ACTIVE
@@ -158,7 +161,7 @@ class G3Session(Session):
         await self.send(codec.success(codec.PUSH, correlation, push))
 
     async def _end_if_moved(self, number: int) -> None:
-        """End a stream whose range is served elsewhere, or whose segment takes no more appends."""
+        """End a stream if another node now serves its range, or if its segment is closed."""
         if (stream := self._streams.get(number)) is None:
             return
         range_id, is_rolled = stream.range_id, False

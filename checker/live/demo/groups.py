@@ -1,4 +1,7 @@
-"""Tracks the members of consumer groups and their assigned ranges; the cluster stores commits."""
+"""Tracks the members of the demo's consumer groups, and the ranges assigned to each.
+
+The committed positions are not kept here, but in the simulated cluster.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -7,9 +10,9 @@ from malachi_model.checker.live.clock import monotonic
 
 SESSION_MS = 30_000
 EPOCH = 1 << 32
-"""What is added to a consumer group's generation each time the empty group is reopened.
+"""The amount that is added to a consumer group's generation when the empty group is reopened.
 
-The upper 32 bits of a generation count these reopenings.
+So the upper 32 bits of a generation count these reopenings.
 """
 
 
@@ -49,7 +52,7 @@ class Membership:
             self.holders = {at: kept.get(at, (who, self.generation)) for at, who in dealt.items()}
 
     def refusal(self, member: str, generation: int, ranges: Sequence[int]) -> str:
-        """Return why a member may not commit these ranges, or an empty string if it may."""
+        """Return why a member may not commit positions for these ranges; empty if it may."""
         if member not in self.heard:
             return "unknown_member"
         held = [self.holders.get(each, (None, 0)) for each in ranges]

@@ -1,4 +1,4 @@
-"""The demo's three nodes on the loopback, its certificate, and the faults that it can be given."""
+"""Starts the demo's three local nodes, makes their TLS certificate, and injects their faults."""
 
 import asyncio
 import ssl
@@ -41,16 +41,17 @@ class Wanted:
 
     generation: str = "G3"
     wrong: str | None = None
-    """The name of a seeded defect."""
+    """The name of the defect to seed into the demo cluster, if any."""
     login: tuple[str, str] | None = field(default=None, repr=False)
     tls: ssl.SSLContext | None = None
     port: int = 0
-    """The first node's port, with the other nodes on the next ones; 0 selects free ports."""
+    """The port of the first node; the others use the following ports. 0 selects free ports."""
     seed: int = 1
     roll_ms: int = 100
-    """A segment is closed at this age in milliseconds, plus a tenth of its topic's age.
+    """The base age, in milliseconds, at which a segment is closed.
 
-    A short run then closes many segments, and a long run does not pile up too many.
+    A tenth of the topic's age is added. So a short run closes many segments, and a long run does
+    not pile up too many.
     """
 
 
@@ -100,7 +101,7 @@ class Demo:
         session.close()
 
     def hang_up(self, front: str | None = None) -> None:
-        """Close the connections of one node, or of all."""
+        """Close the client connections of one node, or of all nodes."""
         for each in [each for each in self._sessions if front in {None, each.front}]:
             self._drop(each)
 
@@ -150,7 +151,7 @@ class Demo:
         self._killed.discard(self._front(variables))
 
     async def cut_off(self, variables: Variables) -> None:
-        """Cut a node off from its followers."""
+        """Cut the network between a node and the followers that it replicates to."""
         front = self._front(variables)
         self.cluster.do(coordinating.isolate, front, BROKERS[front])
 
@@ -164,7 +165,10 @@ class Demo:
         await self._reshape(self._front(variables), (range_id,))
 
     async def merge(self, variables: Variables) -> None:
-        """Merge two ranges that are halves of one key interval; split a range first if none are."""
+        """Merge two ranges that are the halves of one key interval.
+
+        If there are no such ranges, split a range first.
+        """
         topic = TopicName(variables["TOPIC"])
         if len(active := self.cluster.active(topic)) == 1:
             await self._reshape(self._front(variables), tuple(active))
@@ -175,9 +179,9 @@ class Demo:
         raise FaultError("no two ranges are buddies")
 
     async def _reshape(self, front: str, parents: tuple[RangeId, ...]) -> None:
-        """Retry a split or merge until the old ranges are retired.
+        """Retry a split or a merge until the new ranges have replaced the old ones.
 
-        A producer may open a segment in between, which makes an attempt fail.
+        An attempt fails if a producer opens a segment in the middle of it.
         """
         for _ in range(RESHAPE_TRIES):
             self.cluster.do(rolling.next_parent, front, parents, (), False)
@@ -189,9 +193,9 @@ class Demo:
 
 @asynccontextmanager
 async def started(wanted: Wanted) -> AsyncIterator[Demo]:
-    """Run a demo cluster within the block.
+    """Run a demo cluster while the `with` block runs.
 
-    Raises CommandError, and re-raises any exception from an act of the cluster.
+    Raises CommandError, and re-raises any exception from the simulated cluster.
     """
     demo = Demo(wanted)
     crash = demo.cluster.crash
@@ -221,7 +225,10 @@ async def started(wanted: Wanted) -> AsyncIterator[Demo]:
 
 
 def make_certificate(folder: Path) -> tuple[Path, Path]:
-    """Write a self-signed certificate for the loopback and its key. Raises CommandError."""
+    """Write a self-signed certificate for the loopback address, and its private key.
+
+    Raises CommandError.
+    """
     certificate, key = folder / "demo.pem", folder / "demo.key"
     command = [
         *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2"),

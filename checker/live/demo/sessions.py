@@ -38,7 +38,7 @@ class Shared:
 
     cluster: RunningCluster
     login: tuple[str, str] | None
-    """The user and the password; None lets everybody in."""
+    """The user name and the password that clients must give; None accepts any login."""
     addresses: dict[str, Address] = field(default_factory=dict)
     """The address of each node, by the name of its frontend."""
     groups: defaultdict[tuple[str, str], Membership] = field(
@@ -47,7 +47,7 @@ class Shared:
 
 
 class Session:
-    """Answers the requests of one connection in their order."""
+    """Serves one client connection of a demo node, and answers its requests in order."""
 
     def __init__(self, shared: Shared, front: str, writer: asyncio.StreamWriter) -> None:
         self.shared, self.cluster, self.front = shared, shared.cluster, front
@@ -86,7 +86,7 @@ class Session:
             each.cancel()
 
     async def send(self, frame: bytes) -> None:
-        """Send a frame, after waiting while the node is paused."""
+        """Send a frame to the client. If the node is paused, first wait until it resumes."""
         await self.running()
         self._writer.write(frame)
         await self._writer.drain()
