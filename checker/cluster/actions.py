@@ -1,7 +1,7 @@
-"""Turns each action of a schedule into script lines for the cluster of `checker.system`.
+"""Turns each action of a schedule into script lines, which `checker.system` executes.
 
-An action looks at the cluster when it begins, and yields lines as a script would write them. An
-integer between the lines is a pause in milliseconds.
+An action looks at the cluster's state when it begins, and then yields lines such as `f1 refreshes`.
+An integer between the lines is a pause in milliseconds.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -42,7 +42,7 @@ class Actions:
 
     @property
     def listed(self) -> Metadata:
-        """The control plane's metadata, merged over all vnodes."""
+        """The control plane's metadata, merged over all its shards (vnodes)."""
         if (control := self.cluster.control) is not self._listed[0]:
             self._listed = control, vnodes.merged(control)
         return self._listed[1]
@@ -78,11 +78,14 @@ class Actions:
     # Clients
 
     def write(self, name: str, dice: Dice) -> Lines:
-        """Yield a write through `produce_plan`, whose batches arrive later, among other events."""
+        """Write records through `produce_plan`.
+
+        Other events may happen before the batches arrive.
+        """
         yield from (self._produces(name, dice), dice.below(5), f"{name} fences")
 
     def produce(self, name: str, dice: Dice) -> Lines:
-        """Yield a write through the call `produce`, which waits until its batches are answered."""
+        """Write records through the call `produce`, which waits until its batches are answered."""
         yield from (f"{self._produces(name, dice)} and waits", f"{name} fences")
 
     def consume(self, name: str, dice: Dice) -> Lines:
@@ -97,14 +100,14 @@ class Actions:
             yield self._reads_at(name, segment, dice)
 
     def history(self, name: str, dice: Dice) -> Lines:
-        """Read the history of a topic."""
+        """Read all records of one topic, or of all topics, through a frontend."""
         topic = dice.pick(self.cluster.setup.topics)
         what = "the whole history" if dice.one_in(3) else f"the history of {topic}"
         if self.cluster.is_turn_of("histories"):
             yield f"{what} is read through {name}"
 
     def commit(self, name: str, dice: Dice) -> Lines:
-        """Let the first consumer ask where its group is, read a page, and commit its cursor."""
+        """Let a consumer look up its group's position, read a page, and commit the new position."""
         one = dice.pick(self.active)
         yield f"{name} is asked"
         yield f"{CONSUMERS[0]} reads a page of 1 in {one.topic} through {name}"
@@ -115,7 +118,7 @@ class Actions:
     # The servers around the frontends
 
     def tick(self, name: str, _dice: Dice) -> Lines:
-        """Send the fences that are due."""
+        """Let a frontend send the fences of its pending rolls that are due."""
         yield f"{name} fences"
 
     def refresh(self, name: str, dice: Dice) -> Lines:
@@ -175,7 +178,7 @@ class Actions:
         yield from (f"{name} is inspected", f"{name} is asked")
 
     def move(self, name: str, dice: Dice) -> Lines:
-        """Move a replica of a segment, or leave the segment without any for a while."""
+        """Move a segment's replica to another broker, or remove all its replicas for a while."""
         listed = sorted(pair for pair in self.listed.segments.items() if pair[1].replica_set)
         if not listed:
             return
@@ -202,7 +205,7 @@ class Actions:
                 yield f"{name} tries to move {place(each)} to {' '.join(replicas)}"
 
     def migrate(self, _name: str, dice: Dice) -> Lines:
-        """Mark a topic as migrating to another vnode, and later cancel the migration."""
+        """Mark a topic as migrating to another control plane shard, and later cancel that."""
         topic = dice.pick(self.cluster.setup.topics)
         yield f"{topic} is held by its vnode"
         yield from (dice.below(80), f"{topic} is released by its vnode")

@@ -40,30 +40,30 @@ from malachi_model.checker.world.causes import CAUSES, Cause
 from malachi_model.spec.values import replace
 
 TRIALS = 400
-"""The most runs that are tried to shrink a failure."""
+"""The most runs that may be played to shrink one failure."""
 WARM = 8
-"""The number of fresh seeds that are played before the first mutation of an earlier one."""
+"""The number of new seeds that are played before any earlier seed is mutated."""
 CONTROLS = 4
 LATE = 20
-"""How many milliseconds later than with the reference a request must end to count as late.
+"""A client request counts as late if it ends this many milliseconds later than with the reference.
 
-For comparison, a message takes up to six.
+For comparison, a message takes up to six milliseconds.
 """
 SERVICE = "worse service"
 OF_RECORDS = frozenset({"lost", "duplicated", "reordered", "phantom", "false skip", "no skip"})
 
 
 class Damage(IntEnum):
-    """How badly a call that the specification forbids was seen to affect clients."""
+    """How much harm a mismatch caused to clients in the simulated runs."""
 
     NONE = 0
     SERVICE = 1
-    """No guarantee is broken, but a client request fares worse than with the reference.
+    """No guarantee is broken, but a client request has a worse outcome than with the reference.
 
     This is judged by the first request whose outcome differs.
     """
     PROMISE = 2
-    """A guarantee to clients is broken, which holds when the reference runs the same schedule."""
+    """A guarantee to clients is broken, although the reference keeps it on the same schedule."""
 
 
 @dataclass(slots=True)
@@ -77,7 +77,7 @@ class Failure:
 
     @property
     def damage(self) -> Damage:
-        """The severity of the failure's harm."""
+        """How much harm this failure caused to clients."""
         if self.harm is None:
             return Damage.NONE
         return Damage.SERVICE if self.harm.kind == SERVICE else Damage.PROMISE
@@ -89,10 +89,10 @@ def cause_of(run: Run) -> tuple[str, str] | None:
 
 
 def signature_of(run: Run) -> tuple[object, ...]:
-    """Return the key by which shrinking recognises the same failure.
+    """Return a key that identifies a run's failure, so that shrinking keeps the same failure.
 
-    It is the mismatch's call, clause and field, and whether the call crashed; without a mismatch,
-    it is the first broken invariant.
+    The key is the mismatch's call, clause and field, and whether the call crashed. Without a
+    mismatch, it is the first broken invariant.
     """
     if run.departure is None:
         return (bool(run.known), *(each.invariant for each in run.harm[:1]))
@@ -177,7 +177,7 @@ def remedies_for(run: Run) -> list[str]:
 
 @dataclass(slots=True)
 class Parent:
-    """A seed from whose schedule further runs are derived, as it found something new."""
+    """A seed that found something new, and whose schedule is therefore mutated for further runs."""
 
     seed: str
     worth: float
@@ -198,9 +198,9 @@ def share_before_departure(run: Run) -> int:
 
 
 class Seeds(NamedTuple):
-    """A range of seeds that can be played on any machine.
+    """A range of seeds that can be played independently of the others, on any machine.
 
-    Which seeds it mutates depends only on its own runs.
+    Which seeds are mutated depends only on the runs of this range.
     """
 
     first: str
@@ -229,7 +229,7 @@ class Campaign:
     runs: int = 0
     calls: int = 0
     judged: Counter[str] = field(default_factory=Counter)
-    """How many records were acknowledged and delivered, and answers judged, in all runs."""
+    """Totals over all runs: records acknowledged, records delivered, and answers checked."""
     departures: dict[tuple[str, str], Failure] = field(default_factory=dict)
     holes: dict[str, Failure] = field(default_factory=dict)
     """The failures that harm clients although every call was allowed, by the kind of harm."""
@@ -332,7 +332,10 @@ class Campaign:
 
 
 def shrink(schedule: Schedule, fails: Callable[[Schedule], bool]) -> None:
-    """Call `fails` on ever smaller schedules; the last for which it is true is the smallest."""
+    """Search for the smallest schedule that still fails, by calling `fails` on smaller ones.
+
+    The last schedule for which `fails` returns true is the smallest.
+    """
 
     def with_actions(actions: tuple[Action, ...]) -> bool:
         return fails(replace(schedule, actions=actions))

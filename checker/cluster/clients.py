@@ -1,4 +1,4 @@
-"""Derives from a run its client history, and how well each request was served."""
+"""Builds the client history of a simulated run, and records the outcome of each request."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -45,11 +45,18 @@ class Clients:
 
     def __init__(self, run: Run) -> None:
         self.history: list[dict[str, Any]] = []
-        """The events of malachi-history/1."""
+        """The events of the client history, in the format malachi-history/1."""
         self.served: dict[tuple[int, str], Served] = {}
-        """The outcome of each client request, keyed by its action's seed and its description."""
+        """The outcome of each client request.
+
+        The key is the seed of the scheduled action that made the request, and the request's
+        description.
+        """
         self.notes: dict[int, list[Note]] = {}
-        """Lines that say how each produce ended, keyed by the index of the step they precede."""
+        """Lines for the printed run that say how each produce ended.
+
+        The key is the index of the step before which a line is printed.
+        """
         self._producing: dict[bytes, Producing] = {}
         self._name = ""
         for each in run.seen:
@@ -94,7 +101,7 @@ class Clients:
         self.history.append({outcome: number, "time": self._time, **fields})
 
     def _serve(self, request: str, outcome: str, *rank: float) -> None:
-        """Record a client request's outcome, to compare it with that in a run of the reference.
+        """Record a client request's outcome, for comparison with a run of the reference.
 
         Requests that belong to no action of the schedule are skipped.
         """

@@ -30,14 +30,14 @@ class Branch(NamedTuple):
     function: str
     way: str
     clauses: tuple[str, ...]
-    """The clauses that the function's docstring cites or, for a branch, that its comment cites."""
+    """The clauses cited in the function's docstring, or in the branch's comment."""
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line} {self.function}: {self.way}"
 
 
 def search_in(node: ast.AST) -> ast.If | None:
-    """Return the `if` of a loop that only searches for its first match, or None."""
+    """If a loop only searches for its first match, return its `if` statement; otherwise None."""
     match node:
         case ast.For(body=[ast.If(body=[*_, ast.Return() | ast.Break()], orelse=[]) as found]):
             return found
@@ -46,7 +46,10 @@ def search_in(node: ast.AST) -> ast.If | None:
 
 
 def put_probes(function: ast.FunctionDef, file: str, lines: list[str], found: list[Branch]) -> None:
-    """Insert a probe at the start of each branch of a function, and add the branch to `found`."""
+    """Insert a coverage marker at the start of each branch of a function.
+
+    Each branch is also added to `found`.
+    """
 
     def probe(line: int, way: str, cited: str = "") -> ast.expr:
         found.append(Branch(file, line, function.name, way, tuple(CLAUSE.findall(cited))))
@@ -74,7 +77,7 @@ def put_probes(function: ast.FunctionDef, file: str, lines: list[str], found: li
 
 @cache
 def instrumented() -> tuple[list[Branch], dict[FunctionType, CodeType]]:
-    """Return all branches of the reference, and each function's code with probes inserted."""
+    """Return all branches of the reference, and each function's code with coverage markers."""
     branches: list[Branch] = []
     codes: dict[FunctionType, CodeType] = {}
     for chapter in CHAPTERS:
@@ -97,19 +100,23 @@ class Coverage:
         self.branches = instrumented()[0]
         self.reached: set[int] = set()
         self.pairs = 0
-        """The number of distinct pairs of clauses that two consecutive calls of a frontend reached.
+        """The number of distinct pairs of clauses that were reached one after the other.
 
-        The first clause of a pair belongs to a call that can change the frontend.
+        A pair (A, B) means that one call of a frontend reached A, and its next call reached B. The
+        first must be a call that can change the frontend.
         """
         cited = sorted({one for branch in self.branches for one in branch.clauses})
         self._bits = {clause: 1 << at for at, clause in enumerate(cited)}
-        """The bit of each clause, so that a set of clauses is one integer."""
+        """Maps each clause to one bit, so that a set of clauses can be stored as an integer."""
         self._hit: set[int] = set()
         self._paths: dict[frozenset[int], int] = {}
         """Maps the set of branches that a call took to the bit set of its clauses."""
         self._last: dict[str, int] = {}
         self._after_call: dict[int, int] = {}
-        """Maps the clauses that a call reached to all that any next call reached, as bit sets."""
+        """Maps the set of clauses that a call reached to the clauses that following calls reached.
+
+        Both sets are stored as bits of an integer.
+        """
         self._after_clause = dict.fromkeys(self._bits.values(), 0)
 
     @contextmanager
@@ -129,7 +136,10 @@ class Coverage:
             self.calling()
 
     def calling(self) -> None:
-        """Mark the start of a call. Branches hit before it belong to stores and coordinators."""
+        """Mark the start of a frontend's call.
+
+        Branches that ran before this point were run by stores and coordinators.
+        """
         if self._hit:
             self.reached |= self._hit
             self._hit.clear()
@@ -177,5 +187,5 @@ class Coverage:
 
     @property
     def score(self) -> int:
-        """A number that grows with any new coverage, and most with a new branch."""
+        """A score that grows with any new coverage; a new branch adds the most."""
         return 100 * len(self.reached) + 10 * len(self._paths) + self.pairs // 10

@@ -1,4 +1,4 @@
-"""Makes the calls of a simulated cluster on its implementations, and judges each call."""
+"""Sends each frontend call of the simulated cluster to its implementation, and judges it."""
 
 from dataclasses import dataclass, field
 from typing import Any, Protocol
@@ -51,13 +51,13 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import Count, Dispatch, Offset, RangeId
 
 STATES = 256
-"""The most possible states that are tracked for a frontend that does not show its state."""
+"""The most candidate states that are tracked for a frontend that does not report its state."""
 OF_OPTIONS = frozenset({"open", "set_brokers", "set_broker_attributes"})
-"""The calls that change a frontend's options, which no implementation shows."""
+"""The calls that change a frontend's options. Implementations do not report their options."""
 
 
 class AbortedError(Exception):
-    """Raised to abandon the current act, as a call crashed or the implementation lacks it."""
+    """Raised to abandon the current action, because a call crashed or is not implemented."""
 
 
 class Host(Protocol):
@@ -74,7 +74,7 @@ class Host(Protocol):
         """Send a command to the control plane."""
 
     def write_down(self, *, is_in_call: bool) -> list[Happening]:
-        """Add the pending control plane and store changes to the run's steps, and return them."""
+        """Add the buffered changes of control plane and stores to the run, and return them."""
 
 
 @dataclass(slots=True)
@@ -86,11 +86,11 @@ class Node:
     incarnation: int = 0
     planned: frozenset[RangeId] = frozenset()
     shown: Frontend | None = None
-    """The frontend's state, if the implementation shows all of it."""
+    """The frontend's state, if the implementation reports all of it."""
     allowed: list[Frontend] = field(default_factory=list)
-    """The reference states that are consistent with the calls so far. Empty after a mismatch."""
+    """The reference states that this frontend may be in after its calls; empty after a mismatch."""
     given: Frontend | None = None
-    """The value that represents this frontend in the cluster's state."""
+    """The `Frontend` value that the simulated cluster holds for this frontend."""
 
     def call(
         self,
@@ -101,7 +101,11 @@ class Node:
         functions: Functions,
         read: Snapshot | None = None,
     ) -> Answered:
-        """Make a call and judge it. `read` is the control plane snapshot behind a view argument."""
+        """Make a call on this frontend, and judge it.
+
+        If an argument is a view, `read` is the snapshot of the control plane from which it was
+        read.
+        """
         member, run, log = self.member, host.run, None
         if op not in member.ops:
             said = f"{member.name} does not have {op}: actions that need it were left out"
@@ -184,7 +188,7 @@ class Node:
             )
 
     def _crash(self, run: Run, op: str, crashed: Crashed) -> AbortedError:
-        """Record a frontend's crash as harm, and return the exception that abandons the act."""
+        """Record a frontend's crash as harm, and return the exception that abandons the action."""
         said = f"{op} crashes {self.name}: {crashed.text}"
         run.harm.append(Harm("crash", clause_of_call(op), said))
         return AbortedError()
@@ -192,7 +196,10 @@ class Node:
     def _standing_in(
         self, host: Host, op: str, front: Frontend, args: Arguments, made: Made
     ) -> Frontend:
-        """Return a `Frontend` with the implementation's view and options after a call."""
+        """Build the `Frontend` value that the simulation uses for this frontend after a call.
+
+        It has the implementation's view and options.
+        """
         if CALLS[op].is_query:
             return front
         if made.front is not None and self.member.is_local:
@@ -250,10 +257,11 @@ class Node:
 
 
 def with_log(args: Arguments, read: Snapshot | None, now: World) -> tuple[Arguments, LoggedView]:
-    """Return a call's arguments, and the log of commands that produces the view among them.
+    """Return a call's arguments, and the list of commands that builds its view argument.
 
-    This is for adapters that take a view only as a log. No log produces a view that a caller has
-    mixed from two reads (REP-2), so the current control plane replaces such a view.
+    This is for adapters that accept a view only as such a log of commands. No log builds a view
+    that a caller has mixed from two reads (REP-2), so the current control plane replaces such a
+    view.
     """
     world = now if read is None else read.world
     view, log = blanked(world.authority, world.logged, args.get("unreachable", ()))
@@ -291,7 +299,7 @@ class Surroundings(Ahead):
     def settled(self, kind: Kind, effect: Effect, view: View) -> Settled:
         """Execute a command, an append or a read on the cluster, and return its answer.
 
-        An append or a read that the current act has no function for times out.
+        An append or a read times out if the current action supplies no function for it.
         """
         host, made = self._host, Exchanged(effect, TIMEOUT, False)
         if isinstance(effect, CommandEffect):
@@ -338,7 +346,7 @@ class Surroundings(Ahead):
 
 
 def dispatch_of(batch: ReplicateEffect) -> Dispatch:
-    """Build a `Dispatch` for a batch, with made-up planned offsets, which stores ignore."""
+    """Wrap a batch in a `Dispatch`. Its planned offsets are dummies, as stores ignore them."""
     count, base = len(batch.records), batch.base_offset
     return Dispatch(
         range_id=batch.segment.range_id,

@@ -32,7 +32,7 @@ def why_not_in_cluster(name: str) -> str | None:
 
 
 def judge_events(run: Run, members: Sequence[Member]) -> None:
-    """Check all invariants on a run with no mismatch or harm, and record the first violation.
+    """Check all invariants on a run that has no mismatch and no harm; record the first violation.
 
     Runs with repairs are skipped, because these invariants describe the documented rules. Such runs
     are judged only by the guarantees to clients.

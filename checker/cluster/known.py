@@ -1,4 +1,4 @@
-"""Matches the known failures of `conform run` in a simulated cluster, by call and field."""
+"""Lets `cluster` use the known failures of `conform run`, matched by call and differing field."""
 
 import re
 from collections.abc import Iterable
@@ -13,9 +13,9 @@ PARTS = frozenset(f"reply.{name}" for parts in REPLY_PARTS.values() for name in 
 
 
 def place_in(path: str) -> str:
-    """Shorten a field's path to the part on which `conform run` and `cluster` agree.
+    """Shorten the path of a differing field, so that it is the same in `conform run` and `cluster`.
 
-    Examples are `state.heads` and `reply.skips`.
+    Examples of results are `state.heads` and `reply.skips`.
     """
     found = PLACE.search(path)
     if found is None or (found[0].startswith("reply") and found[0] not in PARTS):

@@ -46,7 +46,7 @@ class Crashed(NamedTuple):
 
 
 class Made(NamedTuple):
-    """The result of a call on an implementation: the reply, and the state that it shows."""
+    """The result of a call on an implementation: the reply, and the state that it reports."""
 
     reply: Any
     front: Frontend | None
@@ -62,7 +62,7 @@ class Member(Protocol):
     ops: Collection[str]
     """The calls that the implementation supports."""
     own: Collection[str]
-    """The calls for which the implementation does not simply run the reference."""
+    """The calls for which the implementation has its own code, instead of the reference's."""
     comparison: StateComparison
     blank: Frontend
     """An empty frontend that hashes keys and places replicas as the implementation does."""
@@ -70,7 +70,7 @@ class Member(Protocol):
     is_local: bool
     """Whether the implementation runs in this process, directly on the `Frontend` it is given."""
     repairs: Repairs
-    """The repairs that the implementation may or must follow when its calls are judged."""
+    """The repairs that this implementation is allowed or required to follow."""
 
     def begin(self) -> None:
         """Reset the implementation for a new run."""
@@ -84,7 +84,10 @@ class Member(Protocol):
         effects: Environment,
         log: LoggedView | None,
     ) -> Made:
-        """Make a call. If given, `log` holds the commands that build the view in the arguments."""
+        """Make a call on one frontend of this implementation.
+
+        If an argument is a view, `log` may hold the commands that build that view.
+        """
 
     def bench(self) -> Bench:
         """Return a `Bench`, which plays conformance scenarios against this implementation."""
@@ -106,7 +109,7 @@ class Local:
         self.takes_logs, self.is_local = False, True
 
     def begin(self) -> None:
-        """Do nothing: the cluster holds the state."""
+        """Do nothing: there is no state to reset, because the simulated cluster holds it."""
 
     def call(
         self,

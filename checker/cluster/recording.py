@@ -29,7 +29,7 @@ from malachi_model.spec.vocabulary import Record
 
 
 class Unlogged:
-    """Counts the calls that an event log omits, for each frontend between two restarts."""
+    """Counts the calls that an event log omits, for each frontend since its last restart."""
 
     def __init__(self, logged: Collection[str]) -> None:
         self._kinds = [each for each in SETS if each not in logged]
@@ -175,7 +175,10 @@ def effect_of(one: Exchanged) -> Line:
 
 
 def stamps_of(step: Called, event: Line) -> Line:
-    """Return the `before` and `after` fields of a call's event, if the frontend shows its state."""
+    """Return the frontend's states `before` and `after` a call, for the call's event.
+
+    They are given only if the implementation reports its state.
+    """
     if step.before is None or step.after is None:
         return {}
     brought = [

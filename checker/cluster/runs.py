@@ -1,4 +1,4 @@
-"""Plays one run: the actions of a schedule, a time without faults, and a final check."""
+"""Plays one simulated run: the scheduled actions, a period without faults, and a final check."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -56,7 +56,7 @@ def _play(actions: Actions, *, until_departure: bool) -> None:
 
 
 def create_topics(cluster: Simulation) -> None:
-    """Create each topic, with a first segment if its offsets are not to begin at 0."""
+    """Create each topic. If offsets are to start above 0, also create its first segment."""
     setup = cluster.setup
     for topic in setup.topics:
         cluster.apply(CreateTopic(topic, BITS))
@@ -135,7 +135,7 @@ def catch_up(actions: Actions) -> None:
 
 
 def audit(actions: Actions) -> None:
-    """Run the final check: each frontend writes a record to each range, and serves all records."""
+    """Run the final check: write to each range and read all records, through each frontend."""
     cluster = actions.cluster
     setup, blocks, first = cluster.setup, actions.listed.ranges, cluster.setup.frontends[0]
     positions = {

@@ -1,4 +1,4 @@
-"""Saves a run as a case (malachi-case/1), which can be played without the seed or this release."""
+"""Saves a run as a case file, which can be replayed without the seed and in later releases."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -23,7 +23,10 @@ IDLE = frozenset(name for name, call in CALLS.items() if call.is_query) - {
     *READS.calls,
     *("committed_offsets", "active_roll"),
 }
-"""The calls that change nothing, and whose replies neither clients nor stores see."""
+"""The calls that can be left out of a saved case.
+
+They change nothing, and neither clients nor stores see their replies.
+"""
 
 
 def _case(run: Run, heading: Heading, played: Iterable[Played], *, has_replicas: bool) -> CallCase:
@@ -91,7 +94,8 @@ def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
 def case_of_hole(run: Run) -> tuple[CallCase, Broken | None]:
     """Convert a run that harmed clients without a mismatch to a case file.
 
-    The case keeps each replica's copy separately. Also return the invariant that it breaks, if any.
+    Return the case, and the invariant that it breaks, if any. The case models each replica's copy
+    separately.
     """
     played = (Played([it.event], it.after.plane) for it in run.events if it.event.call not in IDLE)
     case = _case(

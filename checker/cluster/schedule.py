@@ -14,10 +14,10 @@ from malachi_model.spec.values import replace
 
 Choice = TypeVar("Choice")
 SEED = re.compile(r"[0-9]{1,18}(\.[0-9]{1,18}){0,64}")
-"""Matches a seed: an integer, then a dot and a number for each mutation of its schedule."""
+"""Matches a seed such as `31` or `31.960`. Each number after a dot is one mutation."""
 WORD, MIX = (1 << 64) - 1, 0xBF58476D1CE4E5B9
 TIMES, PLUS = 6364136223846793005, 1442695040888963407
-"""The constants of Knuth's generator for MMIX."""
+"""The multiplier and the increment of Knuth's linear congruential generator for MMIX."""
 OF_MESSAGES = ("delay", "lose", "duplicate")
 OF_NODES: Mapping[str, float] = {
     "stop": 3,
@@ -27,7 +27,7 @@ OF_NODES: Mapping[str, float] = {
     "move": 1.5,
     "migrate": 0.5,
 }
-"""The faults that are scheduled as actions, such as a restart, with their random weights."""
+"""The faults that are scheduled as actions, such as a restart, with their relative frequency."""
 FAULTS = (*OF_MESSAGES, *OF_NODES)
 WORK: Mapping[str, float] = {
     "write": 22,
@@ -45,7 +45,7 @@ WORK: Mapping[str, float] = {
     "configure": 1.5,
     "inspect": 1,
 }
-"""The actions that are not faults, with their weights."""
+"""The scheduled actions that are not faults, with their relative frequency."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ class Shape:
 
 
 class Settings(NamedTuple):
-    """The settings of a cluster that are drawn from the seed."""
+    """The settings of a simulated cluster that are chosen at random from the seed."""
 
     topics: int
     replicas: int
@@ -123,9 +123,9 @@ class Dice:
         return self.below(many) == 0
 
     def hits(self, fault: str, times: float = 1) -> bool:
-        """Draw whether a fault happens.
+        """Decide at random whether a fault happens.
 
-        A disabled fault also uses up a draw, unless all are off.
+        A random number is used up even if this fault is disabled, unless all faults are.
         """
         if not self._faults:
             return False
@@ -133,7 +133,7 @@ class Dice:
         return fault in self._faults and state < self._rate * times * WORD
 
     def fork(self) -> "Dice":
-        """Return a new generator that is seeded from this one, with the same faults and rate."""
+        """Return a new random generator, seeded from this one, with the same fault settings."""
         return Dice(self.below(1 << 48), self._faults, self._rate)
 
 
@@ -161,10 +161,10 @@ def schedule_of(seed: str, shape: Shape) -> Schedule:
 
 
 def drawn(dice: Dice, shape: Shape, number: int, at: int) -> Iterator[Action]:
-    """Yield `number` random actions after the time `at`.
+    """Yield `number` random actions that start after the time `at`.
 
-    The weights are drawn once for all of them: some faults are off, and some actions are much more
-    frequent than others.
+    The frequency of each kind of action is chosen once for the whole list. So some faults are off,
+    and some actions are much more frequent than others.
     """
     faults = [each for each in FAULTS if not dice.one_in(3) and each in shape.faults]
     weights = {**WORK, **{name: weight for name, weight in OF_NODES.items() if name in faults}}

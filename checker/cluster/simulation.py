@@ -39,14 +39,17 @@ from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import ByteSize, Millis, VnodeId
 
 WINDOW = Millis(60)
-"""How many milliseconds a fence is awaited before it is sent again."""
+"""How many milliseconds a frontend waits for a fence's answer before it sends the fence again."""
 RINGS = 6
-"""The most timed retries of a produce that waits for a fence.
+"""How many times a timer retries a produce that waits for a fence.
 
-After that it is retried only when the cluster settles.
+After that, the produce is retried only when the cluster settles.
 """
 FEW = 200
-"""Above this many records, checks that scan all records run less often: see `is_turn_of`."""
+"""The number of records above which the checks that scan all records run less often.
+
+See `is_turn_of`.
+"""
 RACKS = "a b c a"
 CHANCES: Mapping[str, tuple[str, float]] = {
     **dict.fromkeys(("batches", "fences", "commands", "replies"), ("lose", 0.35)),
@@ -75,7 +78,7 @@ KINDS: Mapping[str, str] = {
 }
 """Maps each guarantee to clients to the short name of its violation, such as `lost`."""
 SHOWN = frozenset({"stop", "isolate", "come_back", "restart", "jump", "hold_topic"})
-"""The acts that get their own line in the printed run. Other acts appear through their calls."""
+"""The actions that get their own line in the printed run. Others appear only as their calls."""
 
 
 class Due(NamedTuple):
@@ -118,7 +121,7 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
 
 
 DETOUR = "no_batch_goes_back_to_a_sealed_segment"
-"""An invariant that a known hole of the documented protocol breaks in nine runs of ten.
+"""The invariant that breaks in nine of ten runs because of one known hole of the protocol.
 
 It is ignored once a run has triggered that hole, because it would hide all other harm.
 """
@@ -147,9 +150,9 @@ class Simulation(Traced):
         }
         self.time = 0
         self.indexes = dict.fromkeys(sorted(self.control.vnodes), 0)
-        """The number of entries in each vnode's replicated log."""
+        """The number of log entries of each vnode (shard of the control plane)."""
         self.is_final = False
-        """Whether the faults and the writes have ended."""
+        """Whether the run is in its final phase, after all faults and writes."""
         self._dice, self._coverage = Dice(0), coverage
         self._queue: list[Due] = []
         self._numbers, self._timers = count(), set[str]()
@@ -161,7 +164,7 @@ class Simulation(Traced):
             member.begin()
 
     def close_down(self) -> None:
-        """End the run, and break reference cycles to spare a garbage collection."""
+        """End the run, and break reference cycles so that its memory is freed at once."""
         self.run.judged["acknowledged"] = len(self.history.acknowledged)
         self.run.events = self.events
         self.rules, self._queue = REFERENCE, []
@@ -185,12 +188,15 @@ class Simulation(Traced):
         self.time = max(self.time, until or 0)
 
     def do(self, *lines: str) -> None:
-        """Run script lines in order, each with all its messages and without faults."""
+        """Run script lines one after the other, without faults.
+
+        All messages of a line are delivered before the next line starts.
+        """
         for line in lines:
             self.step(task_of(line, is_whole=True), Dice(0))
 
     def step(self, task: Task, dice: Dice, action: int = 0) -> None:
-        """Run a task, judge what clients saw of it, and schedule its messages."""
+        """Run one task, check what clients saw during it, and schedule its messages."""
         self._dice, self.is_whole, self.has_failed, self.possible = dice, task.is_whole, False, []
         if self.time != self.surroundings.now:
             self.surround(now=Millis(self.time))
@@ -229,7 +235,10 @@ class Simulation(Traced):
             )
 
     def _delay(self, dice: Dice) -> int:
-        """Draw how long a message takes. Different delays are what reorders messages."""
+        """Choose a random delay for a message.
+
+        Different delays make messages arrive out of order.
+        """
         short, long = dice.below(6), dice.below(250)
         if not dice.hits("delay", 2):
             return 1 + short
@@ -263,7 +272,7 @@ class Simulation(Traced):
         return True
 
     def count_copies(self) -> None:
-        """Report the number of copies of each record to the observer, if that check is due."""
+        """Tell the checker of client guarantees how many copies each record has, if that is due."""
         self._has_lost = False
         if self.is_turn_of("copies"):
             self.report(OnDisks(self._held))
@@ -280,7 +289,7 @@ class Simulation(Traced):
         super().keep(change)
 
     def report(self, fact: Fact) -> None:
-        """Pass a fact to the observer, which checks the guarantees to clients.
+        """Pass a fact, such as an acknowledgement, to the checker of client guarantees.
 
         Facts about reads and retention are passed only if their costly check is due.
         """
@@ -296,7 +305,7 @@ class Simulation(Traced):
     # Faults
 
     def goes_wrong(self, kind: str, phrase: str) -> bool:
-        """Draw whether a fault happens, and if so add it to the run's description."""
+        """Decide at random whether a fault happens; if so, add it to the run's description."""
         if kind not in CHANCES or not self._dice.hits(*CHANCES[kind]):
             return False
         if phrase.endswith("garbled answer") and not self.run.schedule.shape.is_defensive:
@@ -336,7 +345,7 @@ class Simulation(Traced):
             self.happenings.append(happening)
 
     def write_down(self, *, is_in_call: bool) -> list[Happening]:
-        """Add the buffered control plane and store changes to the run's steps, and return them."""
+        """Add the buffered changes of control plane and stores to the run, and return them."""
         if not self.happenings:
             return []
         happened, self.happenings = self.happenings, []
@@ -374,7 +383,7 @@ class Simulation(Traced):
         return [*dropped, step, *([step._replace(name="fence")] if is_closed else [])]
 
     def make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
-        """Make a call on the implementation behind the acting frontend, and judge it."""
+        """Make a call on the implementation that runs the current frontend, and judge the call."""
         node = self.nodes[self.name]
         read = self._reads.pop(id(args["view"]), (None, None))[1] if "view" in args else None
         node.incarnation, self._is_in_call = self.incarnation, True

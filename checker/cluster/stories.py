@@ -17,7 +17,7 @@ from malachi_model.spec.commands import RegisterSegment
 from malachi_model.spec.replies import Refusal
 
 UNTOLD = frozenset({"now", "window", "retry_after", "byte_size", "sealed_at", "view", "min_seq"})
-"""The arguments of calls that are left out when a run is printed."""
+"""The call arguments that are not shown when a run is printed."""
 
 
 def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
@@ -102,7 +102,7 @@ def call_in_words(step: Called) -> str:
 
 
 def changes(step: Called) -> Iterator[str]:
-    """Yield a phrase for each range whose state in the frontend a call changed."""
+    """Yield a phrase for each range in which a call changed the frontend's state."""
     if step.before is None or step.after is None or step.op == "open":
         return
     for one in sorted({*step.after.offsets, *step.after.sequences}):

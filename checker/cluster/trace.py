@@ -19,7 +19,7 @@ from malachi_model.spec.vocabulary import Broker, Dispatch, Record, SegmentId, V
 
 
 class Snapshot(NamedTuple):
-    """A read of the control plane."""
+    """The state of the control plane at the moment when it was read."""
 
     time: int
     number: int
@@ -35,13 +35,16 @@ class Exchanged(NamedTuple):
     is_done: bool = True
     """Whether the command, append or read took effect, regardless of its answer."""
     entry: int | None = None
-    """For a command: its index in the replicated log."""
+    """If this is a command, its index in the control plane's replicated log."""
     reached: frozenset[Broker] = frozenset()
-    """For a batch: the followers that it reached."""
+    """If this is an append, the followers that received the batch."""
 
 
 class Called(NamedTuple):
-    """A call of a frontend. The log entries and appends that it caused follow it in the run."""
+    """One call of a frontend, as a step of a run.
+
+    The control plane entries and the appends that it caused are the next steps.
+    """
 
     time: int
     node: str
@@ -56,7 +59,7 @@ class Called(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """A command that the control plane applied, as an entry of a vnode's replicated log."""
+    """A command that the control plane applied, as an entry of its replicated log."""
 
     time: int
     vnode: VnodeId
@@ -95,7 +98,7 @@ Step = Snapshot | Called | Entry | Stored | Note
 
 
 class Departure(NamedTuple):
-    """A call that the specification does not allow."""
+    """A mismatch: a call in which a frontend does what the specification does not allow."""
 
     step: int
     node: str
@@ -110,11 +113,14 @@ class Harm(NamedTuple):
     clause: str
     text: str
     invariant: str = ""
-    """The name of the invariant that is broken; empty for a crash and for worse service."""
+    """The name of the broken invariant.
+
+    It is empty if the harm is a crash, or a request with a worse outcome than with the reference.
+    """
 
 
 class Seen(NamedTuple):
-    """What clients saw during one act or message, as it was reported to the observer."""
+    """The facts that clients observed during one action or message, such as acknowledgements."""
 
     facts: Sequence[Fact]
     time: int
@@ -145,13 +151,13 @@ class Run:
     blank: Frontend
     steps: list[Step] = field(default_factory=list)
     events: list[Happened] = field(default_factory=list)
-    """The run's events, in the form that the invariants judge."""
+    """The run's events, in the form in which the invariants are checked on them."""
     events_until_departure: int = 0
     """The number of events up to and including the one with the mismatch."""
     seen: list[Seen] = field(default_factory=list)
-    """What clients saw in each act or message; `Clients` builds a client history from it."""
+    """What clients saw at each step; `Clients` builds a client history from it."""
     acknowledged: list[tuple[SegmentId, int, tuple[Record, ...]]] = field(default_factory=list)
-    """The batches of `produce_plan` that a frontend learned were stored.
+    """The batches of `produce_plan` that were acknowledged to a frontend.
 
     Each comes with its last offset.
     """
@@ -160,7 +166,7 @@ class Run:
     known: set[tuple[str, str]] = field(default_factory=set)
     """The known failures that this run showed, each as its call and the field that differs."""
     opened: frozenset[str] = frozenset()
-    """The protocol holes that had been triggered when clients were first harmed."""
+    """The known holes of the protocol that the run had triggered when it first harmed clients."""
     unjudged: set[str] = field(default_factory=set)
     """Messages about the parts of the run that could not be played or judged."""
     calls: int = 0
