@@ -60,7 +60,7 @@ def install_mutant(name: str, code: CodeType) -> None:
 
 
 def function_of(value: object) -> FunctionType | None:
-    """Return the plain function behind a function, property or cache wrapper, or None."""
+    """Unwrap a function, a property or a cached function to its plain function, or return None."""
     if isinstance(value, property):
         value = value.fget
     inner = getattr(value, "__wrapped__", value)
@@ -110,7 +110,7 @@ def imports(name: str, code: CodeType) -> bool:
 
 BODIES = ("body", "orelse", "finalbody")
 HITS = "_hits"
-"""The name of the global array in which an instrumented module marks the statements it ran."""
+"""The name of the global array that records which statements of a module have run."""
 
 Probe = tuple[str, int]
 """Identifies a statement of the reference for coverage: its module's name and its line."""
@@ -204,7 +204,7 @@ def _put_in(body: list[ast.stmt], numbers: dict[int, int]) -> None:
 
 
 How = Literal["assertion", "law", "size", "goal", "exception", "time"]
-"""How a mutant was noticed. An exception or a timeout does not show that its result is wrong."""
+"""How a mutant was caught: by a wrong result, or only by an exception or a timeout."""
 JUDGEMENTS = {"assertion", "law", "size", "goal"}
 BASE = ("reference", "checker", "spec")
 """The folders of the project's own code, as opposed to its tests.
@@ -212,14 +212,14 @@ BASE = ("reference", "checker", "spec")
 An `assert` that fails there counts as an exception, not as a test that kills the mutant.
 """
 SLOWER = 6
-"""The factor by which a test may run slower with a mutant before it times out."""
+"""A test times out if a mutant makes it slower by more than this factor."""
 PATIENCE = 2
-"""The number of timed-out tests after which no further test is started for a mutant."""
+"""Testing a mutant stops after this many tests have timed out with it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """The test or scope that noticed a mutant, and how it did."""
+    """The test or scope that caught a mutant, and the way in which it failed."""
 
     by: str
     """The name of the test, or the name of the scope followed by what failed in it."""
@@ -227,12 +227,15 @@ class Notice:
 
     @property
     def is_judgement(self) -> bool:
-        """Whether this shows a wrong result, and not only an exception or a timeout."""
+        """Whether the mutant gave a wrong result, rather than only an exception or a timeout."""
         return self.how in JUDGEMENTS
 
 
 class Overtime(BaseException):
-    """Raised when a test exceeds its time limit with a mutant; `except Exception` misses it."""
+    """Raised when a test exceeds its time limit with a mutant.
+
+    `except Exception` does not catch it.
+    """
 
 
 class Failures:
@@ -246,7 +249,7 @@ class Failures:
     def pytest_runtest_makereport(
         self, call: pytest.CallInfo[None]
     ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-        """Note how a phase of a test failed."""
+        """Record how a test failed in its setup, its call or its teardown."""
         report = yield
         if report.failed:
             self.raised.append(self.how(call.excinfo))
@@ -285,10 +288,10 @@ def by_tests(
 
 
 def by_scope(scope: Scope, limit: float) -> Notice | None:
-    """Search a scope with a mutant installed, and return how it notices the mutant, or None.
+    """Search a scope with a mutant installed; return how the search failed, or None if it passed.
 
-    It may find a broken invariant, a changed size or an unreached goal, or it may raise or time
-    out.
+    It may find a broken invariant, a changed number of states or an unreached goal, or it may raise
+    or time out.
     """
     assert scope.size is not None, "a scope that judges mutants has a size"
     most = scope.size.states
@@ -359,7 +362,10 @@ class Server:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
 
     def pytest_sessionstart(self, session: pytest.Session) -> None:
-        """Register the failure plugin, and turn off Hypothesis's shrinking, which nobody reads."""
+        """Register the plugin that records failures, and turn off Hypothesis's shrinking.
+
+        Nobody reads the shrunk examples here.
+        """
         from hypothesis import Phase, settings  # noqa: PLC0415 - pytest wants to import it first
 
         session.config.pluginmanager.register(self.failures)
@@ -385,7 +391,10 @@ class Server:
         self.answers.flush()
 
     def answer(self, request: Request) -> Answer:
-        """Answer one request: measure tests, measure a search, or try a mutant. Runs in a fork."""
+        """Answer one request, in a forked process.
+
+        The request is to measure the coverage of tests or of a search, or to try a mutant.
+        """
         match request:
             case {"probe": list(names)}:
                 return self.probed(names)
@@ -395,7 +404,7 @@ class Server:
                 return self.tried(request)
 
     def probed(self, names: Sequence[str]) -> Answer:
-        """Run the named tests, and return each one's time, failure flag and executed statements."""
+        """Run the named tests; return each one's time, whether it failed, and its coverage."""
         probing = Probing(pages(self.root / "reference"))
         found: list[Answer] = []
         for name in names:
@@ -410,7 +419,7 @@ class Server:
         return {"probed": found}
 
     def searched(self, name: str) -> Answer:
-        """Search a scope, and return its time, its failure flag and the statements it executed."""
+        """Search a scope; return the time, whether the search failed, and the statements it ran."""
         probing = Probing(pages(self.root / "reference"))
         probing.start()
         begun = time.process_time()
@@ -438,7 +447,7 @@ class Server:
 
 
 def verdict(notice: Notice | None) -> Answer:
-    """Return a mutant's verdict (`survived`, `killed` or `raised`), and what noticed it."""
+    """Return a mutant's verdict (`survived`, `killed` or `raised`), and what caught it."""
     if notice is None:
         return {"verdict": "survived", "by": None, "how": None}
     return {"verdict": "killed" if notice.is_judgement else "raised", **asdict(notice)}

@@ -1,4 +1,4 @@
-"""Generates all mutants of the reference: each operator at each site of each function.
+"""Generates all mutants of the reference, by applying each mutation operator wherever it fits.
 
 A mutant's name consists of its module, function, operator and index among that operator's mutants
 in that function: `rolling:record_seal:off_by_one:1`. The name is stable as long as the function is
@@ -83,7 +83,7 @@ def mutants_of(folder: Path) -> tuple[Mutant, ...]:
 
 
 def sampled(mutants: Iterable[Mutant], count: int | None, seed: int) -> tuple[Mutant, ...]:
-    """Choose `count` mutants by a hash of their names, so the sample survives other edits."""
+    """Choose `count` mutants by a hash of their names, so that edits barely change the sample."""
     ranked = sorted(mutants, key=lambda mutant: _rank(mutant, seed))
     chosen = ranked if count is None else ranked[:count]
     return tuple(sorted(chosen, key=lambda mutant: (mutant.page.name, mutant.line, mutant.name)))
@@ -126,7 +126,7 @@ def changed_function(page: Page, function: Function, edit: Edit) -> str:
 
 
 def _stretches(page: Page) -> Iterator[tuple[str, Function, list[ast.AST], tuple[Operator, ...]]]:
-    """Yield a module's units of mutation: its constants and defaults, then each function."""
+    """Yield the sections of a module to mutate: its constants and defaults, then each function."""
     nobody = ast.FunctionDef("", ast.arguments([], [], None, [], [], None, []), [], [])
     constants = [node for each in _constants(page) for node in ast.walk(each)]
     yield OUTSIDE, nobody, list(constants), CONSTANTS
@@ -150,13 +150,13 @@ def _constants(page: Page) -> Iterator[ast.expr]:
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """A mutant that is known to survive."""
+    """A mutant that no test or search catches, as `survivors.toml` lists it."""
 
     name: str
     change: str
     """The mutated source, as `before => after`.
 
-    It reveals when the mutant's name has come to mean another change after an edit.
+    It is stored to detect that an edit of the code has given the mutant's name to another change.
     """
     reason: str
 
@@ -172,7 +172,10 @@ def survivors() -> tuple[Survivor, ...]:
 
 
 def misnamed(listed: Iterable[Survivor], mutants: Iterable[Mutant]) -> list[str]:
-    """Return the names of listed survivors that no longer exist, or now mean another change."""
+    """Return the outdated names in `survivors.toml`.
+
+    Such a mutant no longer exists, or its name now belongs to another change.
+    """
     changes = {mutant.name: mutant.change for mutant in mutants}
     return [each.name for each in listed if changes.get(each.name) != each.change]
 

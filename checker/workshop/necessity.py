@@ -34,7 +34,7 @@ HEAD = """\
 # although none is known. `malachi-model defects --only` tries each again, `--look` writes the list.
 """
 MOST_STATES = 2_000_000
-"""The limit of each search. A scope with more states proves nothing about an invariant."""
+"""The most states of one search. A search that reaches this limit proves nothing."""
 UNCOUNTED = -1
 """The value of `Entry.states` for an invariant that `necessity.toml` does not list yet."""
 
@@ -52,14 +52,14 @@ class Entry:
     scope: str = ""
     """The scope that the defect is seeded into."""
     states: int = 0
-    """The number of states of the scope with the defect seeded and this invariant left out."""
+    """The scope's number of states when the defect is on and this invariant is not checked."""
     stays: str = ""
-    """Why the invariant is kept although no defect is known that only it catches."""
+    """The reason for keeping an invariant for which no defect is known that only it catches."""
 
 
 @cache
 def entries() -> Mapping[str, Entry]:
-    """Return, by invariant, the defect that only it catches, as `necessity.toml` lists it.
+    """Read `necessity.toml`: map each invariant to a defect that no other invariant catches.
 
     An invariant that is not listed gets the first defect that was seeded for it.
     """
@@ -167,7 +167,7 @@ def tried(entry: Entry) -> Tried:
 
 
 def found(fault: Defect, scope: str) -> Entry | None:
-    """Return the only invariant that catches a defect in a scope, as a `necessity.toml` entry.
+    """Return a `necessity.toml` entry if exactly one invariant catches a defect in a scope.
 
     Return None if no invariant catches the defect, or if several do.
     """
@@ -184,7 +184,7 @@ def found(fault: Defect, scope: str) -> Entry | None:
 
 
 def worlds_of(fault: Defect) -> Iterator[str]:
-    """Yield the scopes to try a defect in: its own first, then the small ones of the same kind."""
+    """Yield the scopes in which to try a defect: its own, then small scopes of the same kind."""
     own = world_named(fault.scope)
     assert own is not None, f"{fault.scope} names a world"
     yield fault.scope
@@ -196,7 +196,7 @@ def worlds_of(fault: Defect) -> Iterator[str]:
 
 
 def first_of_each(entries: Sequence[Entry]) -> Mapping[str, Entry]:
-    """Choose for each invariant one of the defects that only it catches.
+    """Choose one defect for each invariant, among the defects that no other invariant catches.
 
     A defect with an id such as `D09` is preferred, and then the one whose scope has the fewest
     states.

@@ -38,7 +38,7 @@ MEASURE = (
 
 @dataclass(frozen=True, slots=True)
 class Apart:
-    """An invariant that is exempt from the rule that some defect must be caught by it alone."""
+    """An invariant that need not have a defect which no other invariant catches."""
 
     law: str
     why: str
@@ -72,7 +72,10 @@ class Row:
     law: KnownLaw
     entry: Entry | None
     tried: Tried | None
-    """The result of rechecking the invariant's defect; None if it has none, or was not searched."""
+    """The result of searching again with the invariant's defect.
+
+    It is None if the invariant has no defect, or if no search was run.
+    """
 
     @property
     def problems(self) -> tuple[str, ...]:
@@ -83,7 +86,7 @@ class Row:
 
     @property
     def words(self) -> str:
-        """A line that describes the invariant's defect, or why it is kept without one."""
+        """A line that names the defect that only this invariant catches, or says why not."""
         if self.entry is None:
             return "NOT LISTED"
         if self.entry.stays:
@@ -134,7 +137,7 @@ def show_only(names: Sequence[str], form: str) -> Exit:
 def only_lines(
     rows: Sequence[Row], wrong: Sequence[str], standing: Sequence[Apart]
 ) -> Iterator[str]:
-    """Yield the lines of the text report of `--only`."""
+    """Yield the lines of the text report of `defects --only`."""
     for row in rows:
         yield f"[{row.law.clause}] {row.law.name}"
         yield f"  {row.words}"
@@ -150,7 +153,7 @@ def only_lines(
 
 
 def look() -> Exit:
-    """Search for each invariant a defect that only it catches, and rewrite `necessity.toml`."""
+    """For each invariant, look for a defect that no other catches; rewrite `necessity.toml`."""
     if not is_checkout():
         raise CommandError("--look writes a page of a checkout, and this is none")
     tasks = [(each, scope) for each in FAULTS.values() for scope in worlds_of(each)]

@@ -15,7 +15,7 @@ from pathlib import Path
 from malachi_model.spec import replies
 
 Function = ast.FunctionDef
-"""The node of a function definition. The reference has no coroutines."""
+"""The syntax node of a function definition. The reference has no `async` functions."""
 Node = ast.expr | ast.stmt | ast.pattern
 """A syntax node that has a position in the source."""
 
@@ -82,7 +82,7 @@ class Page:
 
     @cached_property
     def functions(self) -> list[tuple[str, Function]]:
-        """Every function with its name, and every method with `Class.name`."""
+        """The module's functions and methods with their names; a method is named `Class.name`."""
         return list(functions(self.tree))
 
     def function_around(self, node: ast.expr | ast.stmt) -> Function:
@@ -115,7 +115,10 @@ def pages(folder: Path) -> tuple[Page, ...]:
 
 
 def executed(function: Function) -> Iterator[ast.AST]:
-    """Yield the nodes that run when a function is called: no annotation, decorator or docstring."""
+    """Yield the syntax nodes that run when a function is called.
+
+    Annotations, decorators and the docstring are left out.
+    """
     waiting: list[ast.AST] = list(reversed(function.body))
     while waiting:
         node = waiting.pop()
@@ -142,7 +145,7 @@ COMPARED: Mapping[type[ast.cmpop], tuple[str, tuple[str, ...]]] = {
     ast.In: ("in", ("not in",)),
     ast.NotIn: ("not in", ("in",)),
 }
-"""Each comparison's operator, and its mutations: a shifted boundary, or the negation."""
+"""Each comparison operator with its mutations, such as `<` with `<=` and `>=`."""
 COMPUTED: Mapping[type[ast.operator], tuple[str, str]] = {
     ast.Add: ("+", "-"),
     ast.Sub: ("-", "+"),
@@ -160,7 +163,7 @@ INTEGERS = {"ByteSize", "Count", "Millis", "Offset", "Position", "Sequence"}
 WORDS = {"hard": "soft", "soft": "hard", "little": "big"}
 TWINS: Mapping[str, str] = {"min": "max", "max": "min", "any": "all", "all": "any"}
 CHANGES = {"delete", "set", "update"}
-"""The methods of a map that return a changed copy."""
+"""The methods of an immutable map that return a changed copy of it."""
 MEMBERS: Mapping[str, Mapping[str, str]] = {
     "State": {"ACTIVE": "SEALED", "SEALED": "ACTIVE"},
     "Origin": {"CURSOR": "START", "START": "CURSOR"},
@@ -375,7 +378,10 @@ def stale_value(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def wrong_member(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """Swap an enum member, such as `State.ACTIVE` for `State.SEALED`, or `DONE` for start."""
+    """Replace an enum member by another, such as `State.ACTIVE` by `State.SEALED`.
+
+    It also replaces `DONE` by `"start"`.
+    """
     match node:
         case ast.Name(id="DONE", ctx=ast.Load()):
             yield page.replaced(node, '"start"')
@@ -482,7 +488,10 @@ def loop_left_early(page: Page, node: ast.AST) -> Iterator[Edit]:
 
 
 def case_as_before(page: Page, node: ast.AST) -> Iterator[Edit]:
-    """Replace the body of a `case` by the previous one's, if it binds the names that are needed."""
+    """Replace the body of a `case` by the body of the previous `case`.
+
+    This is done only if the pattern binds all the names that this body needs.
+    """
     for earlier, later in pairwise(node.cases) if isinstance(node, ast.Match) else ():
         used = {n.id for each in earlier.body for n in ast.walk(each) if isinstance(n, ast.Name)}
         if captured(earlier.pattern) & used <= captured(later.pattern):
@@ -558,4 +567,4 @@ OPERATORS: tuple[Operator, ...] = (
     repeats_kept,
 )
 CONSTANTS = (off_by_one, word_changed)
-"""The operators that apply outside function bodies, to constants and default values."""
+"""The mutation operators that also apply outside functions, to constants and defaults."""

@@ -43,11 +43,11 @@ class Kept:
 
     @property
     def kinds(self) -> tuple[Kind, ...]:
-        """The kinds of checks that this property has, in the order of `KINDS`."""
+        """The kinds of checks that cover this property, in the order of `KINDS`."""
         return tuple(kind for kind in KINDS if self.by.get(kind))
 
     def holes(self) -> Iterator[str]:
-        """Yield a message if the property is unchecked, or is a liveness one with only tests."""
+        """Yield a message if the property has no check, or is about liveness and only tested."""
         if not self.kinds:
             yield f"{self.name}: nothing checks it"
         elif self.name.startswith("P") and self.kinds == ("pinned",):
@@ -113,7 +113,10 @@ def as_text(kept: Iterable[Kept]) -> str:
 
 
 def shown(kept: Kept, kind: Kind) -> tuple[str, ...]:
-    """Return a property's checks of one kind. Several tests are shown as the first and a count."""
+    """Return a property's checks of one kind, for display.
+
+    Of several tests, only the first is named, and the others are counted.
+    """
     checks = kept.by[kind]
     if kind != "pinned" or len(checks) == 1:
         return checks
@@ -121,7 +124,7 @@ def shown(kept: Kept, kind: Kind) -> tuple[str, ...]:
 
 
 def keep_properties(wanted: Sequence[str], form: str) -> Exit:
-    """Print the checks of the named properties, or of all. An unchecked property fails the run."""
+    """Print what checks each named property, or each property; fail if one has no check."""
     if form != "text":
         raise CommandError("--properties has no other form than text")
     kept = table()

@@ -35,9 +35,9 @@ from malachi_model.checker.world.kinds import Level, Scope
 from malachi_model.checker.world.scopes import SCOPES
 
 Kind = Literal["sources", "refused", "probed", "tried"]
-"""The kinds of lines in the file from which a mutation run can resume.
+"""The kinds of lines in the journal, the file from which a mutation run can resume.
 
-They hold the hash of the sources, the mutants rejected as invalid, measured coverage, and one
+A line holds the hash of the sources, the mutants rejected as invalid, measured coverage, or one
 mutant's result.
 """
 
@@ -103,7 +103,7 @@ Answer = dict[str, Any]
 
 
 class PoolError(CommandError):
-    """The test workers cannot run the tests, or a test fails without any mutant."""
+    """Raised if the workers cannot run the tests, or if a test fails without any mutant."""
 
 
 class Pool:
@@ -227,7 +227,10 @@ These tests run searches, and searching the scopes directly catches the same mut
 CHUNK = 40
 """The number of tests whose coverage is measured in one request."""
 MOST_STATES = 150_000
-"""The size limit of scopes used on mutants: a larger one takes longer than all the tests."""
+"""The most states of a scope that is searched for each mutant.
+
+A larger scope takes longer than all the tests.
+"""
 SLOWER = 6
 PATIENCE_S = 3.0
 """The seconds added to a test's time limit with a mutant.
@@ -235,9 +238,9 @@ PATIENCE_S = 3.0
 The rest of that limit is `SLOWER` times the test's time without a mutant.
 """
 BUDGET_S = 20.0
-"""The most seconds of tests to run on one mutant, and likewise of scope searches.
+"""The time budget, in seconds, for the tests of one mutant. Its searches get the same budget.
 
-Their durations are those measured without a mutant.
+The durations that count are those measured without a mutant.
 """
 
 By = Literal["both", "tests", "check"]
@@ -245,7 +248,7 @@ Show = Callable[[str], None]
 
 
 class NoTestsError(CommandError):
-    """The tests or pytest are missing, so mutants cannot be judged."""
+    """Raised if the tests or pytest are missing, so that mutants cannot be tried."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,7 +268,7 @@ class Judge:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The options of a mutation run: which mutants to try, with what, and for how long."""
+    """The options of a mutation run: which mutants to try, how to test them, and the time limit."""
 
     names: tuple[str, ...] = ()
     """The names of the mutants to try, or prefixes of their names; empty for all."""
@@ -278,7 +281,7 @@ class Plan:
 
 @dataclass(frozen=True, slots=True)
 class Sites:
-    """All mutants, those that are rejected, and those that are chosen for this run."""
+    """The mutants of a run: all that exist, the invalid ones, and those chosen to be tried."""
 
     mutants: tuple[Mutant, ...]
     refused: frozenset[str]
@@ -410,7 +413,7 @@ def by_probe(probed: Sequence[Mapping[str, Any]]) -> dict[Probe, list[Judge]]:
 
 
 def reaching(mutant: Mutant, reaches: Mapping[Probe, Sequence[Judge]]) -> Sequence[Judge]:
-    """Return the tests or scopes that could notice a mutant, the most specific and fastest first.
+    """Return the tests or scopes that could catch a mutant, the most specific and fastest first.
 
     These are the ones that execute its statement or, for a constant, anything in its module.
     """
@@ -436,7 +439,10 @@ def affordable(judges: Sequence[Judge]) -> list[Judge]:
 
 
 def is_importable(mutant: Mutant) -> bool:
-    """Return whether a mutated module can be loaded. A change inside a function always can."""
+    """Return whether a mutant's module can be imported.
+
+    That is always true if the mutation is inside a function.
+    """
     if mutant.name.split(":")[1] != OUTSIDE:
         return True
     return imports(mutant.page.name, compile(mutant.source, str(mutant.page.path), "exec"))
@@ -480,7 +486,7 @@ def sources(root: Path) -> str:
 
 
 SHARE = 0.95
-"""The least fraction of the judged mutants that must be killed."""
+"""The fraction of the tried mutants that must be killed for the run to pass."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -492,7 +498,7 @@ class Result:
     """The result of each mutant that was tried, by name."""
     listed: tuple[Survivor, ...]
     is_whole: bool
-    """Whether mutants faced both tests and scopes. Only then is a surviving mutant a problem."""
+    """Whether both tests and searches were run. Only then does a surviving mutant fail the run."""
     has_share: bool = True
     """Whether the run fails if too small a fraction of the mutants is killed.
 
@@ -501,7 +507,7 @@ class Result:
 
     @property
     def untried(self) -> list[Mutant]:
-        """The chosen mutants that the run did not get to."""
+        """The chosen mutants that were not tried before the run ended."""
         return [mutant for mutant in self.sites.chosen if mutant.name not in self.found]
 
     def of(self, verdict: str, module: str | None = None) -> list[Mutant]:
@@ -523,7 +529,7 @@ class Result:
         return sorted({mutant.page.name for mutant in self.sites.chosen})
 
     def reasons(self) -> dict[str, str]:
-        """Return the reason why each listed survivor survives, by its name."""
+        """Map each mutant in `survivors.toml` to the reason why it survives."""
         return {each.name: each.reason for each in self.listed}
 
     def unlisted(self) -> list[Mutant]:
@@ -553,7 +559,7 @@ class Result:
         return lines
 
     def ways(self) -> list[tuple[str, int]]:
-        """Count the killed mutants by how they were noticed, the most frequent way first."""
+        """Count the killed mutants by how they were caught, the most frequent way first."""
         ways = Counter(self.found[mutant.name]["how"] for mutant in self.of("killed"))
         return sorted(ways.items(), key=lambda pair: (-pair[1], pair[0]))
 

@@ -61,7 +61,7 @@ class Broken:
     change: str
     """The mutated source, as `before => after`.
 
-    It reveals when the mutant's name has come to mean another change after an edit.
+    It is stored to detect that an edit of the code has given the mutant's name to another change.
     """
     test: str
     """The test's pytest id, such as `tests/test_rolling.py::test_...`."""
@@ -86,9 +86,10 @@ class Row:
         return self.defects + (() if self.mutant is None else (self.mutant.mutant,))
 
     def holes(self) -> Iterator[str]:
-        """Yield a line for each thing the clause lacks: code, a test, or a defect or mutant.
+        """Yield a message for each link that the clause lacks: to code, to a test, or to a defect.
 
-        The defect or mutant must break the clause, which shows that the clause is checked.
+        A mutant may replace the defect. Either must break the clause, which shows that the clause
+        is checked.
         """
         if not self.code:
             yield f"{self.clause.id}: no code cites it"
@@ -135,7 +136,7 @@ def holes(table: tuple[Row, ...], root: Path = ROOT) -> tuple[str, ...]:
 
 
 def unwritten(cited: Mapping[str, str], written: set[str]) -> Iterator[str]:
-    """Yield a line for each clause id that is cited, but that no chapter defines."""
+    """Yield a message for each clause id that is cited, but that no chapter defines."""
     for each in sorted(cited.keys() - written):
         yield f"{each}: cited in {cited[each]}, and written in no chapter"
 
@@ -255,7 +256,7 @@ def request(mutant: Mutant, tests: Iterable[str], name: str) -> dict[str, Any]:
 
 
 def noticed(chosen: Iterable[Broken], workers: int = 2) -> Iterator[tuple[Broken, bool]]:
-    """Rerun mutants from `breaking.toml`; yield each entry and whether its test still fails."""
+    """Rerun the mutants of `breaking.toml`; yield each with whether its test still catches it."""
     kept = {each.clause: each for each in chosen}
     mutants = {each.name: each for each in mutants_of(ROOT / "reference")}
     pages = sorted({each.test.partition("::")[0] for each in kept.values()})
@@ -271,7 +272,7 @@ def noticed(chosen: Iterable[Broken], workers: int = 2) -> Iterator[tuple[Broken
 
 
 def look_for(wanted: Iterable[str]) -> Iterator[tuple[str, Broken | None]]:
-    """Search for each clause a mutant of its code that one of its tests kills.
+    """For each clause, look for a mutant of its code that one of the clause's tests catches.
 
     Yield (clause id, result), where the result is None if no such mutant is found.
     """
@@ -331,7 +332,10 @@ def as_text(table: Sequence[Row], holes: Sequence[str]) -> str:
 
 
 def summary(table: Sequence[Row], holes: Sequence[str]) -> str:
-    """Return a line that counts the clauses, how they are broken, and the missing links."""
+    """Return the last line of the traceability table, with its totals.
+
+    It counts the clauses, those that a defect or a mutant breaks, and the missing links.
+    """
     defects = sum(bool(row.defects) for row in table)
     word = "hole" if len(holes) == 1 else "holes"
     return (
@@ -433,7 +437,7 @@ def table_of(wanted: Sequence[str]) -> tuple[Row, ...]:
 
 
 def break_clauses(wanted: Sequence[str]) -> Exit:
-    """Find a mutant that violates each clause which has neither a defect nor a listed mutant.
+    """Find a mutant for each clause that no defect and no listed mutant breaks yet.
 
     One of the clause's own tests must kill the mutant. The results are written to `breaking.toml`.
     """
