@@ -111,7 +111,7 @@ def with_repairs(
 ) -> tuple[Scope, ...]:
     """Return the scopes with the given repairs applied.
 
-    If the user named no scopes, only the scopes that run a script of acts are kept.
+    If the user named no scopes, only those are kept that run a script of actions on a cluster.
     """
     names = []
     for scope in scopes:
@@ -124,7 +124,7 @@ def with_repairs(
 
 
 def _is_for(repairs: Collection[str], scope: Scope) -> bool:
-    """Return whether a scope has no repairs of its own beyond the requested ones."""
+    """Return whether all repairs that a scope already has are among the requested repairs."""
     return parsed(scope.name).repairs <= {*repairs}
 
 
@@ -170,16 +170,19 @@ class Run:
     most_traces: int = 1
     """The maximum number of shortest counterexamples to show."""
     is_verbose: bool = False
-    """Whether to print a row for each scope, or for a named one each invariant, goal and bound."""
+    """Whether to print a row for each scope.
+
+    For a scope that the user named, each invariant, goal and bound is printed too.
+    """
     is_recording: bool = False
     is_cached: bool = True
     has_records: bool = False
     """Whether defects and findings are searched too."""
     is_brief: bool = False
-    """Whether to skip defects and findings once an invariant is broken; they add nothing then."""
+    """Whether to skip the searches of defects and findings once an invariant is broken."""
     searches: Searches = field(default_factory=Searches)
     is_named: bool = False
-    """Whether the user named the scopes, in which case each is printed as its search ends."""
+    """Whether the user named the scopes. Each result is then printed as soon as it is ready."""
     seen: dict[str, Seen] = field(default_factory=dict)
     expected: "Expected | None" = None
     ahead: dict[str, Report] = field(default_factory=dict)
@@ -194,7 +197,7 @@ class Run:
 
     @property
     def invariants(self) -> int:
-        """The number of invariants that applied in at least one scope."""
+        """The number of invariants whose precondition held in at least one scope."""
         return len({name for _, report in self.reports for name in applied(report)})
 
     @property
@@ -207,12 +210,12 @@ class Run:
 
     @property
     def is_ordinary(self) -> bool:
-        """Whether a cached report can be used: no option changes how a scope is searched."""
+        """Whether cached reports can be used, because no option changes how scopes are searched."""
         asked = [value for name, value in self.given.items() if name != "workers"]
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
 
     def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
-        """Return the scopes that this run searches: all of them, as the run is not sharded."""
+        """Return the scopes that this run searches: all of them. `SharedRun` overrides this."""
         return tuple(scopes)
 
     def side_by_side(self, scopes: Sequence[Scope]) -> list[Scope]:
@@ -238,7 +241,7 @@ class Run:
             yield from watched(answers, len(jobs))
 
     def go_through(self, scopes: Sequence[Scope]) -> None:
-        """Search the scopes, the defects and the findings, until done or told to stop."""
+        """Search the scopes, the defects and the findings, until done or interrupted."""
         with REQUEST, Searches(is_cached=self.is_cached) as self.searches:
             expected = self.look_ahead(self.side_by_side(scopes))
             if REQUEST.is_made:  # what has finished is reported
@@ -252,7 +255,7 @@ class Run:
                 self.locate(*min(moved, key=lambda each: each[1].states))
 
     def ask_for_evidence(self, scopes: Sequence[Scope]) -> None:
-        """Keep the run from passing if it has no scope, or a scope in which nothing was checked."""
+        """Prevent exit code 0 if no scope is selected, or if nothing was checked in some scope."""
         if not scopes:
             complain("no scope is selected: `malachi-model scopes` lists them")
             self.exits.append(Exit.NOTHING)
@@ -262,7 +265,7 @@ class Run:
                 self.exits.append(Exit.UNDETERMINED)
 
     def locate(self, scope: Scope, report: Report) -> None:
-        """Find the first state gained and the first state lost in a scope whose size changed."""
+        """Find the first new and the first missing state of a scope whose size changed."""
         from malachi_model.checker.compare.states import first_states  # noqa: PLC0415 - slow to import
 
         found = first_states(scope, report)
@@ -358,7 +361,7 @@ class Run:
             keep(self.folder, Kept(*named, scope.build(), scope, trace))
 
     def report_of(self, scope: Scope, show: Show | None) -> Report:
-        """Return the report of one scope, and search it here if there is none yet."""
+        """Return the report of one scope. If it was not searched yet, search it now."""
 
         def how(model: Model) -> Report:
             return search(
@@ -416,11 +419,14 @@ class Run:
         return {} if self.expected is None else self.expected.as_json()
 
     def notices(self) -> Iterator[str]:
-        """Yield the warnings that follow the verdict; a run that is not sharded has none."""
+        """Yield the warnings to print after the verdict. Only a run with `--shard` has any."""
         yield from ()
 
     def scope_lines(self) -> Iterator[str]:
-        """Yield what is to be said of single scopes, if none was printed as its search ended."""
+        """Yield the report lines about individual scopes, for a run that has not printed them yet.
+
+        They include the differences from recorded results, and the searches without a verdict.
+        """
         if self.is_verbose:
             yield from table(self.reports)
         for scope, report in self.reports:
@@ -472,7 +478,7 @@ class Run:
 
 
 class SymbolicRun(Run):
-    """A run of `check --data symbolic`, which covers every number of records and bytes."""
+    """A run of `check --data symbolic`, in which batch sizes and byte counts are unknowns."""
 
     refused: Mapping[str, str] = MappingProxyType({})
     """For each scope that cannot be searched symbolically, the reason."""

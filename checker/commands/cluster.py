@@ -69,7 +69,7 @@ from malachi_model.spec.clauses import sentence_of
 
 RUNS = 100
 RANGE = 1_000
-"""The most seeds in one batch; a run with more seeds is split into several ranges of seeds."""
+"""The most seeds in one range of seeds. A longer run is split into several ranges."""
 FRONTENDS = 16
 SHRUNK = 3
 """The maximum number of mismatches that are shrunk and shown step by step."""
@@ -139,7 +139,7 @@ class Asked:
 
     @property
     def ranges(self) -> list[Seeds]:
-        """The ranges of seeds to play: all of them, or only this shard's with `--shard`."""
+        """The ranges of seeds to play. With `--shard`, only those that belong to this shard."""
         least = self.shard.total if self.shard else 1
         number = self.parts or max(least, math.ceil(self.count / RANGE))
         found = ranges_of(self.seed or "1", self.count, number)
@@ -314,9 +314,9 @@ def known_path_of(asked: Asked) -> Path | None:
 
 
 def remotes_of(asked: Asked, adapter: Adapter, limits: Limits, stack: ExitStack) -> list[Remote]:
-    """Start adapters, and return one for each frontend that the user's implementation runs.
+    """Start the user's adapter, and return an adapter for each frontend that it is to run.
 
-    One adapter serves as many frontends as it has room for; then another is started.
+    One adapter process serves as many frontends as it supports; then another is started.
     """
     remotes: list[Remote] = []
     while (left := asked.names.count(OWN) - len(remotes)) > 0:
@@ -377,7 +377,7 @@ def started(adapter: Adapter, limits: Limits, repairs: Collection[str], stack: E
 
 
 def played(asked: Asked, campaign: Campaign, kinds: Collection[str]) -> Exit:
-    """Run the seeds and return an exit code. Results so far survive an interrupt."""
+    """Play the seeds, and return an exit code. An interrupt keeps the results so far."""
     try:
         with progress_line() as show:
             if asked.address is None:
@@ -390,7 +390,10 @@ def played(asked: Asked, campaign: Campaign, kinds: Collection[str]) -> Exit:
 
 
 def is_over(asked: Asked, campaign: Campaign) -> bool:
-    """Return whether to stop playing seeds, as a mismatch has broken a guarantee to clients."""
+    """Return whether to stop playing seeds, because a mismatch has already harmed clients.
+
+    Only a broken guarantee to clients counts.
+    """
     return campaign.damage is Damage.PROMISE and not asked.keep_going
 
 
@@ -429,7 +432,7 @@ class Range:
         return str(self.seeds)
 
     def played(self, show: Show) -> Campaign:
-        """Play the seeds and return their results, without the implementations that ran them."""
+        """Play the seeds and return the results. The frontend implementations are not included."""
         first, runs = self.seeds
         asked = replace(self.asked, seed=first, runs=runs, shard=None, parts=1)
         with rarely_collecting():

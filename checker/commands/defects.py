@@ -162,7 +162,7 @@ class Compared:
 
     @property
     def strength(self) -> Strength:
-        """Which of the search and the prover catch the defect: both, only one, or neither."""
+        """Which tool catches the defect: the search, the prover, both or neither."""
         if self.caught.caught_by is None:
             return "neither" if self.refutation is None else "prover only"
         return "search only" if self.refutation is None else "both"

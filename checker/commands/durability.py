@@ -38,7 +38,7 @@ LEFT_OUT: Mapping[str, str] = {
     "reads": "the theorem is about what is stored, not about what a consumer is served",
     "other topics, and changes of topics or vnodes": "one topic on one vnode",
 }
-"""The subjects that the proof leaves to the model checker, each with the reason."""
+"""The parts of the protocol that only the model checker covers, not the proof, with reasons."""
 
 
 def bound_of(segments: int) -> str:
@@ -47,7 +47,7 @@ def bound_of(segments: int) -> str:
 
 
 def holes_in(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
-    """Return the known holes that explain failed proof steps, each with its missing repairs."""
+    """Return the known holes that explain why proof steps fail, each with the repairs it needs."""
     found: dict[str, dict[str, Any]] = {}
     for name, need in NEEDED.items():
         steps = [step for step in need.steps if step in dict(refuted)]
@@ -98,7 +98,7 @@ def write_functions(functions: Mapping[str, list[str]], *, is_verbose: bool) -> 
 
 
 def write_failures(refuted: Refuted, repairs: Sequence[str], *, shows_all: bool) -> None:
-    """Print the known holes that explain failed proof steps, and a counterexample for the rest."""
+    """Print why proof steps fail: a known hole where one explains it, or else a counterexample."""
     holes = holes_in(refuted, repairs)
     for each in holes:
         closed = " and ".join(each["repairs"])

@@ -24,7 +24,7 @@ from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.wording import shortened
 
 AT_THE_END = frozenset({"open", "empty", "end"})
-"""The kinds of problems in a log that need no early warning: the report follows at once."""
+"""The problems of a log that are not printed as warnings, because the report follows at once."""
 
 
 def judge_logs(
@@ -75,13 +75,19 @@ def judge_logs(
 
 
 def announce(word: str, found: Violation, *, is_all: bool) -> None:
-    """Print a violation immediately if judging continues; a pipe may stay open for months."""
+    """Print a violation as soon as it is found, if judging goes on after it.
+
+    The final report may come much later: a pipe can stay open for months.
+    """
     if is_all or word == "harm":
         click.echo(printable(shortened(f"{found.place}: {word}: {found.text}")), err=True)
 
 
 def warn(sort: str, text: str) -> None:
-    """Warn at once about a damaged log, which on an open pipe would look like a healthy cluster."""
+    """Warn at once that a log is damaged.
+
+    On an open pipe, a damaged log would otherwise look like a healthy cluster.
+    """
     if sort not in AT_THE_END:
         click.echo(printable(shortened(text)), err=True)
 

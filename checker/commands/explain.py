@@ -77,10 +77,10 @@ def explain(name: str, form: Form) -> int:
 
 
 def resolved(name: str) -> tuple[Explanation | None, list["Entry"]]:
-    """Return the invariant, defect or finding with this id, and its other meanings.
+    """Look up an id; return its invariant, defect or finding, and all its other meanings.
 
-    A clause or a property with exactly one invariant means that invariant. Raises CommandError for
-    an unknown id.
+    The id of a clause or a property that has exactly one invariant gives that invariant. Raises
+    CommandError for an unknown id.
     """
     wanted = name.strip().strip("[]`,:")
     if evidence := defect_named(wanted) or finding_named(wanted):
@@ -99,7 +99,10 @@ def others_of(wanted: str) -> list["Entry"]:
 
 
 def other_meanings(wanted: str) -> tuple[Explanation | None, list["Entry"]]:
-    """Return the meanings of an id that is no defect, finding or invariant of `spec.laws`."""
+    """Return the meanings of an id that does not name a defect, a finding or an invariant.
+
+    Only the invariants of `spec.laws` count here.
+    """
     from malachi_model.checker.pages.ids import CLAUSES, OTHERS, PROOF, entries_of  # noqa: PLC0415 - slow to import
 
     others = others_of(wanted)
@@ -129,7 +132,7 @@ def entry_json(entry: "Entry") -> dict[str, object]:
 
 
 def texts(found: Explanation | None, told: Told, entries: Sequence["Entry"]) -> Iterator[str]:
-    """Yield the text of each meaning: with drawn tables on a terminal, otherwise plain."""
+    """Yield the explanation of each meaning of an id: tables on a terminal, else plain text."""
     if not is_watched():
         yield from ("\n".join(stories.plain_facts(it.heading, it.facts)) for it in entries)
         yield from ["\n".join(stories.plain(found, told))] if found else []

@@ -37,7 +37,7 @@ from malachi_model.checker.world.scopes import repaired_scope
 
 Item = TypeVar("Item")
 OPEN = "open-rolled"
-"""The scope that is opened if repairs are requested but no subject is named."""
+"""The scope that the explorer opens if the user asks for repairs, but names nothing to open."""
 PORT = 8737
 """The default port. It is fixed so that a link also opens on a colleague's machine."""
 
@@ -123,9 +123,9 @@ def link_to(what: str) -> Link:
 
 
 def with_repairs(link: Link, repairs: tuple[str, ...]) -> Link:
-    """Return a link to the same scope with repairs.
+    """Return an explorer link that opens the same scope with repairs.
 
-    For a recorded run, the repaired rules are shown next to the run's own.
+    For a recorded run, the repaired rules are shown next to the run's own rules.
     """
     subject = None if link.log else subject_of(link.open or link.scope, link.case)
     if subject is None or not is_scripted(subject.scope):
@@ -180,7 +180,7 @@ def counting(events: Iterable[Item], show: Callable[[str], None] | None) -> Iter
 
 
 def listening(port: int | None) -> Server:
-    """Return a server on the given port; without one, on the default port or a free one."""
+    """Return a server on the given port. If none is given, use the default port or a free one."""
     if port is None:
         with suppress(OSError):
             return Server(PORT)

@@ -126,9 +126,10 @@ def findings(
 
 
 def searched_today(statuses: Sequence[Status]) -> dict[str, Run] | None:
-    """Search each finding with the callers of today's Malachi; return the runs that harm clients.
+    """Search whether each finding can happen with the callers that today's Malachi has.
 
-    The runs are keyed by finding. If a result contradicts `today.toml`, print that and return None.
+    Return the runs that harm clients, keyed by finding. If a result contradicts `today.toml`, print
+    that and return None.
     """
     runs = {each.finding: shortest_run(each.scope) for each in statuses if each.scope}
     wrong = [
@@ -196,7 +197,10 @@ def status_json(status: Status) -> dict[str, object]:
 
 
 def try_remedies(chosen: Sequence[Finding], form: Format) -> Exit:
-    """Check each finding's remedy in each of its scopes, on two cores, until interrupted."""
+    """Check that each finding's remedy removes it, in each of the finding's scopes.
+
+    The searches run on two cores, and stop at an interrupt.
+    """
     tasks = [(finding, scope) for finding in chosen for scope in worlds_of(finding)]
     found, untried = on_two_cores(_tried, tasks, lambda task: f"{task[0].name} in {task[1]}")
     tried = [(tasks[index][0], closed) for index, closed in found.items()]
@@ -309,7 +313,7 @@ def place_json(place: Searched) -> dict[str, object]:
 
 
 def scope_of(sound: Sound) -> Scope:
-    """Return the scope that `sound` names: one whose search showed no new finding."""
+    """Return the `Scope` for an entry in the list of scopes that showed no new finding."""
     scope = scope_named(sound.scope)
     assert scope is not None, f"{sound.scope} is a scope"
     return scope

@@ -31,20 +31,23 @@ WORDS: Mapping[Kind, tuple[str, str]] = {
     "kafka": ("a log of Kafka's verifiable tools", "logs of Kafka's verifiable tools"),
     "jepsen": ("a history of Jepsen or Maelstrom", "histories of Jepsen or Maelstrom"),
 }
-"""The words for one file and for several files of each kind."""
+"""The name of each kind of file in messages, in the singular and the plural."""
 OPTIONS: Mapping[str, tuple[Kind, ...]] = {
     **dict.fromkeys(("mapping", "clients", "is_all", "require", "allow_harm"), ("events",)),
     "is_complete": ("kafka", "jepsen"),
     **dict.fromkeys(("is_told", "folder"), ("case",)),
 }
-"""The kinds to which each option applies, by the name of its parameter."""
+"""Maps each option's parameter name to the kinds of files to which the option applies."""
 ALONE: tuple[Kind, ...] = ("history", "jepsen")
-"""The kinds whose files are each judged separately."""
+"""The kinds of files that are judged one file at a time."""
 OF_ONE_RUN: tuple[Kind, ...] = ("events", "kafka")
-"""The kinds whose files are parts of one run, so that the verdict depends on having all of them."""
+"""The kinds of files that are judged together, as the logs of one run.
+
+The verdict is right only if all files of the run are given.
+"""
 IN_FOLDERS: tuple[Kind, ...] = ("case", "recording")
 NAMED = 3
-"""The most files that a heading names."""
+"""The most file names that are listed in the heading of a report."""
 
 
 @dataclass(slots=True)
@@ -54,10 +57,10 @@ class Group:
     kind: Kind | None
     inputs: list[Input]
     names: list[str] = field(default_factory=list)
-    """The arguments that named these files, or their folders."""
+    """The command-line arguments that named these files or their folders."""
 
     def heading(self) -> str:
-        """Return the line that says which kind the files were taken for."""
+        """Return the report's first line, which says what kind of files were detected."""
         assert self.kind
         names = list(dict.fromkeys(self.names))
         more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
@@ -193,7 +196,10 @@ def grouped(arguments: Sequence[str], kind: Kind | None, stack: ExitStack) -> li
 
 
 def in_folder(folder: Path, stack: ExitStack) -> Iterator[Group]:
-    """Yield a group for each .toml and .jsonl file below a folder, or for what is wrong with it."""
+    """Yield the .toml and .jsonl files below a folder as groups to judge.
+
+    A file that cannot be judged gives a group with an error message.
+    """
     from malachi_model.checker.cases.traces import recordings  # noqa: PLC0415 - only folders need it
 
     below = recordings(folder)
@@ -266,7 +272,7 @@ def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> Out
 
 
 def with_kind(group: Group, outcome: Outcome) -> Outcome:
-    """Return an outcome whose report begins with the kind that the files were taken for."""
+    """Return the outcome with a first report line that says what kind of files were detected."""
     return replace(
         outcome,
         content=lambda: {"kind": group.kind, **outcome.content()},
@@ -280,9 +286,9 @@ def show_one(group: Group, outcome: Outcome, form: Format) -> Exit:
 
 
 def show_no_events(groups: Sequence[Group], options: Mapping[str, Any]) -> Exit:
-    """Refuse files of unknown kinds, and print the JSON report of event logs without events.
+    """Report an error for files of unknown kinds, and print an empty JSON report of event logs.
 
-    So a script that expects the report of an event log also gets one if the log is empty.
+    A script that expects the report of an event log then gets one even if the log is empty.
     """
     inputs = [one for each in groups for one in each.inputs]
     for each in inputs:

@@ -14,7 +14,7 @@ from malachi_model.checker.exits import PROGRAM, CommandError, Exit, explained, 
 from malachi_model.checker.output import complain, settle
 
 STRIPS_DOCSTRINGS = 2
-"""The optimisation level at which Python strips docstrings, which invariants need."""
+"""The optimisation level at which Python removes docstrings. The invariants need theirs."""
 
 
 def say_version(context: click.Context, _option: click.Parameter, is_asked: bool) -> None:
@@ -105,7 +105,7 @@ COMMANDS = MappingProxyType(
 )
 """The import path of every command, by name."""
 OF_MODELS = frozenset({"check", "prove", "simulate", "defects", "findings", "assumptions"})
-"""The commands that warn if they run installed code instead of the edited checkout."""
+"""The commands that warn if they are run in a checkout, but use another installed copy."""
 
 
 @click.group(

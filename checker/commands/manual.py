@@ -19,7 +19,7 @@ LIMITS = re.compile(r"\s*\[([^\]]*)\]$")
 """Matches the suffix that click adds to an option's help: `[default: 3; 1<=x<=8]`."""
 PAGE = re.compile(r"docs/([\w/-]+\.md)")
 SHARED = 3
-"""An option that this many commands have with the same help is described once."""
+"""The manual describes an option only once if at least this many commands share its help text."""
 OPTIONS = ("| option | what it does |", "| --- | --- |")
 
 INTRODUCTION = (
@@ -117,7 +117,7 @@ def _limits(said: str) -> str:
 
 
 def _escaped(text: str) -> str:
-    """Escape the Markdown characters outside backticks, and link the pages that a string names."""
+    """Escape Markdown characters outside backticks, and turn names of manual pages into links."""
     escaped = "".join(
         each if each.startswith("`") else re.sub(r"([*_<\[\]])", r"\\\1", each)
         for each in WORDS.findall(text)

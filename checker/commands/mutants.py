@@ -137,7 +137,7 @@ def exit_of(result: Result) -> Exit:
 
 
 def is_conclusive(result: Result) -> bool:
-    """Return whether any mutant was killed, or else all are listed as known survivors."""
+    """Return whether the run shows anything: a mutant was killed, or all are known survivors."""
     return bool(result.of("killed")) or not (result.of("raised") or result.unlisted())
 
 

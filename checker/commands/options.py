@@ -127,7 +127,7 @@ OPTIONS = (
 
 
 def search_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the search options to a command, which receives them as `given`."""
+    """Add the options that control a search to a command. It gets them as the argument `given`."""
     for option in reversed(OPTIONS):
         command = option(command)
     return command
@@ -138,7 +138,7 @@ MOST_PARTS = 10_000
 
 
 def shard(text: str) -> Shard:
-    """Parse a shard such as `2/4`, the second of four."""
+    """Parse the value of `--shard`. For example, `2/4` means the second of four shards."""
     found = SHARD.fullmatch(text)
     if found is None or not 1 <= int(found[1]) <= int(found[2]) <= MOST_PARTS:
         said = f"write it as 2/4; shards count from 1, and there are up to {MOST_PARTS:,}"
@@ -269,10 +269,10 @@ class OnDemand(Once):
     nested: tuple[str, ...]
     """The commands that have subcommands, which the full help lists too."""
     ending: str
-    """The closing text of the help."""
+    """The text that is printed at the end of the help."""
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the list of commands under their headings. The short list imports none of them."""
+        """Write the list of commands under their headings. The short help does not import them."""
         is_all = ctx.meta.get(ALL_COMMANDS, False)
         sections = {
             title: [row for row in commands.items() if is_all or row[0] in self.common]

@@ -1,4 +1,4 @@
-"""The result of judging files, which `judge` and the commands for one kind of file all print."""
+"""The result of judging files, in the form that `judge` and related commands print."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -15,14 +15,14 @@ class Outcome:
     exit: Exit
     schema: str
     content: Callable[[], Mapping[str, object]]
-    """Returns the JSON report, without the field `schema`."""
+    """A function that returns the JSON report, without the field `schema`."""
     lines: Iterable[str]
     complaints: Sequence[str] = ()
     """The lines for standard error, which follow the report."""
     is_interrupted: bool = False
 
     def show(self, form: Format) -> Exit:
-        """Print the report and the complaints, and return the exit code."""
+        """Print the report and the error messages, and return the exit code."""
         if form == "json":
             write_json(self.schema, self.content())
         else:

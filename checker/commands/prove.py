@@ -1,4 +1,4 @@
-"""`malachi-model prove`: whether each step keeps the invariants, for every integer."""
+"""`malachi-model prove`: proves that each step keeps the invariants, for all integer values."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -65,7 +65,7 @@ class Outcome:
     def __init__(self, results: Sequence[Plain], wanted: Iterable[str] = ()) -> None:
         self.results = results
         self.reach = Reach({}, ())
-        """The result of searching for runs that break the refuted invariants."""
+        """The result of searching for real runs that break the invariants whose proof failed."""
         self.rows: dict[str, Row] = {}
         self.refuted: list[tuple[str, Mapping[str, Any]]] = []
         self.unknown: list[tuple[str, str]] = []
@@ -91,7 +91,7 @@ class Outcome:
                 self.unknown.append((f"{law['law']}, {result['step']}", law["unknown"]))
 
     def assume(self, everything: "Outcome") -> None:
-        """Downgrade proved invariants to unknown if their proofs may assume an unproved one.
+        """Change `proved` to `unknown` for invariants whose proof may assume an unproved invariant.
 
         `everything` is the result for all invariants, including those that were not requested.
         """
@@ -272,7 +272,7 @@ def write_run(reach: Reach, labels: tuple[str, ...], trace: Trace) -> None:
 
 
 def in_numbers(numbers: Mapping[str, int]) -> str:
-    """Format the values of unknowns, such as `f1.1.records = 1,000,000`."""
+    """Format the values that the solver chose for unknowns, such as `f1.1.records = 1,000,000`."""
     return ", ".join(f"{name} = {value:,}" for name, value in numbers.items())
 
 
@@ -283,7 +283,10 @@ def _in_batches(parts: Parts) -> Parts:
 
 KEPT = "what is proved is kept until the code changes"
 MOST_SEGMENTS = 8
-"""The upper limit for `--segments`, against typos: each segment multiplies the proof's cases."""
+"""The largest value of `--segments`.
+
+It guards against typos, because each further segment multiplies the proof's cases.
+"""
 
 
 @click.command()
@@ -478,7 +481,10 @@ def laws_named(names: Sequence[str]) -> frozenset[str] | None:
 
 
 def not_proved(name: str) -> str:
-    """Return the error text for an invariant that is only searched, or does not exist."""
+    """Return the error message for a name that is not an invariant of the proof.
+
+    The invariant may be checked only by searches, or may not exist.
+    """
     law = known_laws().get(name)
     if law is None:
         return unknown("law", name, known_laws(), "malachi-model prove --list")
@@ -524,7 +530,7 @@ def judged_laws() -> list[Plain]:
 
 
 def defect_known(defect: str) -> str:
-    """Return the name of a defect that changes a rule, however it was spelled."""
+    """Return the exact name of a defect that changes a rule, given any accepted spelling."""
     found = defect_named(defect)
     if found is None:
         raise unknown_name("defect", defect.upper(), [], "malachi-model defects")
@@ -534,7 +540,10 @@ def defect_known(defect: str) -> str:
 
 
 def rules_named(defect: str) -> str:
-    """Return a defect's name; raise an error unless it changes a rule that is proved."""
+    """Return a defect's name.
+
+    Raise an error if the proof does not cover the rule that it changes.
+    """
     name = defect_known(defect)
     if not has_rules(name):
         raise _not_proved(name)

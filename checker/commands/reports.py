@@ -61,7 +61,7 @@ def applied(report: Report) -> set[str]:
 
 
 def why_undetermined(report: Report) -> str | None:
-    """Return why a search without violations still proves nothing, or None if it does."""
+    """Return why a search is undecided although it found no violation, or None if it is not."""
     if report.verdict != "holds":
         return None
     if report.states == 1:
@@ -75,10 +75,10 @@ def verdict_of(report: Report) -> str:
 
 
 def weighed(scope: Scope, report: Report) -> Report:
-    """Return the report; for a scope without a recorded size, only invariants decide its verdict.
+    """Return a scope's report, with a milder verdict if the user chose the scope's bounds.
 
-    Such a scope has the user's own limits, and may be too small to reach each goal state and to
-    fire each rule. Those misses are still shown, but do not fail the search.
+    Such a scope has no recorded size, and may be too small to reach each goal state and to fire
+    each rule. Those misses are still shown, but only a broken invariant fails the search.
     """
     fails = any(law.verdict == "broken" for law in report.laws)
     if scope.size is not None or fails or report.verdict != "broken":
@@ -134,7 +134,7 @@ def in_states(goal: GoalReport) -> str:
 
 
 def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield how many invariants hold and goals are reached, then a line for each exception."""
+    """Yield how many invariants hold and goals are reached, then a line for each that does not."""
     held = sum(law.verdict == "holds" for law in report.laws)
     reached = sum(goal.reached for goal in report.goals)
     hit = [bound.name for bound in report.bounds if bound.felt == "hit"]
@@ -149,7 +149,7 @@ def summary_lines(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def bound_lines(report: Report) -> Iterator[str]:
-    """Yield a line for each limit of the scope, which says whether it cut off any step."""
+    """Yield a line for each bound of the scope, which says whether the bound prevented any step."""
     for bound in report.bounds:
         yield f"{bound.felt:<10} the bound {bound.name}: {bound.text}"
 
@@ -218,9 +218,9 @@ class Seen:
     symbolic: "Result | None" = None
     """The additional results of a symbolic search."""
     difference: tuple[str, ...] = ()
-    """The scope's first new and first lost state, if its size differs from the recorded one."""
+    """Lines that show the first new and the first missing state, if the scope's size changed."""
     parts: tuple[tuple[int, ...], int] | None = None
-    """For a search that was split into parts: the numbers of those searched, and their total."""
+    """If the search was split with `--parts`: which parts were searched, and how many there are."""
 
     def as_json(self, scope: Scope) -> dict[str, object]:
         """Return the fields that optional analyses, such as `--audit`, add to the JSON report."""
@@ -257,11 +257,14 @@ class Seen:
 WIDTH = 100
 """The line width for sentences and lists of names, in characters."""
 MOST = 4
-"""The most further broken invariants, differences or state changes that the summary prints."""
+"""The most items that the summary lists of each kind, such as other broken invariants.
+
+It also applies to differences from recorded results, and to state changes.
+"""
 LONGEST = 270
 """The most characters that the summary prints of one difference: three lines."""
 ROOM = 12
-"""The most state changes that are all printed for a counterexample; longer ones are abridged."""
+"""A counterexample with more state changes than this is printed in a shortened form."""
 
 Searched = Sequence[tuple[Scope, Report]]
 
@@ -301,7 +304,7 @@ def _rank(broken: Broken) -> tuple[bool, int, int]:
 
 
 def listed(heading: str, names: Sequence[str]) -> str:
-    """Return a heading with as many of the names as fit in one line, and a count of the rest."""
+    """Return one line with a heading, as many names as fit, and the number of the other names."""
     line = heading
     for shown in range(len(names), 0, -1):
         rest = f" and {len(names) - shown} more" if shown < len(names) else ""
@@ -311,7 +314,10 @@ def listed(heading: str, names: Sequence[str]) -> str:
 
 
 def wrapped(text: str, indent: str = "") -> str:
-    """Wrap a sentence at `WIDTH`, and indent its further lines. Names and commands stay whole."""
+    """Wrap a sentence at `WIDTH`, and indent all lines but the first.
+
+    Names and commands are not split.
+    """
     first, command, rest = text.partition("malachi-model ")
     glued = first + f"{command}{rest}".replace(" ", "\0")
     return fill(
@@ -382,7 +388,7 @@ def changes_of(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def failure(searched: Searched, *, is_whole: bool = False) -> Iterator[str]:
-    """Yield the end of a failed check; nothing if no invariant is broken.
+    """Yield the last lines of a failed check, which show the broken invariants, if there are any.
 
     The most harmful broken invariant comes last, with its shortest run, and the others are named
     before it. With `is_whole`, a long run is printed with all that each step changes.
@@ -451,7 +457,11 @@ def word_of(scope: Scope, report: Report) -> str:
 
 
 def _heading(scope: Scope, report: Report) -> Iterator[str]:
-    """Yield a search's verdict and size, how it differs from the record, and what stopped it."""
+    """Yield the first lines of a scope's report.
+
+    They give its verdict and size, how it differs from the recorded results, and what stopped the
+    search.
+    """
     mode = f", mode {scope.mode}" if scope.mode else ""
     yield (
         f"{scope.name}: {word_of(scope, report)}, "
@@ -464,7 +474,7 @@ def _heading(scope: Scope, report: Report) -> Iterator[str]:
 
 
 def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> Iterator[str]:
-    """Yield the report of a named scope: one line, and one more for each exception.
+    """Yield the report of a scope that the user named: a summary line, and a line for each problem.
 
     With `is_verbose`, add its counterexample and each invariant, goal and bound.
     """
@@ -481,7 +491,7 @@ def details(scope: Scope, report: Report, seen: Seen, *, is_verbose: bool) -> It
 
 
 def known_of(scope: Scope, law: str) -> Iterator[str]:
-    """Yield a hint that names the known findings that a failure may be.
+    """Yield a hint that a broken invariant may be a known finding, with the findings' names.
 
     These are the findings that the scope was written to show, or else all that break the invariant.
     """

@@ -53,7 +53,10 @@ def run_command(paths: tuple[str, ...], is_told: bool, folder: Path | None, form
 def run_cases(
     paths: Sequence[str], copies: Mapping[str, Path], *, is_told: bool, folder: Path | None
 ) -> Outcome:
-    """Run cases and folders of cases. `copies` has a file with the content of each pipe."""
+    """Run case files, and folders of them.
+
+    `copies` maps each pipe to a temporary file with its content.
+    """
     run = Run(folder)
     for path in files_of(paths, run):
         run.go(path, copies.get(str(path), path))
@@ -76,7 +79,7 @@ class Run:
         self.empty: list[str] = []
 
     def go(self, path: Path, content: Path) -> None:
-        """Run the case in the file `content`; if it cannot be run, print one line about `path`."""
+        """Run the case in the file `content`. Error messages call that file `path`."""
         written = ""
         try:
             written = read(content)
@@ -220,7 +223,10 @@ def replay(paths: tuple[str, ...], form: Format) -> int:
 
 
 def replay_recordings(paths: Sequence[str], copies: Mapping[str, Path]) -> Outcome:
-    """Replay recordings and folders of them. `copies` has a file with the content of each pipe."""
+    """Replay recordings, and folders of them.
+
+    `copies` maps each pipe to a temporary file with its content.
+    """
     try:
         with progress_line() as show:
             found = replay_paths(
@@ -245,7 +251,7 @@ def replay_recordings(paths: Sequence[str], copies: Mapping[str, Path]) -> Outco
 
 
 def renamed(result: ReplayResult, names: Mapping[str, str]) -> ReplayResult:
-    """Return the result of a replay with other names for some of its files."""
+    """Return the result of a replay, with the file names in `names` replaced for the report."""
     rows: dict[str, Any] = {
         row: tuple(replace(one, file=names.get(one.file, one.file)) for one in getattr(result, row))
         for row in ("differences", *ROWS)

@@ -39,7 +39,8 @@ def scopes(form: Format) -> None:
 def symmetries_of(scope: Scope) -> list[str]:
     """Return the names of a scope's symmetries.
 
-    Scopes composed of behaviours have none, so their models are not built, which would be slow.
+    Scopes that are composed of behaviours have none. Their models are slow to build, so they are
+    not built here.
     """
     return [] if world_named(scope.name) else [each.name for each in scope.build().symmetries]
 

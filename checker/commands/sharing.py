@@ -33,27 +33,28 @@ if TYPE_CHECKING:
     from malachi_model.checker.pages.recorded import Record
 
 LARGE = 4
-"""The number of acts from which an open search is split into parts by default.
+"""By default, an open search is split into parts if it has at least this many acts.
 
-An open search tries every sequence of up to that many acts, such as a produce or a restart.
+An open search tries every sequence of up to that many acts (actions such as a produce or a
+restart).
 """
 LEAST = 2
-"""The fewest acts for which an open search may be split into parts.
+"""An open search with fewer acts than this is never split into parts.
 
-An open search tries every sequence of up to that many acts. A smaller one is not worth a process
-for each part.
+An open search tries every sequence of up to that many acts (actions such as a produce). A small one
+is not worth a process for each part.
 """
 
 
 class TooDeepError(Exception):
-    """Raised to stop a search that is deeper than a counterexample that is already known."""
+    """Raised to stop a search that can no longer find a shorter counterexample than a known one."""
 
 
 @dataclass(frozen=True, slots=True)
 class ScopeSearch:
-    """A request to search a scope, or one part of its states, that any process can carry out.
+    """A request to search a scope, or one part of a split search.
 
-    It holds the scope's name instead of its model.
+    It holds the scope's name instead of its model, so that any process can carry it out.
     """
 
     name: str
@@ -113,7 +114,7 @@ class RecordSearch:
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Searches that share a process on a worker."""
+    """Several searches that a worker runs in one process."""
 
     searches: tuple[ScopeSearch | RecordSearch, ...]
 
@@ -126,14 +127,14 @@ class Batch:
 
 
 def acts_of(scope: Scope) -> int:
-    """Return how many freely chosen acts an open search allows in a run; 0 for other scopes."""
+    """Return the most freely chosen actions (acts) in one run of a scope; 0 if it has none."""
     world = world_named(scope.name)
     return world.script.acts if world is not None and world.script is not None else 0
 
 
 @dataclass(slots=True)
 class SharedRun(Run):
-    """A run with `--scheduler`, `--shard` or `--parts`."""
+    """A run of `check` that shares its work, because of `--scheduler`, `--shard` or `--parts`."""
 
     address: str | None = None
     shard: Shard | None = None
@@ -152,8 +153,8 @@ class SharedRun(Run):
         """Return the parts into which a scope's search is split; an empty list if it is not split.
 
         A scope with a recorded size is not split, because only a whole search can be compared with
-        that size. Nor is one with known findings split among shards: no shard could tell from its
-        own parts that a finding no longer occurs.
+        that size. A scope with known findings is not split among shards, because no shard could
+        tell from its own parts that a finding no longer occurs.
         """
         acts = acts_of(scope)
         total = self.parts or (machines if acts >= LARGE else 1)
@@ -214,7 +215,7 @@ class SharedRun(Run):
             Run.go_through(self, scopes)
 
     def ask_for_evidence(self, scopes: Sequence[Scope]) -> None:
-        """Keep the run from passing if it checked nothing.
+        """Prevent exit code 0 if the run checked nothing.
 
         A shard that has no scopes, but has defects and findings to search, may pass.
         """
@@ -228,7 +229,10 @@ class SharedRun(Run):
         return ScopeSearch(scope.name, scope.without, self.given, self.max_states, self.max_seconds)
 
     def side_by_side(self, scopes: Sequence[Scope]) -> list[Scope]:
-        """Return the scopes to search in parallel: with a scheduler, all that are not split."""
+        """Return the scopes to search in parallel.
+
+        With a scheduler, these are all unsplit scopes.
+        """
         if self.scheduler is None:
             return Run.side_by_side(self, scopes)
         return [each for each in scopes if each.name not in self.split]
@@ -271,7 +275,7 @@ class SharedRun(Run):
     # Parts
 
     def report_of(self, scope: Scope, show: Show | None) -> Report:
-        """Return the report of one scope; if its search is split, of this run's parts combined."""
+        """Return the report of one scope. If its search is split, combine the parts of this run."""
         parts = self.split.get(scope.name)
         if parts is None:
             return Run.report_of(self, scope, show)
@@ -342,7 +346,7 @@ class SharedRun(Run):
         return Run.added(self) | (self.shard.as_json() if self.shard else {})
 
     def notices(self) -> Iterator[str]:
-        """Yield a shard's warning that it is only a part of the check."""
+        """Yield a warning that this shard has run only a part of the check."""
         if self.shard is not None:
             yield self.shard.notice()
 

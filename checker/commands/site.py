@@ -1,4 +1,4 @@
-"""`malachi-model site` and `draw`: the specification as a site, and every picture as a file."""
+"""`malachi-model site` and `draw`: write the web site, and write the generated pictures."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""`malachi-model spec` and `schema`: the specification and the formats, read on a terminal."""
+"""`malachi-model spec` and `schema`: print the specification, and the schemas of the formats."""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""The summary of a check: the known holes that it reached, and the work that it left open."""
+"""The summary of `check`: which known holes occurred, and what was not searched or decided."""
 
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
@@ -22,10 +22,10 @@ LOSSES = frozenset(
         producing.acknowledged_records_lie_below_the_edge,
     )
 )
-"""The invariants that break only if an acknowledged record is gone, or no consumer can get it."""
+"""The invariants that break only if an acknowledged record is lost, or hidden from consumers."""
 
 Breaches = set[tuple[str, str]]
-"""Known violations, each as an invariant's name and the name of the hole or finding to blame."""
+"""Known violations, as pairs of an invariant and the hole or finding that breaks it."""
 
 
 def breaches_in(searched: Searched, expected: "Expected | None" = None) -> Breaches:
@@ -43,13 +43,16 @@ def holes_of(breaches: Breaches) -> list[Cause]:
 
 
 def but_for(searched: Searched, expected: "Expected | None") -> str:
-    """Return the words that follow `holds` if known holes occurred, or else an empty string."""
+    """Return a phrase such as ` but for 2 known holes`; an empty string if no hole occurred."""
     holes = holes_of(breaches_in(searched, expected))
     return f" but for {counted(len(holes), 'known hole')}" if holes else ""
 
 
 def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
-    """Yield what a check that passed has shown. Each claim rests on a search of this run."""
+    """Yield the summary sentences of a check that passed.
+
+    Each sentence is based on a search that this run made.
+    """
     breaches = breaches_in(searched, expected)
     holes = holes_of(breaches)
     losing = holes_of({(law, name) for law, name in breaches if law in LOSSES})
@@ -75,7 +78,7 @@ def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
 
 
 def _repaired(searched: Searched) -> Iterator[str]:
-    """Yield the result of the scopes that have every repair, if any was searched."""
+    """Yield a summary of the searches of the repaired protocol, if there were any."""
     repaired = [each for each in searched if parsed(each[0].name).repairs == REPAIRS.keys()]
     if left := holes_of(breaches_in(repaired)):
         yield listed("The repaired protocol still has holes: ", [each.name for each in left])

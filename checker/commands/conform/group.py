@@ -1,4 +1,4 @@
-"""The commands of `malachi-model conform`, besides those that have a module of their own."""
+"""The smaller subcommands of `malachi-model conform`, such as `serve`, `smoke` and `list`."""
 
 import sys
 from dataclasses import replace
@@ -43,7 +43,7 @@ from malachi_model.checker.wording import counted
 FIRST = frozenset({"open", "create_topic"})
 """The calls that `conform smoke` makes to see whether an adapter speaks the protocol."""
 FEW = 6
-"""A defective broker counts as caught quickly if its shrunk run has at most this many calls."""
+"""`conform list --caught` counts the defects that a run of at most this many calls shows."""
 
 
 @click.group(cls=Once)
@@ -119,7 +119,7 @@ def smoke_command(argv: tuple[str, ...], start_ms: int, *, tcp: bool) -> int:
 
 
 def smoked(bench: Bench) -> Played:
-    """Play the smoke test, which opens a broker and creates a topic, checking only replies."""
+    """Run the smoke test: open a frontend and create a topic. Only the replies are checked."""
     name = "core-a-topic-is-created-with-one-range"
     scenario = shipped_named(name)
     first = tuple(step for step in scenario.steps if isinstance(step, Call) and step.op in FIRST)

@@ -45,7 +45,7 @@ ROLL_MS = 3000
 It is long, because each new segment makes the routes of a slow client of protocol G3 stale.
 """
 LONGEST_TEXT = 1000
-"""The longest `--text`, so that a reply with records of every range fits into one frame."""
+"""The maximum length of `--text`. A reply with records of all ranges must fit into one frame."""
 Run = Callable[[BinaryIO, Watcher], Awaitable[Ran]]
 
 
@@ -201,7 +201,7 @@ def test(asked: Asked) -> Exit:
 
 
 def _recorded(run: Run, history: Path) -> Ran:
-    """Perform a run and record its history; remove the file if the run never began."""
+    """Perform a run, and write its history to a file. Remove the file if the run never began."""
 
     async def watched(file: BinaryIO) -> Ran:
         with progress_line() as show:

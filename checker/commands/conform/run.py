@@ -1,4 +1,4 @@
-"""`malachi-model conform run`: scenarios against an adapter, with the reports asked for."""
+"""`malachi-model conform run`: plays scenarios against an adapter, and writes the reports."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -107,7 +107,7 @@ def place_of(path: Path) -> object:
 
 @dataclass(frozen=True, slots=True)
 class Earlier:
-    """The known failures from before a run, and today's date."""
+    """The list of known failures as it was before this run, and today's date."""
 
     known: tuple[Known, ...]
     today: date
@@ -208,7 +208,7 @@ OUT = click.Path(path_type=Path, dir_okay=False)
 
 
 def limit(option: str, default: int, said: str) -> Callable[[Callable[..., int]], Any]:
-    """Return a click option for a bounded integer."""
+    """Return a click option that takes an integer within limits."""
     name = f"--{option.replace('_', '-')}"
     return click.option(name, type=bounded(option), default=default, show_default=True, help=said)
 
@@ -370,7 +370,7 @@ def asked_for(given: dict[str, Any]) -> Asked:
 
 
 DECIDING = {"files", "scopes", "level", "no_shrink", "known_path", "start_ms", "turn_ms", "effects"}
-"""The options that affect a scenario's result, or where the scenario is found."""
+"""The options that affect which scenarios exist, or what their results are."""
 
 
 def rerun_of(given: dict[str, Any], adapter: Adapter) -> Rerun:
@@ -397,12 +397,12 @@ def rerun_of(given: dict[str, Any], adapter: Adapter) -> Rerun:
 
 
 def repair_arguments(repairs: tuple[str, ...]) -> list[str]:
-    """Return the options that ask for these repairs."""
+    """Return the command-line options that select these repairs."""
     return ["--repaired"] if len(repairs) == len(REPAIRS) else ["--repairs", ",".join(repairs)]
 
 
 def by(asked: Asked) -> str:
-    """Return the options that select scenarios, as in " by --only roll-*", or an empty string."""
+    """Return the user's selection options for a message, such as " by --only roll-*", or ""."""
     named = {"--scenarios": asked.files, "--profile": asked.profiles, "--only": asked.only}
     said = [f"{option} {each}" for option, several in named.items() for each in several]
     return f" by {', '.join(said)}" if said else ""
@@ -488,10 +488,10 @@ def judged(
 def demanding(
     asked: Asked, bench: Bench, scenarios: list[Scenario], level: Level
 ) -> list[Scenario]:
-    """Return the scenarios, each with the repairs that the broker must follow in it.
+    """Return the scenarios, each with the repairs that the tested frontend must follow in it.
 
-    A repair that the broker lacks fails the scenario that tests for it, and is then demanded in no
-    other scenario.
+    If the frontend lacks a repair, only the scenario that tests for that repair fails. The other
+    scenarios do not require it.
     """
     if not asked.demanded:
         return scenarios
@@ -503,7 +503,7 @@ def demanding(
 def nothing_judged(asked: Asked, error: StartError, count: int) -> tuple[Summary, events.Writer]:
     """Return an empty summary and event stream for an adapter that did not start.
 
-    Reports are still written, because CI would take their absence for a lost run.
+    Reports are still written, because otherwise CI would think that the run was lost.
     """
     name, level = "an adapter that did not start", asked.level or LEVELS[0]
     summary = Summary(
@@ -527,7 +527,10 @@ def files_of(asked: Asked) -> tuple[Path, ...]:
 
 
 def welcomed(adapter: Adapter, bench: Bench) -> Welcome:
-    """Return the adapter's `Welcome`. Raises StartError if it does not answer."""
+    """Return the adapter's first message, its `Welcome`.
+
+    Raises StartError if it does not answer.
+    """
     try:
         return bench.welcome()
     except ChannelError as error:
@@ -545,7 +548,7 @@ def misspoken(error: ChannelError, adapter: Adapter, bench: Bench) -> CommandErr
 def unstarted(error: StartError, summary: Summary | None = None) -> CommandError:
     """Return the command error for an adapter that cannot be started.
 
-    This is not reported as a failure of its broker.
+    This is not reported as a failure of the tested frontend.
     """
     if summary is None:
         said, code = f"{error}; no broker was judged", Exit.USAGE
@@ -557,7 +560,7 @@ def unstarted(error: StartError, summary: Summary | None = None) -> CommandError
 def placed(
     asked: Asked, bench: Bench, make: MakeBench, scenarios: list[Scenario], level: Level
 ) -> Iterator[Placed]:
-    """Play the scenarios here or in worker processes, and yield each result with its index."""
+    """Play the scenarios in this process or in workers, and yield each result with its index."""
     shrink = not asked.no_shrink
     if asked.jobs == 1:
         for place, scenario in enumerate(scenarios):
@@ -568,7 +571,7 @@ def placed(
 
 
 def today() -> date:
-    """Return today's date in UTC, against which known failures expire."""
+    """Return today's date in UTC, which decides whether a known failure has expired."""
     return datetime.now(UTC).date()
 
 

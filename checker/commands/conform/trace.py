@@ -49,7 +49,10 @@ ENDINGS = {
 
 
 class Log:
-    """The output file of the event log. An existing file is kept until the header arrives."""
+    """The output file of the event log.
+
+    An existing file is overwritten only once the log's header has arrived.
+    """
 
     def __init__(self, path: Path, node: str, stack: ExitStack) -> None:
         self._path, self._node, self._stack = path, node, stack
@@ -58,7 +61,7 @@ class Log:
         self.lines = 0
 
     def write(self, lines: bytes) -> None:
-        """Write whole lines, so that a reader sees them at once."""
+        """Write complete lines to the file, so that another program can read them at once."""
         try:
             if self._file is None:
                 target = os.dup(sys.stdout.fileno()) if self._path == Path("-") else self._path
