@@ -19,7 +19,7 @@ WIDTH = 100
 
 
 def assumed() -> dict[str, Assumption]:
-    """Map the name of each finding that requires a violated assumption to that assumption."""
+    """Map each finding that occurs only if an assumption is violated to that assumption."""
     known = {each.name: each for each in ASSUMPTIONS}
     return {finding: known[name] for finding, name in ASSUMED.items()}
 
@@ -67,9 +67,9 @@ def variants_of(hole: Cause) -> dict[str, str]:
 
 
 def overview(*, is_whole: bool) -> Iterator[str]:
-    """Yield the overview of holes: the main ones, the others, then the assumptions.
+    """Yield the overview of holes: first the main holes, then the others, then the assumptions.
 
-    The others are described in full only if `is_whole` is set.
+    The other holes are described in full only if `is_whole` is set.
     """
     yield fill(summary(), WIDTH)
     first_closed = next((each for each in HOLES if not status_of(each).is_reachable), None)

@@ -26,7 +26,7 @@ APART = frozenset(
 )
 """Modules of `checker/world` that never count as implementing a clause, even if they cite one."""
 OVERLAY = "An overlay: "
-"""The prefix that marks the docstring of a function which alters the protocol to fix a finding."""
+"""The docstring prefix that marks a function as a change of the protocol that fixes a finding."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +127,7 @@ def by_tests(root: Path = ROOT) -> Cited:
 def is_keeper(place: Place) -> bool:
     """Return whether a function counts as implementing the clauses that it cites.
 
-    Code that only checks, or that departs from the protocol on purpose, does not count.
+    Code that only checks, or that differs from the protocol on purpose, does not count.
     """
     folder, _, page = place.file.rpartition("/")
     is_right = not folder.endswith("/faults") and not place.said.startswith(OVERLAY)

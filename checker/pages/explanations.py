@@ -27,7 +27,7 @@ from malachi_model.spec.clauses import Clause, clauses, sentence_of
 from malachi_model.spec.premises import in_words, premises
 
 FIRST = 5
-"""The number of scopes that are listed by name; the rest are only counted."""
+"""The most scopes that an explanation lists by name; the rest are only counted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class Explanation:
     facts: tuple[tuple[str, str], ...] = ()
     """Further facts, as pairs of a short label and a text."""
     changed: tuple[Place, ...] = ()
-    """The defective functions that replace correct ones."""
+    """The source locations of the functions that a defect puts in place of the correct ones."""
     shown_by: Defect | Finding | None = None
     """The defect or finding whose counterexample is shown; None if none breaks the invariant."""
 
@@ -71,7 +71,10 @@ class Explanation:
 
     @property
     def properties(self) -> tuple[tuple[str, str], ...]:
-        """The high-level properties (`spec/properties.md`) behind the clause, as (id, sentence)."""
+        """The high-level properties that the clause supports, as (id, sentence) pairs.
+
+        They are defined in `spec/properties.md`.
+        """
         known, clause = properties(), self.clause
         named = () if clause is None else clause.properties
         return tuple((each, known[each]) for each in named if each in known)
@@ -179,7 +182,7 @@ def grounds_of(finding: Finding) -> Iterator[tuple[str, str]]:
 
 
 def closing_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
-    """Yield labelled facts about a remedy: its rule, what it changes and what stays broken."""
+    """Yield (label, text) pairs on a remedy: its rule, what it changes and what stays broken."""
     yield "closed by", remedy.rule
     for clause in remedy.amends:
         yield "which changes", f"{clause}: {sentence_of(clause)}"
@@ -190,7 +193,7 @@ def closing_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:
 
 
 def titled(name: str, title: str) -> str:
-    """Return a heading such as `D09 SEAL-KEEPS-MAX`; only the title for an unnumbered defect."""
+    """Return a heading such as `D09 SEAL-KEEPS-MAX`. A defect without an id gets only its title."""
     return title if name.islower() else f"{name} {title}"
 
 
@@ -252,7 +255,7 @@ def speaking_facts(law: KnownLaw) -> Iterator[tuple[str, str]]:
 
 
 def proof_of(law: str) -> tuple[str, str]:
-    """Return a labelled fact that says whether an invariant is proved or only searched."""
+    """Return a (label, text) pair that says whether an invariant is proved, or only searched."""
     from malachi_model.checker.prove.obligations import law_names  # noqa: PLC0415 - the solver is slow to import
 
     if law in law_names():
@@ -293,7 +296,7 @@ def judge_of(law: Law | StepLaw | ProgressGoal) -> Callable[..., object]:
 
 @cache
 def proved_alone() -> Mapping[str, KnownLaw]:
-    """Return by name the invariants that only the prover checks, and no scope."""
+    """Return the invariants that the prover checks but no search does, by name."""
     from malachi_model.checker.prove.obligations import clause_of_law, law_names  # noqa: PLC0415 - slow to import
 
     names = (name for name in laws_written() if name in law_names() and name not in laws())
@@ -301,7 +304,7 @@ def proved_alone() -> Mapping[str, KnownLaw]:
 
 
 def changes_of(defect: Defect) -> Iterator[Place]:
-    """Yield the source location of each function that a defect substitutes."""
+    """Yield the source location of each function that a defect puts in place of a correct one."""
     for function in dict.fromkeys(defect.changes.values()):
         place = place_of(function) if callable(function) else None
         if place is not None:

@@ -1,4 +1,7 @@
-"""The graphs: packages, life cycles, ranges and states, as DOT and as SVG."""
+"""Draws the graphs of the documentation, such as package imports and segment life cycles.
+
+Each is written as DOT and as SVG.
+"""
 
 import ast
 import re
@@ -58,10 +61,10 @@ CALLS: Mapping[str, str] = {
     "remove copy": "the last copy is deleted",
     "settle": "record_fence",
 }
-"""The arrow label for each rule in these pictures: usually the call that the rule makes."""
+"""Maps each rule of the model to its arrow label, usually the call that the rule makes."""
 
 Projection = Callable[[Parts], str]
-"""A function that reduces a state to the short label of a node."""
+"""A function that reduces a state to a short label, which names a node of the graph."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +122,7 @@ def key(parts: Parts) -> Hashable:
 
 
 def listed(view: View) -> str:
-    """Return the state of the first segment in a view, as a label."""
+    """Return a label that says how a view lists the topic's first segment."""
     for segment_id, segment in segments_of(metadata_of(view, FIRST.range_id.topic), FIRST.range_id):
         if segment_id == FIRST:
             return segment.state.name.lower()
@@ -127,19 +130,22 @@ def listed(view: View) -> str:
 
 
 def plane_of(parts: Parts) -> str:
-    """Return the state of the first segment in the control plane, as a label."""
+    """Return a label that says how the control plane lists the topic's first segment."""
     return next(listed(value) for value in parts.values() if isinstance(value, View))
 
 
 def logs_of(parts: Parts) -> list[Log]:
-    """Return the logs of the first segment; only the primary's if the model distinguishes it."""
+    """Return the stored copies of the first segment.
+
+    If the model distinguishes the primary from the followers, return only the primary's.
+    """
     held = [parts[name] for name in sorted(parts) if name == "s0" or name.endswith(".s0")]
     logs = [each.primary if isinstance(each, Copies) else each for each in held]
     return [each for each in logs if isinstance(each, Log)]
 
 
 def of_segment(parts: Parts) -> str:
-    """Project a state to the first segment's listed state and whether its log is fenced."""
+    """Label a state by how the first segment is listed, and by whether its log is fenced."""
     state, logs = plane_of(parts), logs_of(parts)
     if not logs:
         return f"{state}\nno log"
@@ -156,7 +162,11 @@ def front_of(parts: Parts) -> Frontend:
 
 
 def of_roll(parts: Parts) -> str:
-    """Project a state to whether the first segment's roll is owed and its fence awaited."""
+    """Label a state by the progress of the first segment's roll.
+
+    The label says whether the roll is pending, whether its fence is awaited, and how the control
+    plane lists the segment.
+    """
     front = front_of(parts)
     roll, fencing = front.rolling.get(FIRST.range_id), front.fencing.get(FIRST.range_id)
     owes = "owed" if roll is not None and roll.segment_id == FIRST else "not owed"
@@ -165,7 +175,7 @@ def of_roll(parts: Parts) -> str:
 
 
 def of_view(parts: Parts) -> str:
-    """Project a state to the first segment's state in a view and in the control plane."""
+    """Label a state by how a frontend's view and the control plane list the first segment."""
     front = front_of(parts)
     head = front.heads.get(FIRST.range_id)
     cached = "cached as head" if head is not None and head.id == FIRST else "not cached"
@@ -173,10 +183,10 @@ def of_view(parts: Parts) -> str:
 
 
 FONT = "Courier"
-"""The font used for layout: wide enough that the text fits in whatever font the reader has."""
+"""The font used for layout. It is wide, so that the text also fits in the reader's font."""
 LAYERS = ("spec", "reference", "checker")
 STATES = 9
-"""The number of FenceCore states that are drawn, in breadth-first order; more are unreadable."""
+"""How many states of the FenceCore model are drawn. A larger graph is unreadable."""
 BITS = 32
 """The size in bits of the keyspace in the picture of splits and merges."""
 LIVES: tuple[tuple[str, str, Projection, tuple[str, ...]], ...] = (
@@ -336,8 +346,8 @@ WHEEL = "graphviz-pure"
 PROGRAMS = (str(Path(sys.executable).parent / WHEEL), WHEEL, "dot")
 """The graph layout programs to try, in order.
 
-They are that of the package `graphviz-pure`, next to this Python and then on PATH, and Graphviz's
-`dot`.
+First comes the program of the package `graphviz-pure`, beside this Python and then on PATH. Last
+comes Graphviz's `dot`.
 """
 STYLE = """<style>
 svg { color: #1a1a1a; }

@@ -27,7 +27,7 @@ _NOUN = re.compile(r"\*(\w+)\*")
 _ARITY = re.compile(r"/\d+$")
 _WORD = re.compile(r"`([a-z]\w{2,})`")
 SEVERAL = 2
-"""The minimum number of words that are treated as one combined search."""
+"""The least number of words that are searched for together, instead of one by one."""
 WEIGHTS = (4, 2, 1)
 """The weights of a match in a clause's title, in its sentence and in its reasons."""
 
@@ -95,7 +95,7 @@ def find_all(wanted: Sequence[str]) -> tuple[Found, ...]:
 
 
 def together(plain: Sequence[str]) -> Found:
-    """Return the clauses that contain the most of the given words, best match first."""
+    """Return the clauses that contain the given words; those with the most words come first."""
     found = {word: dict(weighed(word, with_reasons=True)) for word in plain}
     for word, where in found.items():
         if not where:
@@ -133,9 +133,9 @@ def nouns() -> dict[str, str]:
 
 
 def words() -> dict[str, tuple[Clause, ...]]:
-    """Map each word that clauses mark up as a name, such as an option, to those clauses.
+    """Map each name that clauses mark up, such as an option, to the clauses that mention it.
 
-    The words are in order of appearance.
+    The names are in order of appearance.
     """
     found: dict[str, dict[str, Clause]] = {}
     for clause in clauses():

@@ -59,7 +59,7 @@ class Record:
     states: int | None = None
     """The number of reachable states, if no invariant breaks."""
     options: str = ""
-    """The options that follow the name in the command that reproduces this result."""
+    """The command-line options that are needed to reproduce this result."""
 
     @property
     def job(self) -> Job:
@@ -132,7 +132,7 @@ class Caught:
         )
 
     def as_json(self) -> dict[str, object]:
-        """Return the fields that all JSON reports have for this result."""
+        """Return the JSON fields of this result that are the same in every kind of report."""
         record, trace = self.record, self.trace
         return {
             "name": record.name,
@@ -146,7 +146,7 @@ class Caught:
 
 @dataclass(frozen=True, slots=True)
 class Searched:
-    """The results of several searches, and the names left unsearched after an interrupt."""
+    """The results of several searches, and the names of those that an interrupt prevented."""
 
     caught: tuple[Caught, ...]
     unsearched: tuple[str, ...]
@@ -184,7 +184,7 @@ def search_recorded(records: Sequence[Record]) -> Searched:
 
 
 def _searched(records: Mapping[int, Record], ends: Mapping[int, Report]) -> Searched:
-    """Pair each defect, finding or assumption with its search report, by index, as a `Searched`."""
+    """Combine defects, findings or assumptions with their search reports into a `Searched`."""
     caught = (
         Caught(each, ends[at].trace, ends[at].states) for at, each in records.items() if at in ends
     )
@@ -258,7 +258,7 @@ def keep_all(caught: Sequence[Caught], folder: Path | None) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Expected:
-    """The results for all defects and all findings, which a full check also searches."""
+    """The search results of all defects and findings, which a full `check` includes."""
 
     defects: Searched
     findings: Searched

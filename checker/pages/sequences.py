@@ -21,7 +21,7 @@ COORDINATOR = "coordinator"
 SOME_STORE = "store"
 """The placeholder destination of a message that never reached a store."""
 SHOWN: Mapping[str, str] = {"control": "control plane", "logs": "stores"}
-"""The display names, in a sequence diagram, of state parts whose own names are not used."""
+"""The names that a sequence diagram shows in place of the names of some state components."""
 
 LOSS = re.compile(r"\b(lose|lost|unheard|unanswered|no answer)\b")
 """Matches the words in a rule's name or label that mean that a message is lost."""
@@ -53,8 +53,8 @@ class Scene:
 def scene_of(model: Model, trace: Trace, roles: Mapping[str, str] | None = None) -> Scene:
     """Convert a trace to the participants and events of a sequence diagram.
 
-    `roles` gives the role, such as `frontend` or `store`, of each state part whose values do not
-    reveal it.
+    `roles` gives the role, such as `frontend` or `store`, of each state component whose values do
+    not reveal it.
     """
     actors = Participants(model, trace, roles or {})
     states = [trace.initial, *(move.parts for move in trace.moves)]
@@ -86,7 +86,7 @@ class Participants:
             if role == "" and name.startswith((f"{front}.", f"{front}/"))
         }
         self.at: dict[str, str] = {}
-        """The participant that each message was delivered to, until its reply has returned."""
+        """The participant that got each delivered message, kept until its reply returns."""
 
     def columns(self) -> list[str]:
         """Return the names of all possible participants, in column order."""
@@ -116,8 +116,8 @@ class Participants:
     def scripted(self, task: Task, text: str, moved: list[str]) -> Event:
         """Return the diagram event for a step of a script.
 
-        The actor is taken from the script's action `task`, since such a step reads every state
-        part.
+        The acting participant is taken from the script's action `task`, because such a step reads
+        every component of the state.
         """
         if task.words and task.front not in task.words:
             return Event("does", self.model.name, self.model.name, text)
@@ -135,7 +135,7 @@ class Participants:
         before: Parts,
         after: Parts,
     ) -> Iterator[Event]:
-        """Yield the events of the step itself, without the client's request and reply."""
+        """Yield the diagram events of a step, except the client's request and the reply to it."""
         actor, target = self.actor(step, message, moved), self.target(step, moved)
         is_lost = self.is_lost(step, text, moved, before, after)
         if actor is None:
@@ -191,9 +191,9 @@ class Participants:
         return any(self.roles[name] == "frontend" for name in step.reads)
 
     def at_rest(self, step: Step, moved: list[str], text: str) -> Iterator[Event]:
-        """Yield the event of a step that has no actor.
+        """Yield the diagram event for a step that no participant takes.
 
-        It is drawn at the part that the step changes, or else at the model as a whole.
+        It is drawn at the state component that the step changes, or else at the model as a whole.
         """
         there = [name for name in (*moved, *step.reads) if self.roles[name] in {"plane", "store"}]
         there = there or [store for name in moved for store in self.stores_at(name)]
@@ -201,12 +201,12 @@ class Participants:
         yield Event("does", *ends, text)
 
     def stores_at(self, broker: str) -> list[str]:
-        """Return the stores of a broker: the parts whose names begin with the broker's name."""
+        """Return the names of the state components that hold a broker's stored segments."""
         stores = [name for name, role in self.roles.items() if role == "store"]
         return [name for name in stores if name.startswith(f"{broker}.")]
 
     def unheard(self, actor: str, target: str, text: str, *, is_applied: bool) -> Iterator[Event]:
-        """Yield the events of a command that is lost, or that is applied but loses its reply."""
+        """Yield the diagram events of a command that is lost, or whose reply is lost."""
         if not is_applied:
             yield Event("loses", actor, shown(target), text)
             return
@@ -230,7 +230,7 @@ class Participants:
             yield Event("answers", self.owners[message], CLIENT, f"{message} {word}")
 
     def is_lost(self, step: Step, text: str, moved: list[str], before: Parts, after: Parts) -> bool:
-        """Return whether a step loses a message and spends from a fault budget to do so."""
+        """Return whether a step is a fault in which a message is lost."""
         is_spent = any(
             self.roles[name] == "budget" and str(after[name]) < str(before[name]) for name in moved
         )
@@ -246,7 +246,7 @@ class Participants:
 
 
 def role_of(name: str, values: list[object]) -> str:
-    """Return the role of a part in a sequence diagram.
+    """Return the role that a component of the state has in a sequence diagram.
 
     It is `frontend`, `plane`, `store`, `coordinator`, `budget`, or the empty string.
     """
@@ -273,7 +273,7 @@ def inside(value: object) -> Iterator[object]:
 
 
 def shown(name: str) -> str:
-    """Return the participant name under which a part is shown."""
+    """Return the name under which a state component appears in a sequence diagram."""
     return SHOWN.get(name, name)
 
 
@@ -315,9 +315,9 @@ def safe(text: str) -> str:
 
 COLUMN, MARGIN, LINE, TOP = 170, 90, 15, 46
 LEAST = 544
-"""The minimum width of a picture.
+"""The minimum width of a sequence diagram, in pixels.
 
-In less space it scrolls, because shrinking makes it unreadable.
+In a narrower space the diagram scrolls, because shrinking would make it unreadable.
 """
 LETTERS = 27
 """The number of characters per line in the label of an arrow between two columns."""

@@ -41,9 +41,9 @@ PROPERTIES: Mapping[Harm, tuple[str, ...]] = MappingProxyType(
         Harm.STANDSTILL: ("P1", "P2", "P3", "P4", "P5", "P6", "P7", "P8", "P9", "P10", "S28"),
     }
 )
-"""For each kind of harm, the properties of `spec/properties.md` whose violation causes it.
+"""Maps each kind of harm to the properties (`spec/properties.md`) whose violation causes it.
 
-Violating only a property that is not listed here does no harm.
+The violation of a property that is not listed here does no harm by itself.
 """
 
 

@@ -46,7 +46,7 @@ class Told:
     """A caption that names the defect or finding and its scope."""
     steps: tuple[tuple[str, tuple[Row, ...]], ...] = ()
     loop: int | None = None
-    """The number of steps before the cycle, if the counterexample ends in an endless loop."""
+    """If the counterexample ends in an endless loop, the number of steps before that loop."""
     remark: str = ""
     """A remark on how the run continues, if the invariant alone does not explain it."""
     diagram: str = ""
@@ -307,7 +307,7 @@ class StateTables:
     All have the same rows: the fields that some step changes.
     """
     still: tuple[Line, ...]
-    """The fields that no step changes."""
+    """The fields of the state that keep their value during the whole trace."""
 
 
 def state_tables(trace: Trace) -> StateTables:
@@ -359,7 +359,7 @@ def everything() -> tuple[Explanation, ...]:
 
 
 def stories(chosen: Sequence[Explanation], workers: int = 2) -> Iterator[Story]:
-    """Search for the counterexamples in parallel, and yield each `Story` when it is ready."""
+    """Search in parallel for the counterexample of each explanation, and yield each when ready."""
     for index, made in side_by_side(_searched, chosen, workers):
         yield Story(chosen[index], *made)
 

@@ -1,7 +1,7 @@
 """Outputs a counterexample as text, as JSON, or as files.
 
-The files are a case file that replays it, its states, and the calls that a broker under test would
-get.
+There are three files: a case that replays it, its states, and the calls that a tested frontend
+would get.
 """
 
 import re
@@ -86,7 +86,7 @@ class Kept:
     """A counterexample to be saved, with the model and the scope in which it was found."""
 
     name: str
-    """The counterexample's name; its first word becomes the stem of the file names."""
+    """The counterexample's name. Its first word is used to name the files."""
     about: str
     world: "World"
     model: Model
@@ -125,5 +125,5 @@ def keep_exported(folder: Path, stem: str, exported: "Exported", *, has_defect: 
 
 
 def stem_of(name: str) -> str:
-    """Return a name as a file stem that is valid on any file system."""
+    """Convert a name to a file name, without extension, that is valid on any file system."""
     return UNSAFE.sub("-", name).strip("-.") or "case"

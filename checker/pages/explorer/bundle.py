@@ -1,7 +1,7 @@
-"""The explorer for the site: its page, and one script that holds Pyodide and this package.
+"""Packs the explorer for the site: its page, and one script with Pyodide and this package.
 
-A page that is opened from a disk may load scripts, and may not fetch files. So all files travel in
-a script, and the site works there as it does on any web server.
+A page that is opened from a disk can load scripts, but cannot fetch files. So all files are
+embedded in a script, and the site works from a disk as well as from a web server.
 """
 
 import gzip
@@ -27,7 +27,7 @@ VERSION = "314.0.8"
 INTEGRITY = (
     "74Wq1kXOC+CCEzAfxuRAO701nAcCMLjf8NrwvWpu8S41dVMXwXmLQ05dYB+F4e46AdnGo0oq7YHSVUpHsoarLQ=="
 )
-"""The SHA-512 of the package, as `npm view pyodide dist.integrity` prints it."""
+"""The SHA-512 hash of the Pyodide package, as `npm view pyodide dist.integrity` prints it."""
 NEEDED = (
     "pyodide.mjs",
     "pyodide.asm.mjs",
@@ -47,8 +47,11 @@ STAND_INS = {
         "    return json.dumps(value, separators=(',', ':'), ensure_ascii=False).encode()\n"
     ),
 }
-"""Modules that Pyodide lacks. Only the search in machine code uses `resource`, and only the
-command line calls `click`."""
+"""Replacements for the modules that Pyodide lacks or the explorer does not need.
+
+For example, only the search in machine code uses `resource`, and only the command line calls
+`click`.
+"""
 
 
 class NoPyodideError(Exception):

@@ -35,7 +35,7 @@ from malachi_model.spec.replies import Appended, Planned, Produced, Sealed
 from malachi_model.spec.vocabulary import Page, Roll, State
 
 NEXT = "next"
-"""The id, in an explorer link, of the choice that takes the case file's next step."""
+"""The id that an explorer link uses for "take the next step of the case file"."""
 CASE = "The case"
 HEARING = {"adopt_offsets": (Appended, "last"), "forget_sealed": (Sealed, "end_offset")}
 """The frontend calls that handle a batch's reply, by name.
@@ -55,7 +55,7 @@ class Snapshot:
     shown: dict[str, Term]
     messages: list[Offer]
     heard: Heard
-    """For each message, the reply that its frontend has already handled by an explicit call.
+    """The replies that frontends have already handled through an explicit call, by message.
 
     Replies that a case file delivers with a `hear` step are not included.
     """
@@ -84,7 +84,7 @@ class CallStage:
         """For each visited state, the number of the case's steps that were taken to reach it."""
 
     def steps(self, path: Path) -> tuple[AnyStep, ...]:
-        """Return the steps that led along `path`, in the form that a case file uses."""
+        """Return the steps of the run `path`, in the form that a case file uses."""
         return tuple(step for each in path if (step := self._kept[each].step) is not None)
 
     def choices(self, path: Path) -> list[Choice]:
@@ -96,7 +96,7 @@ class CallStage:
         return [choice for choice, _ in self._offers(path)]
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Take the choice with the id `token` after `path`, check invariants, and return the state.
+        """Take the step `token` after the run `path`, check invariants, and return the state.
 
         Raises ExplorerError for a call that cannot be made.
         """
@@ -164,7 +164,10 @@ class CallStage:
                     yield Choice(slug(f"{name} {words}"), f"{name} {words}", group), call
 
     def _heard(self, before: Visit, step: AnyStep, made: Called | None) -> Heard:
-        """Return the replies that frontends have handled by explicit calls, `step` included."""
+        """Return the replies that frontends have handled through explicit calls, up to `step`.
+
+        `step` itself is included.
+        """
         heard = self._kept[before].heard
         if made is None or not isinstance(step, CallStep) or step.call not in HEARING:
             return heard
@@ -210,7 +213,7 @@ class CallStage:
 
 
 def is_recorded(path: Path) -> bool:
-    """Return whether a path consists only of the case's own steps."""
+    """Return whether a run has only steps of the case file, and none that the user inserted."""
     return all(each.token == NEXT for each in path[1:])
 
 
@@ -275,7 +278,7 @@ def called(step: CallStep, args: Mapping[str, Term]) -> str:
 
 
 def announced(step: AnyStep) -> str:
-    """Describe a step that has not been taken yet, so without its reply."""
+    """Describe a step that has not been taken yet, and so has no reply."""
     match step:
         case CallStep():
             answers = f", answered by {inline(dict(step.answers))}" if step.answers else ""

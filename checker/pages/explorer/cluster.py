@@ -1,7 +1,7 @@
 """Converts a model state to a `Cluster`: views, stored logs and messages in flight.
 
-The parts of a state are recognised by the types of their values, so a new scope needs no code here.
-A part of an unknown type is shown as it is in counterexamples.
+The parts (named components) of a state are recognised by the types of their values, so a new scope
+needs no code here. A part of an unknown type is shown as it is in counterexamples.
 """
 
 import re
@@ -43,18 +43,21 @@ from malachi_model.spec.vocabulary import (
 )
 
 PRIMARY, FOLLOWERS = "primary", "followers"
-"""The names for the holders of a copy in models that have no individual brokers."""
+"""The labels of a segment's copies in models that do not name individual brokers."""
 PRODUCERS, CONSUMERS, COORDINATOR, OTHERS = "Producers", "Consumers", "Coordinator", "Others"
 LEFT = "Left in this scope"
 COPY = re.compile(r"(?:(b\d+)\.)?(?:r(\d+)\.)?s(\d+)")
-"""The name of a part that holds copies of one segment: `s0`, `b1.s0`, `r1.s0`."""
+"""Matches the name of a state component that holds a segment's copies, such as `b1.s0`.
+
+Other examples are `s0` and `r1.s0`.
+"""
 LONGEST, FEW = 16, 4
 """The most characters of a value, and the most records of a list, that are shown."""
 BROKER = re.compile(r"b\d+")
 
 
 class Message(NamedTuple):
-    """A request of a frontend on its way to a segment, or the answer on its way back."""
+    """A message in flight: a frontend's request to a segment's store, or the answer to it."""
 
     frontend: str
     name: str
@@ -69,7 +72,7 @@ class Cluster:
 
     plane: View | None = None
     now: int | None = None
-    """The model's constant clock: a fence that was sent before this time is overdue."""
+    """The model's current time, which never advances. A fence sent before it is overdue."""
     frontends: dict[str, Frontend] = field(default_factory=dict)
     reads: list[tuple[str, View]] = field(default_factory=list)
     """The views that frontends have read from the control plane but not yet installed."""
@@ -126,7 +129,7 @@ def message_of(frontend: str, name: str, body: Dispatch | Roll, answer: object =
 
 
 def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> Cluster:
-    """Convert the parts of a model state to a `Cluster`."""
+    """Convert the components of a model state to a `Cluster`, for drawing."""
     if any(isinstance(each, fencecore.Store) for each in parts.values()):
         return _of_fencecore(parts)
     cluster = Cluster(now=NOW)
@@ -143,7 +146,7 @@ def cluster_of(parts: Parts, show: Callable[[Parts], Parts]) -> Cluster:
 
 
 def _add_stored(cluster: Cluster, name: str, value: Hashable) -> bool:
-    """Add a part of the state if it belongs to the control plane or a broker.
+    """Add a state component to `cluster` if it belongs to the control plane or a broker.
 
     Return whether it was added.
     """
@@ -175,7 +178,7 @@ def _add_stored(cluster: Cluster, name: str, value: Hashable) -> bool:
 
 
 def _add_sent(cluster: Cluster, owner: str, name: str, value: Hashable) -> bool:
-    """Add a part of the state if it is a fence or a batch. Return whether it was added."""
+    """Add a state component to `cluster` if it is a fence or a batch; return whether it was."""
     match value:
         case part.Fence(roll, closed):
             cluster.messages.append(message_of(owner, name, roll, closed))
@@ -200,7 +203,7 @@ def _add_sent(cluster: Cluster, owner: str, name: str, value: Hashable) -> bool:
 
 
 def _add_scripted(cluster: Cluster, name: str, value: Hashable) -> bool:
-    """Add a state part to `cluster` if only models with scripted clients have such a part.
+    """Add a state component to `cluster` if it is specific to models that run a script.
 
     Return whether it was added. The brokers' disks must have been added before.
     """
@@ -259,7 +262,7 @@ def _carried(task: Task) -> Message | None:
 
 
 def _add_other(cluster: Cluster, owner: str, name: str, value: Hashable, said: Parts) -> None:
-    """Add a part of the state that has no drawing, as the text that counterexamples show."""
+    """Add a state component that cannot be drawn to `cluster`, as a line of text."""
     facts, words = cluster.facts, {key: shown(each) for key, each in said.items()}
     match value:
         case part.Reading(left, view, is_recovering):
@@ -315,7 +318,10 @@ CHANNELS = {
     "fences": ("fence", "", False),
     "ends": ("fence", "ends at {}", True),
 }
-"""For each message counter of FenceCore: the message's name and text, and whether it is a reply."""
+"""Describes each kind of message in the FenceCore model, by the name of its counter.
+
+An entry has the message's name, its text, and whether it is a reply.
+"""
 
 
 def _of_fencecore(parts: Mapping[str, Any]) -> Cluster:

@@ -38,9 +38,10 @@ OF_CHAPTERS = {
     "healing": "S5",
     "reading": "S16",
 }
-"""By chapter, the id of the property (see `spec/properties.md`) for clauses that cite none.
+"""The default property of each chapter, for clauses that cite no property themselves.
 
-Chapters that are not listed use S21, the property about frontends' views.
+The properties are in `spec/properties.md`. Chapters that are not listed use S21, the property about
+frontends' views.
 """
 
 

@@ -31,7 +31,7 @@ class Excerpt:
     title: str
     about: str
     frames: list[Frame]
-    """A picture for each event, after a first one that shows the state before those events."""
+    """A picture of the state before the events, followed by a picture for each event."""
     at: int
     word: str
     """The verdict on the event: `impossible` or `harm`. Empty if `judge` found nothing."""
@@ -52,7 +52,7 @@ hints_of = lru_cache(get_type_hints)
 
 
 def read(kind: Any, term: Any) -> Any:  # noqa: ANN401 - by the annotation
-    """Decode a JSON term as a value of the type `kind`. Raises ValueError."""
+    """Decode a JSON value as a value of the type `kind`. Raises ValueError."""
     if type(term) is kind:
         return term
     if type(term) is list is get_origin(kind):

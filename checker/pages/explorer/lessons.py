@@ -1,4 +1,7 @@
-"""Lessons: a question, the steps that answer it, and answers to choose from. See `lessons.toml`."""
+"""Reads the explorer's lessons from `lessons.toml`.
+
+A lesson has a question, a run that demonstrates the answer, and answers to choose from.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -19,7 +22,7 @@ class Task:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """An answer to the question of a lesson."""
+    """One of the answers that the user can choose for a lesson's question."""
 
     text: str
     why: str

@@ -31,14 +31,14 @@ class Link:
     rule: str = ""
     """The name of the rules to run, such as a defect or `repaired`; empty for the default."""
     beside: str = ""
-    """The name of a second set of rules, under which the same steps are shown for comparison."""
+    """The name of a second set of rules, whose run is shown next to the first for comparison."""
     version: str = ""
     state: str = ""
     """A checksum of the state that the author of the link saw."""
     at: int | None = None
     """The number of steps after which the state is shown; None for the default position."""
     steps: tuple[str, ...] | None = None
-    """The ids of the steps taken; None for the stored run of the opened lesson, defect or case."""
+    """The ids of the steps taken. None means the stored run of the lesson, defect or case."""
     case: str = ""
     """The text of a case file, compressed and encoded for a URL."""
     log: str = ""

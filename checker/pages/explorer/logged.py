@@ -70,7 +70,7 @@ def stamps_of(line: Line) -> tuple[Stamp, Stamp]:
 
 
 def latest(ids: Iterable[SegmentId]) -> Iterator[SegmentId]:
-    """Yield the last few segment ids of each range."""
+    """Yield the ids of the last few segments of each range."""
     for _, some in groupby(sorted(ids), lambda each: each.range_id):
         yield from list(some)[-SEGMENTS:]
 
@@ -88,9 +88,10 @@ class Logged:
         self._has_commands = "command" in kinds
         self._indexes: dict[str, int] = {}
         self._listed: dict[SegmentId, Segment | str] = {}
-        """The listed segments.
+        """The segments that the control plane lists, by id.
 
-        A string describes one that is deleted or whose registration is not logged.
+        The value is a describing string if the segment is deleted, or if its registration is not
+        logged.
         """
         self._retired: set[RangeId] = set()
         self._copies: dict[SegmentId, dict[str, Stored | None]] = {}
@@ -238,7 +239,7 @@ def listing(
     nothing: str,
     is_over: bool,
 ) -> Box:
-    """Return the box that shows a range and those of its segments that are in `shown`."""
+    """Return the picture element for a range, with those of its segments that are in `shown`."""
     boxes: list[Box] = []
     ids = sorted(each for each in listed if each.range_id == range_id)
     for is_shown, some in groupby(ids, shown.__contains__):
@@ -254,7 +255,7 @@ def listing(
 
 
 def row(copy: Stored | None, listed: Segment | None) -> list[Box]:
-    """Return the boxes for the last records of a copy, with its fence and its sealed end."""
+    """Return the picture elements for a segment copy: its last records, its fence and its end."""
     if copy is None:
         return [Box("nothing", text="removed or cut")]
     first = copy.first if listed is None else min(copy.first, listed.start_offset)

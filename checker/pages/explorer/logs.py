@@ -1,8 +1,8 @@
 """Builds the explorer's excerpt from an event log of any length.
 
-The log is read twice. First `judge` picks an event, which determines the relevant ranges. Then the
-events of these ranges are followed. Only the last ones before the picked event, and those that it
-contradicts, are drawn.
+The log is read twice. In the first pass, `judge` picks an event, which determines the relevant
+ranges. The second pass follows the events of these ranges. It draws only the last events before the
+picked one, and those that the picked one contradicts.
 """
 
 import re
@@ -37,9 +37,12 @@ from malachi_model.checker.wording import counted, in_brief
 from malachi_model.spec.vocabulary import RangeId, SegmentId
 
 EVENTS = 30
-"""The number of events that are drawn before the event that the verdict names."""
+"""The number of events that are drawn before the event that `judge` reports."""
 RANGES, FRONTENDS, NAMED = 4, 3, 8
-"""The most ranges, frontends, and segments named by the judged event, that are drawn."""
+"""The most ranges, frontends and segments that are drawn.
+
+The limit on segments applies to those that the reported event names.
+"""
 RECENT = 256
 """The number of recent events kept in memory.
 
@@ -52,9 +55,9 @@ Reading = Callable[[Report], Iterable[Event]]
 
 
 def excerpt_of(name: str, read: Reading) -> Excerpt:
-    """Return the excerpt of a log that leads up to its first impossible event.
+    """Return the events of a log that lead up to the first one that no correct node could log.
 
-    Without one, it leads to the first harm, or else to the end of the log.
+    If there is none, the excerpt leads to the first harm to clients, or else to the end of the log.
     """
     report, found, event = judged(read)
     ranges = ranges_of(event, found)

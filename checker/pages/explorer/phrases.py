@@ -1,4 +1,4 @@
-"""Formats calls and events, given as JSON terms, as one short line each."""
+"""Formats calls and events, given as JSON values, as one short line each."""
 
 from collections.abc import Mapping
 
@@ -13,7 +13,7 @@ LONGEST = 80
 
 
 def gist(term: object, depth: int = 6) -> object:  # noqa: PLR0911 - a case for each sort
-    """Simplify a JSON term by replacing each record, batch and roll with its short name."""
+    """Simplify a JSON value by replacing each record, batch and roll with its short name."""
     match term:
         case dict() | list() if not depth:
             return term
@@ -39,7 +39,7 @@ def gist(term: object, depth: int = 6) -> object:  # noqa: PLR0911 - a case for 
 
 
 def brief(term: object) -> str:
-    """Return a simplified JSON term as a string, truncated if it is long."""
+    """Return a simplified JSON value as a string, truncated if it is long."""
     text = in_brief(gist(term))
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}…"
 

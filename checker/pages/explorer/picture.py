@@ -37,9 +37,12 @@ from malachi_model.spec.vocabulary import (
 )
 
 MOST_RECORDS = 12
-"""The most records that are drawn of a log; of a longer log, the last ones."""
+"""The most records of a log that are drawn. A longer log shows only its last records."""
 GONE = {"fact": ("fact", "none"), "listed": ("nothing", "not listed")}
-"""For each kind of box, the kind and text of the placeholder shown when it has disappeared."""
+"""The placeholder to draw where an element of the picture has disappeared.
+
+It maps each kind of box to the placeholder's kind and text.
+"""
 
 
 @dataclass(slots=True)
@@ -161,7 +164,7 @@ class Drawing:
             yield Box("left", LEFT, boxes=left)
 
     def facts(self, owner: str) -> list[Box]:
-        """Return a box for each textual fact about a participant."""
+        """Return a box for each line of text about a participant, such as a frontend."""
         return [Box("fact", *each) for each in self.cluster.facts.get(owner, {}).items()]
 
     def listing(self, listed: Metadata) -> Iterator[Box]:
@@ -193,7 +196,7 @@ class Drawing:
                 )
 
     def lane(self, name: str, front: Frontend) -> Box:
-        """Return a frontend's column: its pending reads, its own state and its messages."""
+        """Return a frontend's column in the picture: its pending reads, state and messages."""
         reads = [
             Box("read", "read", "not installed yet", list(self.listing(merged(view))))
             for owner, view in self.cluster.reads
@@ -217,7 +220,7 @@ class Drawing:
         return Box("lane", boxes=[Box("wire", boxes=reads), own, Box("wire", boxes=messages)])
 
     def memory(self, front: Frontend) -> Iterator[Box]:
-        """Yield boxes for a frontend's local state: heads, offset counters and the rest."""
+        """Yield boxes for a frontend's local state, such as head segments and counters."""
         detail, now = self.detail, self.cluster.now
 
         def fact(title: str, words: Iterable[str], nothing: str = "") -> list[Box]:
@@ -247,7 +250,10 @@ class Drawing:
         yield from fact("places on", front.options.brokers if detail.has_topics else ())
 
     def brokers(self) -> Iterator[Box]:
-        """Yield boxes for the brokers' status and each listed, stored or acknowledged segment."""
+        """Yield boxes that show which brokers are up, and a box for each segment.
+
+        A segment is shown if it is listed, stored or has acknowledged records.
+        """
         cluster = self.cluster
         states = ((name, "up" if is_up else "down") for name, is_up in cluster.brokers.items())
         if machines := [Box("broker", name, said, style=said) for name, said in states]:
@@ -284,7 +290,7 @@ class Drawing:
         return Box("segment", f"segment {self.detail.segment(segment_id)}", boxes=rows, note=note)
 
     def row(self, segment_id: SegmentId, log: Log, edge: int | None) -> Iterator[Box]:
-        """Yield boxes for the records of one copy.
+        """Yield boxes for the records in one copy of a segment.
 
         Markers between them show the fence, the sealed end and the positions of consumers.
         """

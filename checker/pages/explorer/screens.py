@@ -46,12 +46,12 @@ class Request:
 
     link: str
     at: int | None = None
-    """Show the state after this number of steps."""
+    """The number of steps after which the state is to be shown."""
     take: tuple[str, ...] = ()
     beside: str | None = None
     swap: bool = False
     search: float = 0
-    """Search from the current state for at most this number of seconds."""
+    """The time limit, in seconds, for a search for a violation from the current state."""
     save: bool = False
 
 
@@ -63,7 +63,7 @@ class Violation:
     sentence: str
     clause: str
     rule: str
-    """The sentence of the clause."""
+    """The sentence of the clause that is violated."""
     chapter: str
     cost: str
     verb: str = "breaks"
@@ -92,7 +92,7 @@ class Guide:
     text: str
     progress: str = ""
     back: int | None = None
-    """The step to go back to, if the reader has left the lesson's path."""
+    """The step to go back to, if the user has left the lesson's run."""
     answers: list[Answer] = field(default_factory=list)
     beside: str = ""
     what_if: str = ""
@@ -124,7 +124,7 @@ class Screen:
     switches: list[Entry]
     guide: Guide | None
     left: tuple[str, str] | None = None
-    """The link and description of the previous run, if the user has just branched off it."""
+    """The link and description of the previous run, if the user has just taken another step."""
     searched: Searched | None = None
     saved: str = ""
     is_log: bool = False
@@ -246,7 +246,7 @@ def cited(step: int, sentence: str, name: str, verb: str = "breaks") -> Violatio
 
 
 def reported(walk: Walk, path: Path) -> list[Violation]:
-    """Return the failure that a saved case file reports, as a list of at most one `Violation`.
+    """Return the failure that is recorded in a saved case file, as a list of 0 or 1 `Violation`.
 
     The list is empty unless `path` follows the case up to the failing step.
     """
@@ -260,8 +260,8 @@ def reported(walk: Walk, path: Path) -> list[Violation]:
 def sides_of(walk: Walk) -> list[Side]:
     """Return the panels of a screen.
 
-    One panel marks what the last step changed. When two sets of rules are compared, two panels mark
-    how their states differ.
+    Normally there is one panel, which highlights what the last step changed. When two sets of rules
+    are compared, there are two panels, which highlight how their states differ.
     """
     stage, past = walk.stage, walk.past
     path, notes = walk.under(walk.beside) if walk.beside else (past[:-1] or past, [])

@@ -27,11 +27,11 @@ from malachi_model.checker.world.behaviours.parts import Left, Troubles
 
 BROKERS, FAULTS = "Brokers", "Faults"
 TWIN = "x"
-"""The suffix added to a choice's id in a link if an earlier outcome has the same label."""
+"""The suffix that makes a step's id in a link unique if two outcomes have the same label."""
 MISHAPS = ("spares", "shortages", "failovers", "deaths", "failures", "restarts", "mutes", "crashes")
-"""The names of the budgets, in a world with a consumer, whose use counts as a fault.
+"""The budgets that count faults, such as `restarts`, in the scopes that have a consumer.
 
-They are fields of `Left` and `Troubles`.
+A step that uses one of them is shown as a fault. They are fields of `Left` and `Troubles`.
 """
 
 
@@ -47,7 +47,7 @@ class Choice(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class Visit:
-    """A state, and the step that led to it."""
+    """A state that the explorer has reached, and the step that led to it."""
 
     parts: Parts
     token: str = ""
@@ -76,13 +76,13 @@ class Stage(Protocol):
         """Return the steps that are possible at the end of a path."""
 
     def take(self, path: Path, token: str) -> Visit | None:
-        """Take the choice with the id `token` after `path`; return the new state, or None."""
+        """Take the next step `token` after the run `path`; return the new state, or None."""
 
     def cluster(self, visit: Visit) -> Cluster:
         """Return a visited state as a `Cluster`, for drawing."""
 
     def values(self, visit: Visit) -> dict[str, str]:
-        """Return all parts of a state as strings, as the command line prints them."""
+        """Return all components of a state as strings, as the command line prints them."""
 
 
 def slug(words: str) -> str:
@@ -99,7 +99,7 @@ def token_of(step: str, label: str) -> str:
 
 
 def alike(choices: Sequence[Choice], token: str) -> list[Choice]:
-    """Return the choice whose id is `token`, or else all other outcomes of the same step."""
+    """Return the choice whose id is `token`. If there is none, return its step's other outcomes."""
     step = token.partition("~")[0]
     same = [each for each in choices if each.token.partition("~")[0] == step]
     return [each for each in same if each.token == token] or same
@@ -147,7 +147,7 @@ class WorldStage:
         return f" (in another way{', with ' * bool(said)}{said})"
 
     def choices(self, path: Path) -> list[Choice]:
-        """Return every outcome of every step that is enabled at the end of a path."""
+        """Return every outcome of every step that is enabled after the run `path`."""
         return [choice for choice, *_ in self._outcomes(path[-1]).values()]
 
     def take(self, path: Path, token: str) -> Visit | None:
@@ -160,7 +160,10 @@ class WorldStage:
         return visit.following.get(token)
 
     def follow(self, start: Visit, moves: Iterable[Move]) -> list[Visit]:
-        """Replay the moves of a search or a case with the same rules, and return the states."""
+        """Replay the steps of a counterexample or a case, and return the states.
+
+        The steps must come from the same rules as this stage has.
+        """
         path = [start]
         for move in moves:
             token = token_of(move.step, move.label)
@@ -177,12 +180,12 @@ class WorldStage:
         return cluster_of(visit.parts, self.show)
 
     def values(self, visit: Visit) -> dict[str, str]:
-        """Return all parts of a state as strings, as counterexamples show them."""
+        """Return all components of a state as strings, as counterexamples show them."""
         return {name: shown(value) for name, value in self.show(visit.parts).items()}
 
 
 def task_in(part: object) -> Task | None:
-    """Return the next action in a state part that queues a script's actions; else None."""
+    """If a state component is a queue of a script's actions, return the next action; else None."""
     return part[0] if isinstance(part, tuple) and part and isinstance(part[0], Task) else None
 
 
@@ -207,10 +210,10 @@ def is_fault(step: Step, before: Parts, after: Parts) -> bool:
 
 
 def actor_of_script(task: Task, words: str) -> str:
-    """Return the name of the participant that performs an action of a script.
+    """Return the name of the participant, such as a frontend, that performs a script's action.
 
-    It cannot be derived from the step, as for other models: a script's step writes every state
-    part, and `c0` or `b0` in its label may be the name of a record.
+    It cannot be derived from the step, as in other models: a script's step writes every component
+    of the state, and `c0` or `b0` in its label may be the name of a record.
     """
     if re.search(r"consumer|is read through", words):
         return CONSUMERS
@@ -222,9 +225,10 @@ def actor_of_script(task: Task, words: str) -> str:
 
 
 def actor(step: Step, label: str, before: Parts) -> str:  # noqa: PLR0911 - one for each participant
-    """Return the name of the participant that takes a step.
+    """Return the name of the participant, such as a frontend, that takes a step.
 
-    This is the subject of the label, or else the owner of the parts that the step writes.
+    This is the subject of the step's label, or else the owner of the state components that the step
+    writes.
     """
     subject = re.sub(r"^(the|a new|a) ", "", label).partition(" ")[0]
     written = [re.split(r"[./]", name)[0] for name in step.writes]

@@ -39,16 +39,15 @@ from malachi_model.checker.world.scopes import (
 from malachi_model.checker.world.seeding import Defect
 
 SPECIFIED, REMEDY = "specified", "-remedy"
-"""Two names for sets of rules in the explorer.
+"""The explorer's name for the unchanged rules, and its suffix for the rules with a remedy.
 
-The first means the unchanged rules. The second is a suffix: `F6-remedy` means the rules with the
-remedy of finding F6.
+For example, `F6-remedy` means the rules with the remedy of finding F6.
 """
 REPAIRED = "repaired"
 """The name of the rules with all repairs. A subset of repairs is named `repaired:NAME+NAME`."""
 MODES = ("raft", "authoritative")
 RECORDED = "recorded"
-"""The folder in this package where the site stores counterexamples, to avoid searching again."""
+"""The folder of stored counterexamples, which the site's explorer loads instead of searching."""
 Evidence = Defect | Finding | Assumption
 
 
@@ -76,7 +75,7 @@ class Subject:
     title: str
     about: str
     scope: str
-    """The name of the scope; empty for a case file that lists frontend calls, and has no scope."""
+    """The name of the scope. It is empty for a case file that lists frontend calls."""
     rule: str = SPECIFIED
     case: Case | None = None
     lesson: Lesson | None = None
@@ -85,7 +84,7 @@ class Subject:
     stages: dict[str, Stage] = field(default_factory=dict)
 
     def stage(self, rule: str) -> Stage:
-        """Return the `Stage` that executes this subject's steps under the named rules."""
+        """Return the object that executes the opened scope or case under the named rules."""
         if rule not in self.stages:
             if not isinstance(self.case, CallCase):
                 scope = scope_of(self.scope)
@@ -112,7 +111,7 @@ def evidence_named(name: str) -> Evidence | None:
 
 
 def rule_of_repairs(repairs: Collection[str]) -> str:
-    """Return the name of the rules with these repairs."""
+    """Return the explorer's name for the protocol with these repairs."""
     return REPAIRED if len(repairs) == len(REPAIRS) else f"{REPAIRED}:{'+'.join(repairs)}"
 
 
@@ -124,7 +123,7 @@ def repairs_in(rule: str) -> Collection[str]:
 
 
 def world_of(scope: str, rule: str) -> World:
-    """Return the `World` with which a case file names this scope, run under the rules `rule`.
+    """Return the `World` entry by which a case file names this scope and the rules `rule`.
 
     `rule` is the name of a set of rules, such as a defect or `repaired`.
     """
@@ -206,7 +205,7 @@ def switches(scope: str, rule: str) -> list[Entry]:
 
 
 def catalog() -> Iterator[Entry]:
-    """Yield a menu entry for every subject that can be opened by name."""
+    """Yield a menu entry for each scope, lesson or other item that the explorer opens by name."""
     yield from (Entry("Lessons", name, each.title) for name, each in lessons().items())
     yield from (Entry("Scopes", each.name, each.sentence) for each in SCOPES)
     yield from (Entry("Findings", each.name, each.seen_as or each.meaning) for each in FINDINGS)

@@ -1,4 +1,4 @@
-"""The explorer as plain text with numbers to choose from: for SSH, pipes and screen readers."""
+"""The explorer as plain text with numbered choices, for SSH, pipes and screen readers."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -37,13 +37,13 @@ and the edge is where the control plane says that the segment ends."""
 RECENT = 3
 """The number of recent steps that are listed above the picture."""
 WIDE = 120
-"""The terminal width, in columns, from which two pictures are printed side by side."""
+"""Two pictures are printed side by side if the terminal has at least this many columns."""
 IN_A_ROW = {"range", "copy", "machines", "left"}
 FORMS = {"record": "[{}]", "listed": "[{}]", "latch": "|{}|", "edge": "|{}|", "cursor": "<{}>"}
 
 
 def words_of(box: Box) -> str:
-    """Return the text of a box, without the boxes nested in it."""
+    """Return the text of one element of the picture, without the elements nested in it."""
     between = ": " if box.kind in {"fact", "record", "plane", "frontend", "brokers"} else " "
     said = FORMS.get(box.kind, "{}").format(between.join(filter(None, (box.title, box.text))))
     arrow = ("<-- " if box.style == "up" else "--> ") * (box.kind == "message")

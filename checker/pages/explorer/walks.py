@@ -1,4 +1,4 @@
-"""An opened link: takes its steps, searches from its state, compares rules and saves the run."""
+"""A run that is open in the explorer: taking steps, searching, comparing rules and saving."""
 
 import sys
 from contextlib import suppress
@@ -34,7 +34,7 @@ class Searched:
 
     words: str
     way: tuple[str, ...] = ()
-    """The ids of the choices on the shortest path to the violation."""
+    """The ids of the steps on the shortest path to the violation."""
     labels: tuple[str, ...] = ()
     longer: int = 0
     """The time limit in seconds to offer next, if the search did not finish."""
@@ -50,7 +50,7 @@ def broken_on(path: Path) -> dict[str, Broken]:
 
 
 def is_played_alike(case: WorldCase, trace: Trace) -> bool:
-    """Return whether playing a case as `run` does reproduces the moves of a trace."""
+    """Return whether `malachi-model run` takes the same steps for a case as the trace has."""
     run = worlds.run_of(case)
     with suppress(MalformedError):
         run.result()
@@ -84,7 +84,7 @@ class Walk:
         self._compare_with_sender(wanted)
 
     def _compare_with_sender(self, wanted: int) -> None:
-        """Add notices if the position differs from the one that the link's author saw."""
+        """Warn the user if the state shown differs from the one that the link's author saw."""
         link, notices = self.given, self.notices
         if link.scope not in {"", self.subject.scope}:
             notices.insert(0, f"The scope was {link.scope}, and is {self.subject.scope} now.")
@@ -144,7 +144,10 @@ class Walk:
             self.path.append(visit)
 
     def take(self, tokens: tuple[str, ...]) -> None:
-        """Take steps from the current position, and drop any different steps that followed it."""
+        """Take steps from the current position.
+
+        If the run went on differently, drop its old steps.
+        """
         if self.tokens[self.at : self.at + len(tokens)] != tokens:
             del self.path[self.at + 1 :]
             self.extend(tokens)
@@ -219,7 +222,7 @@ class Walk:
     def _look_ahead(self) -> Searched:
         """Look for a violation in the remaining steps of a case file that lists frontend calls.
 
-        Such a case has no bounds as a scope has, so other runs cannot be searched.
+        Unlike a scope, such a case has no bounds, so other runs cannot be searched.
         """
         for each in broken_on(self.path).values():
             if each.step > self.at:

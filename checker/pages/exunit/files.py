@@ -19,9 +19,9 @@ IMITATED = {
     "fence-primary": "the heal coordinator",
     "keep-latch": "the stores",
 }
-"""For each fix that `holes_helper.exs` can switch on, the part of Malachi where it belongs.
+"""Maps each fix that `holes_helper.exs` can switch on to the Malachi code that needs it.
 
-These fixes lie in code that the helper only imitates, such as `BrokerServer`.
+These fixes belong in code that the helper only imitates, such as `BrokerServer`.
 """
 
 

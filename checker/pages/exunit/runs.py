@@ -1,4 +1,4 @@
-"""Finds the shortest run that shows a finding with the real callers of today's Malachi."""
+"""Finds the shortest run of a finding when the frontend is called as today's Malachi calls it."""
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ from malachi_model.checker.world.causes import CAUSES
 from malachi_model.spec.answers import Answer
 
 WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
-"""A `Tolerance` that tracks which known holes a run triggers, but excuses no violation."""
+"""A `Tolerance` that records which known holes a run triggers, but still reports violations."""
 
 
 class Moment(NamedTuple):

@@ -12,7 +12,7 @@ from malachi_model.spec.vocabulary import RangeId, SegmentId
 from malachi_model.spec.vocabulary import Sequence as Seq
 
 FAILURES = ("no_request_fails_without_a_cause", "no_batch_goes_back_to_a_sealed_segment")
-"""The invariants whose violation shows in a test as a produce request that fails."""
+"""The invariants for which a generated test asserts that a produce request succeeds."""
 PLAIN = {
     "restart": "restart",
     "seal_orphans": "seal_fenced_heads",
@@ -158,7 +158,7 @@ def _act(run: Run, at: int, task: Task) -> Iterator[str]:  # noqa: C901, PLR0912
 
 
 def _operation(task: Task) -> Iterator[str]:
-    """Yield the Elixir lines for an operator's action, or for an event such as a store's stop."""
+    """Yield the Elixir lines for an operator's action, or for an event such as a stopped store."""
     own = node(task.front)
     match task.name, *task.given:
         case "create", "t", bits:
@@ -182,9 +182,9 @@ def _operation(task: Task) -> Iterator[str]:
 
 
 def _is_still(task: Task, later: Sequence[Task]) -> bool:
-    """Return whether a node's request is followed directly by the step that answers it.
+    """Return whether a node's request is answered in the very next step.
 
-    Consumers' reads in `later` are ignored. A request after which no other step comes counts too.
+    Consumers' reads in `later` are ignored. It is also true if the request is the last step.
     """
     others = (each for each in later if each.name != "consume")
     answer = next(others, None)
@@ -226,7 +226,7 @@ def _reached(run: Run, task: Task) -> str:
 
 
 def _promise(run: Run, lines: Sequence[str]) -> Iterator[str]:
-    """Yield the Elixir lines for a run's last step, with the assertion that this step violates."""
+    """Yield the Elixir lines for a run's last step, with the assertion that fails there."""
     last = run.moments[-1]
     if last.task.name == "produce" and any(each in run.broken for each in FAILURES):
         yield from ("", f"assert {lines[-1]} == :ok")
@@ -240,7 +240,7 @@ def _promise(run: Run, lines: Sequence[str]) -> Iterator[str]:
 
 
 def _lookup(moment: Moment) -> str:
-    """Return the Elixir comparison that checks the first topic setting a node reports wrongly."""
+    """Return an Elixir comparison for the first topic setting that a node reports wrongly."""
     (shown,) = (each for each in moment.facts if isinstance(each, facts.Shown))
     lookups = (each for each in moment.answers if isinstance(each, Lookup))
     setting, allowed = next(
