@@ -403,7 +403,7 @@ def test_the_search_finds_the_page_about_a_word_first(page):
     }
 
     assert {query: results(page, query)[0] for query in wanted} == wanted
-    assert results(page, "zebra <b>") == []
+    assert results(page, "zebra <script>") == []
 
 
 @slow
@@ -450,7 +450,7 @@ def test_no_page_of_the_sidebar_is_wider_than_a_phone(page):
     for address in ["index.html", "F6.html", "source/reference/rolling.py.html", *listed]:
         page.goto(address)
         too_wide += [address] * page.evaluate(
-            "[document.documentElement, document.querySelector('article')]"
+            "[document.documentElement, ...document.querySelectorAll('article, .table-wrapper')]"
             ".some((each) => each.scrollWidth > 390)"
         )
 
