@@ -91,7 +91,7 @@ def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str]) -> None:
     assert "Assumed: what a majority holds, the primary holds too (ROL-32)" in said
     assert "Without it: followers that hold a batch count" in said
     assert "3. f1 hears that f1.1 is stored at 0" in said
-    assert said.splitlines()[-1] == "1 assumption, 1 that an invariant rests on"
+    assert said.splitlines()[-1] == "1 assumption, 1 that an invariant depends on"
 
 
 @pytest.mark.slow

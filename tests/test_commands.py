@@ -424,8 +424,8 @@ def test_a_search_up_to_symmetry_is_not_held_to_the_size_of_the_whole(
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--memory", "much"], "'much' is no size; write it as 800M or 1.5G"),
-        (["--resume"], "--resume goes on from a checkpoint: name its folder by --checkpoint"),
+        (["--memory", "much"], "'much' is not a size; write it as 800M or 1.5G"),
+        (["--resume"], "--resume needs a checkpoint: give its folder with --checkpoint"),
         (["--workers", "0"], "0 is not in the range"),
         (["--symmetry", "--reduction"], "take one of them"),
         (["roll", "--symmetry"], "roll declares no symmetries: search it without --symmetry"),

@@ -36,7 +36,7 @@ def test_a_time_that_is_no_number_is_refused(capsys: pytest.CaptureFixture[str])
     code = run(["check", SMALL, "--max-seconds", "nan"])
 
     assert code == Exit.USAGE
-    assert "'nan' is no time" in one_line(capsys.readouterr().err)
+    assert "'nan' is not a time" in one_line(capsys.readouterr().err)
 
 
 @pytest.mark.slow_except(every=9)

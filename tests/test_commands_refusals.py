@@ -93,7 +93,7 @@ def test_a_size_that_no_memory_has_is_refused(
     capsys: pytest.CaptureFixture[str], size: str
 ) -> None:
     assert run(["check", "race", "--memory", size]) == Exit.USAGE
-    assert "is no size: give 1 byte or more, as 800M or 1.5G" in capsys.readouterr().err
+    assert "is not a size: give 1 byte or more, as 800M or 1.5G" in capsys.readouterr().err
 
 
 @pytest.mark.skipif(not Path("/proc/self").exists(), reason="no folder that takes no files")

@@ -226,9 +226,9 @@ def test_what_a_tool_logs_between_its_events_is_passed_over(
         ([SENT], "the logs of producers alone do not say what was delivered"),
         ([consumer_log(ALL, [2], 0)], "the logs of consumers alone do not say what was ack"),
         ([SENT, '{"type": "ok", "process": 1}'], "any other history is judged alone"),
-        ([SENT.replace('"offset": 2', '"offset": "2"')], 'offset is "2", and no integer'),
+        ([SENT.replace('"offset": 2', '"offset": "2"')], 'offset is "2", and not an integer'),
         ([SENT.replace('"topic": "t", ', "")], "line 2: "),
-        ([SENT.replace("3}", "3")], "0.log, line 5: it is no JSON"),
+        ([SENT.replace("3}", "3")], "0.log, line 5: it is not JSON"),
         ([SENT, written([{"name": "offsets_acknowledged"}]) + SENT], "the log of a share group"),
     ],
 )
@@ -409,11 +409,23 @@ def test_a_file_that_is_given_twice_is_refused(
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        (THREE.replace("[1 1]", "[1 1"), "history.edn, line 4: it is no EDN"),
-        (THREE.replace("[1 1]", "[x 1]"), "line 4: it is no operation of the kafka workload: the"),
-        (THREE + ops("0 ok send nil"), "line 7: it is no operation of the kafka workload: process"),
-        (THREE.replace(":f :send", ":g 1", 1), "line 2: it is no operation of the kafka workload"),
-        ("{:type {" + "[" * 9000 + "]" * 9000 + " 1}}", "line 1: it is no EDN (nested too deeply)"),
+        (THREE.replace("[1 1]", "[1 1"), "history.edn, line 4: it is not EDN"),
+        (
+            THREE.replace("[1 1]", "[x 1]"),
+            "line 4: it is not an operation of the kafka workload: the",
+        ),
+        (
+            THREE + ops("0 ok send nil"),
+            "line 7: it is not an operation of the kafka workload: process",
+        ),
+        (
+            THREE.replace(":f :send", ":g 1", 1),
+            "line 2: it is not an operation of the kafka workload",
+        ),
+        (
+            "{:type {" + "[" * 9000 + "]" * 9000 + " 1}}",
+            "line 1: it is not EDN (nested too deeply)",
+        ),
         (
             f"{{:process 1, :type {'[' * 9000}{']' * 9000}}}",
             "history.edn, line 1: it is nested too deeply",

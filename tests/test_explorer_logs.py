@@ -145,8 +145,8 @@ def test_a_link_to_a_log_says_when_it_is_old_or_damaged():
         (["empty"], "has no event"),
         (["-"], "no pipe"),
         (["night", "night"], "once"),
-        (["night", "absent"], "absent is no file"),
-        (["night", "--beside", "D02"], "a log tells one run"),
+        (["night", "absent"], "absent is not a file"),
+        (["night", "--beside", "D02"], "a log shows one run"),
     ],
 )
 def test_a_log_that_cannot_be_opened_is_one_line(arguments, said, tmp_path, monkeypatch, capsys):

@@ -180,7 +180,7 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
     [
         (None, "is not installed"),
         ("exit 1", "failed"),
-        (f"echo other > pyodide-{bundle.VERSION}.tgz", "another checksum"),
+        (f"echo other > pyodide-{bundle.VERSION}.tgz", "the wrong checksum"),
     ],
 )
 def test_without_pyodide_the_site_says_what_it_left_out(npm, said, tmp_path, monkeypatch, capsys):

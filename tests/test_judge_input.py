@@ -451,7 +451,7 @@ def test_a_byte_of_another_encoding_is_damage_where_a_field_holds_it(judge, tmp_
     ("rule", "said"),
     [
         ('event = "fense"', "did you mean fence"),
-        ('event = "drop"\nmatch = "("', "no regular expression"),
+        ('event = "drop"\nmatch = "("', "not a regular expression"),
         ('event = "drop"\nnode = "$a:number"', "no conversion"),
         ('event = "drop"\nnode = "$b"', "which the line does not have"),
         ('event = "drop"\ntime = "$a:int"', "which is 'x'"),

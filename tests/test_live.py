@@ -470,7 +470,10 @@ def test_a_fault_whose_turn_never_came_leaves_the_run_undecided(against, tmp_pat
             "[kill]\ndo = 'echo why; exit 7'\nundo = 'touch undone'",
             "failed each time (exit code 7)",
         ),
-        ("timeout = 0.2\n[kill]\ndo = 'sleep 600'\nundo = 'touch undone'", "no end in 0.2 s"),
+        (
+            "timeout = 0.2\n[kill]\ndo = 'sleep 600'\nundo = 'touch undone'",
+            "it did not finish within 0.2 s",
+        ),
         ("[kill]\ndo = 'true'\nundo = 'touch undone; false'", "could not be undone"),
     ],
 )

@@ -193,7 +193,7 @@ def test_a_complaint_about_the_unchanged_reference_is_no_verdict(tmp_path: Path)
     (tmp_path / "spec" / "nothing.py").touch()
     (tmp_path / "pyproject.toml").write_text("", "utf-8")
 
-    with pytest.raises(NoTypesError, match="about what is not mutated"):
+    with pytest.raises(NoTypesError, match="in code that is not mutated"):
         well_typed(made, tmp_path)
 
 
@@ -228,7 +228,7 @@ def test_a_journal_goes_on_behind_its_last_whole_line(tmp_path: Path) -> None:
 def test_a_journal_of_other_sources_is_refused(tmp_path: Path) -> None:
     Journal(tmp_path / "journal", "these", resume=False)
 
-    with pytest.raises(JournalError, match="of other sources"):
+    with pytest.raises(JournalError, match="from other source code"):
         Journal(tmp_path / "journal", "those", resume=True)
 
 
@@ -317,7 +317,7 @@ def test_the_json_of_a_run_keeps_to_its_schema() -> None:
     ("arguments", "said"),
     [
         (["rolling:record_seel"], "did you mean"),
-        (["--resume"], "name its file by --journal"),
+        (["--resume"], "give its file with --journal"),
         (["--sample", "0"], "0 is not in the range"),
     ],
 )

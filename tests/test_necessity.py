@@ -149,7 +149,7 @@ def test_the_command_says_why_a_law_stays(capsys: pytest.CaptureFixture[str]) ->
         (["--only", "a_law_of_nobody"], "there is no invariant 'a_law_of_nobody'"),
         (
             ["--only", "--strength"],
-            "--only, --look and --negated stand without --strength and --out",
+            "--only, --look and --negated cannot be combined with --strength or --out",
         ),
         (["--look", "D09"], "--look looks at every invariant: leave out D09"),
     ],

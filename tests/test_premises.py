@@ -186,8 +186,11 @@ def test_the_command_turns_the_laws_round_that_are_named(
     ("arguments", "said"),
     [
         (["a_law_of_nobody"], "there is no invariant 'a_law_of_nobody'"),
-        (["--only"], "--only, --look and --negated stand alone: give one of them"),
-        (["--strength"], "--only, --look and --negated stand without --strength and --out"),
+        (["--only"], "--only, --look and --negated cannot be combined: give one of them"),
+        (
+            ["--strength"],
+            "--only, --look and --negated cannot be combined with --strength or --out",
+        ),
     ],
 )
 def test_the_command_turns_round_what_is_a_law_and_nothing_beside(

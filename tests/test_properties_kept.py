@@ -55,7 +55,7 @@ def test_the_command_shows_what_keeps_a_property(capsys: pytest.CaptureFixture[s
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "said"),
-    [(["S99"], "S99 is no property"), (["--format", "json"], "no other form than text")],
+    [(["S99"], "S99 is not a property"), (["--format", "json"], "only the format text")],
 )
 def test_a_wrong_call_is_one_line(
     arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]

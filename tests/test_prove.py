@@ -74,7 +74,9 @@ def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str
     assert "a_requested_roll_is_owed  ROL-15 proved" in table
     drawing = sum(step["drawing"] for step in report["steps"])
     assert 0 < drawing < sum(step["seconds"] for step in report["steps"])
-    assert f"time: {drawing:,.1f} s to draw shapes and take steps, once for all laws; " in table
+    assert (
+        f"time: {drawing:,.1f} s to draw shapes and take steps, once for all invariants; " in table
+    )
     assert "f1 sweeps" in table
     assert "bound: at most 1 segment;" in table
     assert all(f"CUT: {what}" in table for what in CUT)

@@ -1,4 +1,4 @@
-"""What is told of a refuted step: two states, a run to it, and the laws that exclude it."""
+"""What is told of a refuted step: two states, a run to it, and the invariants that exclude it."""
 
 import json
 import re
@@ -161,8 +161,8 @@ def test_a_law_left_out_is_told_with_two_states_and_no_run(
     assert "s0 at its primary: no record from 0, fenced" in out
     assert "fence f1/s0: asked -> answered: ends at 1" in out
     assert re.search(r"not reached: .*\(\d+ of faults, .* \d+ of prove, \d+ of faults with", out)
-    assert "laws that exclude the state before: a_latch_names_the_end_of_its_log" in out
-    assert "not taken for granted, and not asked for: a_latch_names_the_end_of_its_log" in out
+    assert "invariants that exclude the state before: a_latch_names_the_end_of_its_log" in out
+    assert "neither assumed nor proved: a_latch_names_the_end_of_its_log" in out
 
 
 def test_a_law_that_cannot_be_left_out_is_answered_with_those_that_can(
@@ -221,7 +221,7 @@ def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
 
     assert outcome.exit == Exit.BROKEN
     assert f"REFUTED {law} [ROL-6] at f1/s0 is recorded" in out
-    assert "reached: a run of 4 steps from the start breaks this law" in out
+    assert "reached: a run of 4 steps from the start breaks this invariant" in out
     assert f"a run that breaks {law}:\n  1. f1 opens s0" in out
     assert len(outcome.reach.traces[law].moves) == 4
 

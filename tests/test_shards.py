@@ -221,7 +221,7 @@ def test_ranges_that_are_added_up_show_what_one_campaign_of_their_seeds_does():
     [
         ("check --shard 0/2", Exit.USAGE, "shards count from 1"),
         ("check --shard 3/2", Exit.USAGE, "write it as 2/4"),
-        ("cluster --shard two", Exit.USAGE, "'two' is no shard"),
+        ("cluster --shard two", Exit.USAGE, "'two' is not a shard"),
         ("check roll --shard 2/2", Exit.NOTHING, "use at most 1 shard"),
         ("cluster --runs 1 --shard 2/2", Exit.NOTHING, "shard 2/2 has no seeds"),
         ("check open-pair --parts 2", Exit.USAGE, "that have no recorded size"),

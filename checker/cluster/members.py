@@ -215,7 +215,7 @@ class Remote:
         except MalformedError as error:
             raise ChannelError("error/protocol", f"sent a wrong message: {error}") from None
         if kind not in due:
-            raise ChannelError("error/protocol", f"said {kind[:60]} where {max(due)} is due")
+            raise ChannelError("error/protocol", f"said {kind[:60]} where {max(due)} is expected")
         return got
 
     def _answer(self, effects: Environment, message: Message) -> Message:

@@ -138,7 +138,7 @@ def check(
         raise click.UsageError(f"--{level} chooses the scopes itself: leave out {names[0]}")
     if without and folder is not None:
         raise click.UsageError(
-            "--out saves cases, which every invariant judges: leave out --without"
+            "saved cases are checked against all invariants: leave out --without"
         )
     chosen = checking.with_repairs(repairs, chosen, are_named=bool(names)) if repairs else chosen
     chosen = checking.leaving_out(without, chosen) if without else chosen

@@ -85,7 +85,7 @@ def options_for(model: Model, expected_states: int | None, given: dict[str, Any]
     if given["symmetry"] and not model.symmetries:
         raise CommandError(f"{model.name} declares no symmetries: search it without --symmetry")
     if given["resume"] and given["checkpoint"] is None:
-        raise CommandError("--resume goes on from a checkpoint: name its folder by --checkpoint")
+        raise CommandError("--resume needs a checkpoint: give its folder with --checkpoint")
     if given["symmetry"] and given["reduction"]:
         raise CommandError("--symmetry and --reduction do not go together: take one of them")
     if given["checkpoint"] is not None:

@@ -158,7 +158,9 @@ class Asked:
     def check_files(self) -> None:
         """Raise CommandError if the output options are inconsistent or cannot be written."""
         if self.events is None and (self.kinds is not None or self.skew_ms):
-            raise CommandError("--kinds and --skew-ms shape the event log: add --events FILE")
+            raise CommandError(
+                "--kinds and --skew-ms apply only to the event log: add --events FILE"
+            )
         if self.events and self.history and self.events.resolve() == self.history.resolve():
             raise CommandError(f"--events and --history both name {self.events}: give two files")
         if self.out is not None:

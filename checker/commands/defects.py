@@ -83,13 +83,17 @@ def defects(  # noqa: C901 - one case for each option
     """
     if is_harm:
         if is_compared or is_only or is_looking or is_negated:
-            raise click.UsageError("--harm stands without --strength, --only, --look and --negated")
+            raise click.UsageError(
+                "--harm cannot be combined with --strength, --only, --look or --negated"
+            )
         return show_harm(names, folder, form)
     if looks := is_only + is_looking + is_negated:
         if looks > 1:
-            raise click.UsageError("--only, --look and --negated stand alone: give one of them")
+            raise click.UsageError(
+                "--only, --look and --negated cannot be combined: give one of them"
+            )
         if is_compared or folder is not None:
-            said = "--only, --look and --negated stand without --strength and --out"
+            said = "--only, --look and --negated cannot be combined with --strength or --out"
             raise click.UsageError(said)
         if is_looking and names:
             raise click.UsageError(f"--look looks at every invariant: leave out {names[0]}")

@@ -162,7 +162,7 @@ def link_to_log(paths: list[Path], mapping: str | None = None) -> Link:
     for path in paths:
         if not os.path.isfile(path):  # noqa: PTH113 - a link is too long a name for Path
             raise CommandError(
-                f"{path} is no file: name one thing to open, or the files of one log (no pipe)"
+                f"{path} is not a file: name one thing to open, or the files of one log (no pipe)"
             )
     rules = read_mapping(mapping) if mapping else None
     name = paths[0].name + f" and {len(paths) - 1} more" * (len(paths) > 1)

@@ -270,7 +270,7 @@ def show_places(form: Format) -> Exit:
             say(line)
         say("")
     say(
-        f"{counted(len(PLACES), 'place')}. `malachi-model check NAME` searches a world that is"
+        f"{counted(len(PLACES), 'place')}. `malachi-model check NAME` searches a scope that is"
         " named whole, counts its states, and judges its invariants again."
     )
     return Exit.OK
@@ -369,5 +369,5 @@ def assumptions(names: tuple[str, ...], is_checklist: bool, form: Format) -> int
     else:
         write_text(searched.caught, is_told=bool(names))
         fallen = len(searched.caught) - len(searched.missed)
-        say(f"{counted(len(searched.caught), 'assumption')}, {fallen} that an invariant rests on")
+        say(f"{counted(len(searched.caught), 'assumption')}, {fallen} that an invariant depends on")
     return searched.exit

@@ -74,7 +74,7 @@ def mutants(
     if a mutant listed there is caught.
     """
     if resume and path is None:
-        raise CommandError("--resume goes on from a journal: name its file by --journal")
+        raise CommandError("--resume needs a journal: give its file with --journal")
     plan = Plan(names, sample, seed, by, workers or min(2, cores()), max_seconds)
     if is_listed:
         for mutant in sampled(named(plan), sample, seed):

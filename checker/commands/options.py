@@ -57,10 +57,10 @@ def size(text: str) -> int:
     """Parse a size such as `800M` or `1.5G` into bytes."""
     found = SIZE.fullmatch(text)
     if found is None:
-        raise click.BadParameter(f"{text!r} is no size; write it as 800M or 1.5G")
+        raise click.BadParameter(f"{text!r} is not a size; write it as 800M or 1.5G")
     number_of = float(found[1]) * UNITS[found[2].upper()]
     if not 1 <= number_of < MOST_BYTES:
-        raise click.BadParameter(f"{text!r} is no size: give 1 byte or more, as 800M or 1.5G")
+        raise click.BadParameter(f"{text!r} is not a size: give 1 byte or more, as 800M or 1.5G")
     return int(number_of)
 
 
@@ -84,7 +84,7 @@ def seconds(text: str) -> float:
     with suppress(ValueError):
         if float(text) > 0:
             return float(text)
-    raise click.BadParameter(f"{text!r} is no time: give seconds, more than 0")
+    raise click.BadParameter(f"{text!r} is not a time: give seconds, more than 0")
 
 
 OPTIONS = (
@@ -142,7 +142,7 @@ def shard(text: str) -> Shard:
     found = SHARD.fullmatch(text)
     if found is None or not 1 <= int(found[1]) <= int(found[2]) <= MOST_PARTS:
         said = f"write it as 2/4; shards count from 1, and there are up to {MOST_PARTS:,}"
-        raise click.BadParameter(f"{text!r} is no shard: {said}")
+        raise click.BadParameter(f"{text!r} is not a shard: {said}")
     return Shard(int(found[1]), int(found[2]))
 
 

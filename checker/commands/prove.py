@@ -102,7 +102,9 @@ class Outcome:
             if failed and row.verdict == "proved":
                 row.verdicts.add("unknown")
                 said = ", ".join(f"{each.law} is {each.verdict}" for each in failed)
-                self.unknown.append((row.law, f"its proof assumes the other laws, and {said}"))
+                self.unknown.append(
+                    (row.law, f"its proof assumes the other invariants, and {said}")
+                )
 
     @property
     def exit(self) -> Exit:
@@ -173,19 +175,19 @@ def write_text(outcome: Outcome, asked: Asked, *, is_long: bool, is_verbose: boo
         " fences and reads; every integer"
     )
     if asked.without:
-        say(f"not taken for granted, and not asked for: {', '.join(sorted(asked.without))}")
+        say(f"neither assumed nor proved: {', '.join(sorted(asked.without))}")
     for what, why in CUT.items():
         say(f"CUT: {what}: {why}")
     drawing = sum(float(str(each["drawing"])) for each in outcome.results)
     say(
-        f"time: {drawing:,.1f} s to draw shapes and take steps, once for all laws;"
-        f" {sum(row.seconds for row in rows):,.1f} s to judge {counted(len(rows), 'law')} on them"
-        " (each when it was proved)"
+        f"time: {drawing:,.1f} s to draw shapes and take steps, once for all invariants;"
+        f" {sum(row.seconds for row in rows):,.1f} s to judge {counted(len(rows), 'invariant')}"
+        " on them (each when it was proved)"
     )
     shapes = sum(int(str(each["shapes"])) for each in outcome.results)
     say(
-        f"{outcome.verdict}: {counted(len(rows), 'law')}, {counted(len(outcome.results), 'step')},"
-        f" {counted(shapes, 'shape')}"
+        f"{outcome.verdict}: {counted(len(rows), 'invariant')},"
+        f" {counted(len(outcome.results), 'step')}, {counted(shapes, 'shape')}"
     )
 
 
@@ -242,16 +244,16 @@ def write_refuted(step: str, law: Mapping[str, Any], reach: Reach) -> None:
     trace = reach.traces.get(law["law"])
     if trace is not None:
         steps = counted(len(trace.moves), "step")
-        say(f"  reached: a run of {steps} from the start breaks this law, see below")
+        say(f"  reached: a run of {steps} from the start breaks this invariant, see below")
     else:
         states = ", ".join(f"{count:,} of {world}" for world, count in reach.worlds)
-        say(f"  not reached: no run breaks this law in the states that were searched ({states})")
+        say(f"  not reached: no run breaks this invariant in the searched states ({states})")
     if told["excluded_by"]:
-        say(f"  laws that exclude the state before: {', '.join(told['excluded_by'])}")
+        say(f"  invariants that exclude the state before: {', '.join(told['excluded_by'])}")
     elif trace is None:
         say(
-            "  no law that is known excludes the state before: one is missing that does, or a run"
-            " comes to it in a larger world"
+            "  no known invariant excludes the state before: such an invariant is missing,"
+            " or a run reaches that state in a larger scope"
         )
 
 
@@ -382,8 +384,8 @@ def prove(
     if repairs or mode == "raft":
         if names or is_listed:
             raise CommandError(
-                "in the mode raft the invariants are proved together: drop LAW and --list, and"
-                " see them with -v"
+                "in the mode raft the invariants are proved together: drop INVARIANT and --list,"
+                " and see them with -v"
             )
         kept, changed = (
             repairs_without(repairs, without),
@@ -456,11 +458,11 @@ def taken_out(names: Sequence[str]) -> frozenset[str]:
     known = [law.__name__ for law in TAKEN_OUT]
     for name in names:
         if name not in known:
-            near = unknown("law", name, known)
+            near = unknown("invariant", name, known)
             if name not in law_names() and "did you mean" in near:
                 raise CommandError(near)
             raise CommandError(
-                f"no law {name} can be left out; these can, as states can be drawn without them:"
+                f"no invariant {name} can be left out; states can be drawn without these:"
                 f" {', '.join(known)}"
             )
     return frozenset(names)
@@ -487,7 +489,7 @@ def not_proved(name: str) -> str:
     """
     law = known_laws().get(name)
     if law is None:
-        return unknown("law", name, known_laws(), "malachi-model prove --list")
+        return unknown("invariant", name, known_laws(), "malachi-model prove --list")
     where = f"in {', '.join(law.scopes)}" if law.scopes else "in findings"
     return f"{name} is not proved: the search alone judges it, {where}"
 
@@ -510,7 +512,7 @@ def list_laws(names: Sequence[str], form: Format) -> None:
     proved = sum(bool(law["is_proved"]) for law in chosen)
     both = sum(bool(law["is_proved"] and law["scopes"]) for law in chosen)
     say(
-        f"{counted(len(chosen), 'law')}: {proved} proved, {both} of them searched too,"
+        f"{counted(len(chosen), 'invariant')}: {proved} proved, {both} of them searched too,"
         f" {len(chosen) - proved} searched alone"
     )
 

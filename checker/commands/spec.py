@@ -72,7 +72,7 @@ def spec_command(
 
         return break_clauses(wanted) if is_break else trace_clauses(wanted, form)
     if form in {"markdown", "html"}:
-        raise CommandError(f"--format {form} is a form of --trace: add it")
+        raise CommandError(f"--format {form} applies only to --trace: add that option")
     found = find_all(wanted)
     if form == "json":
         content = {"found": [asdict(each) for each in found], "names": list(names())}

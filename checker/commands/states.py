@@ -206,7 +206,7 @@ def graph_command(
     """
     (scope,) = scopes_named([name])
     if is_minimised and not parts:
-        raise CommandError("--minimise needs --project: say which parts are seen")
+        raise CommandError("--minimise needs --project: name the parts of the state to keep")
     graph = whole_graph(scope, depth, max_states)
     for condition in wheres:
         graph = where_shown(graph, condition)

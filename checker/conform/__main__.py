@@ -30,7 +30,7 @@ def main() -> None:
 
         broker = faulty.faulty_broker_named(given.wrong)
         if broker is None:
-            parser.error(f"there is no wrong broker {given.wrong}")
+            parser.error(f"there is no defective broker {given.wrong}")
         adapter = broker.adapter(repairs)
     if given.tcp:
         serve_socket(adapter)

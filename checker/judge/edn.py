@@ -113,7 +113,7 @@ def parsed_piece(source: Source, piece: list[tuple[int, str]]) -> Iterator[tuple
     except ValueError as error:
         if len(piece) == 1:
             said = " ".join(str(error).split()).replace("EOF Reached", "a bracket is not closed")
-            raise source.error(piece[0][0], f"it is no EDN ({brief(said)})") from None
+            raise source.error(piece[0][0], f"it is not EDN ({brief(said)})") from None
         found = []
     if len(piece) == 1:
         yield from ((piece[0][0], each) for each in found)

@@ -167,7 +167,7 @@ def read(
 def promise(header: object) -> Promise:
     """Parse the guarantees that the header of a history declares."""
     if not isinstance(header, dict) or header.get("format") != FORMAT:
-        raise HistoryError(f"it is no header of {FORMAT}")
+        raise HistoryError(f"it is not a header of {FORMAT}")
     given = {name: header[name] for name in SETTINGS if header.get(name) is not None}
     for name, value in given.items():
         known = get_args(SETTINGS[name])
@@ -218,7 +218,7 @@ class Calls:
             if found.get("client", each[1]) == each[1] and found.get("process", each[2]) == each[2]
         ]
         if not own:
-            raise HistoryError(f"{outcome} {number} ends what is not open")
+            raise HistoryError(f"{outcome} {number} ends a call that is not open")
         if len(own) > 1:
             clients = " or ".join(shown(each[1]) for each in own)
             said = f"{outcome} {number} may end a call of {clients}"
@@ -233,7 +233,7 @@ class Calls:
 def event_of(found: object, calls: Calls) -> Event | int:
     """Parse a line into an event, or into the count of a footer. Unknown fields are ignored."""
     if not isinstance(found, dict):
-        raise HistoryError("it is no object")
+        raise HistoryError("it is not an object")
     if "footer" in found:
         return footer(found)
     kinds = KINDS & found.keys()
@@ -318,7 +318,7 @@ def ended(outcome: Outcome, found: dict[str, Any], calls: Calls) -> Ended:
 def records(value: object, name: str) -> tuple[tuple[str | None, str], ...]:
     """Parse a list of records into pairs of key and value."""
     if not isinstance(value, list):
-        raise HistoryError(f"{name} is {shown(value)}, and no list")
+        raise HistoryError(f"{name} is {shown(value)}, and not a list")
     made = []
     for each in value:
         if not isinstance(each, dict) or "value" not in each:
@@ -336,7 +336,7 @@ def content(value: object) -> str:
 def number_of(value: object, name: str) -> int:
     """Return the value as a non-negative integer, or raise HistoryError."""
     if type(value) is not int or value < 0:
-        raise HistoryError(f"{name} is {shown(value)}, and no integer from 0")
+        raise HistoryError(f"{name} is {shown(value)}, and not an integer of 0 or more")
     return value
 
 

@@ -45,7 +45,7 @@ def judge(source: Source, operations: Iterable[tuple[int, Any]], *, is_complete:
                 history.take(line, operation)
             except (AttributeError, IndexError, KeyError, TypeError, ValueError) as error:
                 named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
-                said = f"it is no operation of the kafka workload: {brief(named)}"
+                said = f"it is not an operation of the kafka workload: {brief(named)}"
                 raise source.error(line, said) from None
             except RecursionError:
                 raise source.error(line, "it is nested too deeply") from None
@@ -111,7 +111,7 @@ class History:
     def take(self, line: int, entry: object) -> None:
         """Process the next entry. Raises KeyError, IndexError, TypeError or ValueError."""
         if not isinstance(entry, Mapping):
-            raise TypeError("it is no map")
+            raise TypeError("it is not a map")
         self._time += 1
         who, kind = entry["process"], name_of(entry["type"])
         if type(who) is not int:
@@ -125,7 +125,7 @@ class History:
         if kind not in OUTCOMES:
             raise ValueError(f"its type is {kind}, and not one of invoke, {', '.join(OUTCOMES)}")
         if who not in self._open:
-            raise ValueError(f"process {who} ends what it had not begun")
+            raise ValueError(f"process {who} ends an operation that it did not begin")
         self._ended(who, line, kind, entry)
 
     def _ended(self, who: int, line: int, kind: str, entry: Operation) -> None:
@@ -227,11 +227,13 @@ class History:
                     self._is_kafka = True
                     self._sent(Spot(line), began, asked, "info", {}, None)
             except (LookupError, RecursionError, TypeError, ValueError):
-                raise self._source.error(line, "it is no operation of the kafka workload") from None
+                raise self._source.error(
+                    line, "it is not an operation of the kafka workload"
+                ) from None
         if not self._is_kafka:
             others = brief(", ".join(sorted(self._others)))
             raise HistoryError(
-                f"{self._source.name} is no history of the kafka workload, whose operations are "
+                f"{self._source.name} is not a history of the kafka workload, whose operations are "
                 f"send, poll and txn{others and ': its operations are '}{others}"
             )
         verdict = self._verdict
@@ -289,5 +291,5 @@ def pair_of(term: Any) -> tuple[int | None, Any]:  # noqa: ANN401 # whatever the
 def whole(offset: object) -> int:
     """Return an offset unchanged. Raises TypeError if it is not an integer."""
     if type(offset) is not int:
-        raise TypeError(f"the offset {offset} is no integer")
+        raise TypeError(f"the offset {offset} is not an integer")
     return offset

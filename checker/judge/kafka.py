@@ -89,7 +89,7 @@ def event_in(source: Source, number: int, line: bytes) -> tuple[str, dict[str, A
         found = orjson.loads(brace + rest)
     except orjson.JSONDecodeError:
         if line.endswith(b"\n"):
-            raise source.error(number, "it is no JSON") from None
+            raise source.error(number, "it is not JSON") from None
         return None
     name, inner = found.get("name"), found.get("log")
     if name is None and isinstance(inner, str):  # Docker's json-file
@@ -413,7 +413,7 @@ def topic_of(found: dict[str, Any]) -> str:
     """Return the topic of an event. Raises TypeError if it is not a string."""
     topic = found["topic"]
     if not isinstance(topic, str):
-        raise TypeError(f"topic is {shown(topic)}, and no string")
+        raise TypeError(f"topic is {shown(topic)}, and not a string")
     return topic
 
 
@@ -426,5 +426,5 @@ def whole(found: dict[str, Any], name: str) -> int:
     """Return an integer field of an event. Raises TypeError if it has another type."""
     value = found[name]
     if type(value) is not int:
-        raise TypeError(f"{name} is {shown(value)}, and no integer")
+        raise TypeError(f"{name} is {shown(value)}, and not an integer")
     return value

@@ -231,7 +231,7 @@ class Batch(NamedTuple):
         end = cursor.at + size
         entries = [self.entry.read(cursor) for _ in range(count)]
         if inflated != size or cursor.at != end:
-            raise FrameError("a batch has another size than it says")
+            raise FrameError("a batch does not have the size that it declares")
         return entries
 
 
@@ -359,7 +359,7 @@ def decoded(layout: Row | Kinds, payload: bytes) -> Fields:
     cursor = Cursor(payload)
     fields = layout.read(cursor)
     if cursor.at != len(payload):
-        raise FrameError("it goes on after its last field")
+        raise FrameError("it has bytes after its last field")
     return fields
 
 

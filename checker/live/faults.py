@@ -163,7 +163,7 @@ async def run_command(command: str, seconds: float, variables: Mapping[str, str]
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             await process.wait()
-            raise FaultError(f"no end in {seconds:g} s") from None
+            raise FaultError(f"it did not finish within {seconds:g} s") from None
         if code:
             output.seek(max(0, output.seek(0, os.SEEK_END) - 4096))
             last = text_of(output.read()).strip().splitlines()[-1:]

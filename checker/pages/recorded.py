@@ -198,7 +198,7 @@ def scope_of(record: Record | Assumption) -> Scope:
     """Return the scope in which a defect, finding or assumption is searched."""
     scope = scope_named(record.scope)
     if scope is None:
-        raise LookupError(f"{record.name} is searched in {record.scope}, which is no scope")
+        raise LookupError(f"{record.name} is searched in {record.scope}, which is not a scope")
     return scope
 
 

@@ -121,7 +121,9 @@ def keep_exported(folder: Path, stem: str, exported: "Exported", *, has_defect: 
         return
     write_file(folder / f"{stem}.jsonl", exported.calls, parents=True)
     if exported.departs_at is not None and not has_defect:
-        complain(f"{stem}.jsonl: from step {exported.departs_at} on, no calls lead where it leads")
+        complain(
+            f"{stem}.jsonl: from step {exported.departs_at} on, no calls reach the same states"
+        )
 
 
 def stem_of(name: str) -> str:

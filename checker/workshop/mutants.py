@@ -193,7 +193,7 @@ def well_typed(mutants: Sequence[Mutant], root: Path) -> frozenset[str]:
     Raises NoTypesError if mypy is missing, or reports an error in the reference itself.
     """
     if find_spec("mypy") is None:
-        raise NoTypesError("mypy is not installed: it sorts out what no test need look at")
+        raise NoTypesError("mypy is not installed: it is needed to discard ill-typed mutants")
     by_page: Mapping[Page, list[Mutant]] = defaultdict(list)
     for mutant in mutants:
         by_page[mutant.page].append(mutant)
@@ -259,7 +259,7 @@ def _complaints(copied: Path, config: Path, owners: Mapping[str, Mapping[int, st
         path = str(Path(found[1]).relative_to(copied.resolve()))
         owner = owners.get(path, {}).get(int(found[2]))
         if owner is None:
-            raise NoTypesError(f"mypy complains about what is not mutated: {line}")
+            raise NoTypesError(f"mypy reports an error in code that is not mutated: {line}")
         wrong.add(owner)
     if run.returncode not in {0, 1}:
         raise NoTypesError(f"mypy does not run: {(run.stderr or run.stdout).strip()}")

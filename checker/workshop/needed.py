@@ -155,7 +155,7 @@ def only_lines(
 def look() -> Exit:
     """For each invariant, look for a defect that no other catches; rewrite `necessity.toml`."""
     if not is_checkout():
-        raise CommandError("--look writes a page of a checkout, and this is none")
+        raise CommandError("--look rewrites necessity.toml, so it needs a checkout")
     tasks = [(each, scope) for each in FAULTS.values() for scope in worlds_of(each)]
     came, left = on_two_cores(_found, tasks, lambda task: f"{task[0].name} in {task[1]}")
     if left:
@@ -165,7 +165,7 @@ def look() -> Exit:
     kept = [chosen.get(law.name) or entries().get(law.name) for law in to_list()]
     PAGE.write_text(written([each for each in kept if each is not None]), "utf-8")
     missing = sum(each is None for each in kept)
-    say(f"{counted(len(kept), 'invariant')}, {missing} without a change or a reason")
+    say(f"{counted(len(kept), 'invariant')}, {missing} without a defect or a reason")
     return Exit.BROKEN if missing else Exit.OK
 
 

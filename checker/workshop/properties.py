@@ -126,12 +126,12 @@ def shown(kept: Kept, kind: Kind) -> tuple[str, ...]:
 def keep_properties(wanted: Sequence[str], form: str) -> Exit:
     """Print what checks each named property, or each property; fail if one has no check."""
     if form != "text":
-        raise CommandError("--properties has no other form than text")
+        raise CommandError("--properties has only the format text")
     kept = table()
     names = {name.upper() for name in wanted}
     unknown = sorted(names - {each.name for each in kept})
     if unknown:
-        raise CommandError(f"{unknown[0]} is no property: they are S1 to S38 and P1 to P10")
+        raise CommandError(f"{unknown[0]} is not a property: they are S1 to S38 and P1 to P10")
     chosen = [each for each in kept if not names or each.name in names]
     missing = [hole for each in chosen for hole in each.holes()]
     say("\n".join([as_text(chosen), *missing]))

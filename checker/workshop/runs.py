@@ -56,7 +56,7 @@ class Journal:
             self.lines = _read(path)
             if self.lines[:1] != [("sources", sources)]:
                 raise JournalError(
-                    f"{path} is of other sources than these: remove it, or no --resume"
+                    f"{path} is from other source code: remove it, or leave out --resume"
                 )
             _rewrite(path, self.lines)
         else:
@@ -353,7 +353,7 @@ class Run:
         probed = self.journal.of("probed")
         failed = [each["name"] for each in probed if each["failed"]]
         if failed:
-            raise PoolError(f"{failed[0]} fails without any mutant: mend it first")
+            raise PoolError(f"{failed[0]} fails without any mutant: fix it first")
         names = {scope.name for scope in judging_scopes()}
         return (
             by_probe([each for each in probed if each["name"] not in names]),

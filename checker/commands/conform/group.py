@@ -74,7 +74,9 @@ def serve_command(*, tcp: bool, wrong: str | None, repairs: tuple[str, ...]) -> 
         broker = faulty_broker_named(wrong)
         if broker is None:
             names = [each.name for each in FAULTY_BROKERS]
-            raise unknown_name("wrong broker", wrong, names, "malachi-model conform list --wrong")
+            raise unknown_name(
+                "defective broker", wrong, names, "malachi-model conform list --wrong"
+            )
         adapter = broker.adapter(repairs)
     if tcp:
         serve_socket(adapter)
@@ -162,14 +164,14 @@ def list_command(*, wrong: bool, caught: bool, is_covered: bool) -> int:
         ops = [each.name for each in OPERATIONS.values() if each.profile == profile]
         say(f"{profile}: {', '.join(ops)}")
     say(f"{DEFENSIVE}: the scenarios with inputs that no caller and no control plane produce")
-    say(f"{len(shipped())} scenarios; walks are drawn by run --walks")
+    say(f"{len(shipped())} scenarios; `run --walks` adds random ones")
     return Exit.OK
 
 
 def say_where_caught() -> int:
     """Print the scenario that catches each defective broker; return a failure code if none does."""
     every = [(broker, where_caught(broker, shipped())) for broker in FAULTY_BROKERS]
-    say(f"{'':<5} {'mistake':<34} level calls shrunk scenario")
+    say(f"{'':<5} {'defect':<34} level calls shrunk scenario")
     for broker, found in every:
         where = (
             "survives"
@@ -179,7 +181,7 @@ def say_where_caught() -> int:
         say(f"{broker.name:<5} {broker.title:<34} {where}")
     caught = [found for _, found in every if found is not None]
     few = sum(found.shrunk <= FEW for found in caught)
-    say(f"{len(caught)} of {len(every)} wrong brokers are caught")
+    say(f"{len(caught)} of {len(every)} defective brokers are caught")
     say(
         f"{few} of {len(every)} ({few / len(every):.0%}) are shown in {FEW} calls or fewer, none of"
         " which can be left out"
@@ -199,7 +201,7 @@ def init_command(lang: str, folder: Path) -> None:
     try:
         for name in found:
             if (folder / name).exists():
-                raise CommandError(f"{folder / name} is there already: nothing was written")
+                raise CommandError(f"{folder / name} already exists: nothing was written")
         folder.mkdir(parents=True, exist_ok=True)
         for name, text in found.items():
             (folder / name).write_text(text, "utf-8")

@@ -97,7 +97,7 @@ class Asked:
             for name in (name for name, value in options.items() if value and not is_allowed):
                 raise CommandError(f"--{name} {why}")
         if len(self.text) > LONGEST_TEXT:
-            raise CommandError(f"--text may have {LONGEST_TEXT:,} characters")
+            raise CommandError(f"--text may have at most {LONGEST_TEXT:,} characters")
 
     def demo_name(self) -> str:
         """Return what the report calls the demo cluster, or an empty string without --demo."""

@@ -317,7 +317,7 @@ def run(**given: Any) -> int:  # noqa: ANN401 # click's own
         deliver()
     asked.reports.refuse_shared(asked.known_path)
     if asked.jobs < 1 or (asked.jobs > 1 and asked.adapter.address is not None):
-        raise CommandError("-j is 1 or more, and 1 where --connect names the one adapter")
+        raise CommandError("-j must be 1 or more, and exactly 1 with --connect")
     refuse_unknown(asked.scopes)
     known = known_failures(asked.known_path)
     before = Earlier((*known, *earlier_list(asked.reports.write_known)), today())

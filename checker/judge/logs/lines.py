@@ -281,7 +281,7 @@ class LogFile:
         if b"\0" in raw and self._header is None:
             raise CommandError(f"{self._name} is neither UTF-8 nor UTF-16: save it as UTF-8")
         if b"\0" in raw or is_misread(raw):
-            raise MalformedError("damaged or in another encoding, and taken for a lost event")
+            raise MalformedError("damaged or in another encoding, and counted as a lost event")
 
     def _take_other(self, number: int, raw: bytes, line: Item) -> None:
         """Handle a line that is not an event: a header, a footer, an error or other text."""
@@ -345,7 +345,7 @@ class LogFile:
 
     def _event(self, number: int, name: str, line: Line) -> Event:
         if self._header is None:
-            said = "no header stands before the first event, so no kind counts as complete"
+            said = "no header comes before the first event, so no kind counts as complete"
             said += "; join rotated files in their order: `cat OLD NEW | malachi-model judge -`"
             self._flawed("header", Exit.UNDETERMINED, number, said)
             self._header = Header()
@@ -397,11 +397,11 @@ def object_in(raw: bytes, *, is_native: bool) -> Line | None:
     begun = OBJECT.search(raw)
     before = raw[: begun.start() if begun else None]
     if b'"event":' in before:
-        raise MalformedError("the beginning of this line is missing; it is taken for a lost event")
+        raise MalformedError("the beginning of this line is missing; it counts as a lost event")
     if begun is None:
         return None
     if PIECE.search(before):
-        raise MalformedError("a line that was cut off runs into this one; both are taken for lost")
+        raise MalformedError("a line that was cut off runs into this one; both count as lost")
     end = raw.rfind(b"}") + 1
     found: Line
     try:
@@ -442,7 +442,7 @@ def why_unread(raw: bytes, error: orjson.JSONDecodeError) -> str:
         raw.decode()
     except UnicodeDecodeError as undecodable:
         return f"not UTF-8 at byte {undecodable.start}: save the file as UTF-8"
-    return f"not JSON, and taken for a lost event: {error.msg}, column {error.colno}"
+    return f"not JSON, and counted as a lost event: {error.msg}, column {error.colno}"
 
 
 def batches_of(path: Path, size: int, stream: RawIOBase | None = None) -> Iterator[Batch]:

@@ -73,7 +73,7 @@ def template_of(term: object) -> Template:
         row = [template_of(each) for each in term]
         return lambda line: [None if (value := part(line)) is MISSING else value for part in row]
     if not isinstance(term, str | int):
-        raise MalformedError(f"{term} is no value of an event")
+        raise MalformedError(f"{term} is not a valid value for an event")
     if not isinstance(term, str) or not term.startswith("$"):
         return lambda _: term
     if term.startswith("$$") or term == "$null":
@@ -187,7 +187,7 @@ class LogMapping:
             return list(self._records(value or {}, is_repaired=is_repaired))
         said = raw.decode(errors="replace").rstrip("\r\n")
         if value is None and self._has_two(said):
-            raise MalformedError("two events stand on this line; both are taken for lost")
+            raise MalformedError("this line has two events; both count as lost")
         if value is None and self._is_run_into(said):
             raise MalformedError(
                 "other text touches the last field of this event, which may be cut short; if that"

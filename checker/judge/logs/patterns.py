@@ -55,6 +55,6 @@ def pattern_of(term: Term, name: str) -> re.Pattern[str] | None:
     try:
         return re.compile(PIECE.sub(in_python, pattern))
     except (re.error, OverflowError, ValueError) as error:
-        raise MalformedError(f"{name} is no regular expression: {error!s:.200}") from None
+        raise MalformedError(f"{name} is not a regular expression: {error!s:.200}") from None
     except RecursionError:
         raise MalformedError(f"{name} is nested too deep: use fewer groups") from None

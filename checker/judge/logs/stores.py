@@ -54,7 +54,7 @@ def copy_after(event: Event, segment_id: SegmentId) -> Copy | None:
             return None
         case _:
             due = '{"ok": LAST}' if place.name == "append" else '{"ok": [END, BYTES]}'
-            raise MalformedError(f"reply is no error, and not {due} in whole numbers")
+            raise MalformedError(f"reply is neither an error nor {due} in integers")
 
 
 class Store:

@@ -66,7 +66,7 @@ def pyodide() -> dict[str, bytes]:
     if not is_genuine(archive):
         archive = fetched()
         if not is_genuine(archive):
-            raise NoPyodideError(f"what npm fetched as Pyodide {VERSION} has another checksum")
+            raise NoPyodideError(f"what npm fetched as Pyodide {VERSION} has the wrong checksum")
         with suppress(OSError):
             cache.write_file(name, b64encode(archive).decode())
     with tarfile.open(fileobj=BytesIO(archive)) as package:

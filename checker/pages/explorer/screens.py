@@ -193,7 +193,7 @@ def screen_of_log(link: Link, request: Request) -> Screen:
     """Return the screen for one event of a log; by default, the event that `judge` names."""
     if request.search or request.save or request.beside or link.beside:
         raise ExplorerError(
-            "a log tells one run, and only in part: it cannot be searched, played under other"
+            "a log shows one run, and only in part: it cannot be searched, played under other"
             " rules or saved as a case. Its link keeps it"
         )
     log = excerpt_in(link.log)
