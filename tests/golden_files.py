@@ -15,6 +15,7 @@ from collections import defaultdict
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
+from tempfile import gettempdir
 
 import pytest
 
@@ -23,17 +24,23 @@ FOLDER = TESTS / "golden"
 INDENT = "    "
 VARYING = (
     (r"\b(127\.0\.0\.1|localhost):\d{4,5}\b", r"\1:PORT"),
-    (r"\b\d+\.\d+ s\b", "TIME s"),
+    (r" *\b\d+\.\d+ s\b", " TIME s"),
+    (r"\b((?:spec|reference|checker|tests)/[\w/]+\.(?:py|md)):\d+", r"\1:LINE"),
     (r"\b0x[0-9a-f]{9,}\b", "ADDRESS"),
+    (r"\([0-9a-f]{12}\)", "(HASH)"),
 )
 """Patterns of what differs from run to run, each with its replacement."""
 UNPRINTABLE = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]| $", re.MULTILINE)
+REPEATED = re.compile(r"(\S)\1{49,}")
 SIBLINGS = pytest.StashKey[frozenset]()
 """The names of all cases of an item's test function, whichever of them are selected."""
 
 
 def path_of(command):
-    """The golden file of a command, such as `check` or `conform run`."""
+    """The golden file of a command, such as `check` or `conform run`, or of a list of arguments."""
+    if not isinstance(command, str):
+        names = (" ".join(command[:2]), command[0])
+        command = next((name for name in names if path_of(name).exists()), "malachi-model")
     return FOLDER / f"{command.replace(' ', '-')}.txt"
 
 
@@ -83,6 +90,7 @@ def name_of(item):
     if line := item.get_closest_marker("transcript"):
         return f"$ {line.args[0]}"
     case = item.name.removeprefix(item.originalname)
+    case = case.replace(sys.executable, "python").replace(f"{TESTS.parent}/", "")
     if len(case) > 70:
         case = f"{case[:60]}...{zlib.crc32(case.encode()):08x}]"
     return f"{item.path.name}::{item.originalname}{case}"
@@ -119,6 +127,7 @@ class Golden:
         self.texts = defaultdict(list)
         self.places = (
             (re.escape(str(temporary)) + r"/[\w.-]+", "TMP"),
+            (re.escape(gettempdir()) + r"/malachi-model-[\w-]+", "TMP"),
             (re.escape(sys.executable), "python"),
             (re.escape(f"{TESTS.parent}/") + "(src/malachi_model/)?", ""),
         )
@@ -130,15 +139,15 @@ class Golden:
         contain one of them are stored.
         """
         text = "\n".join(map(str, text)) if isinstance(text, list | tuple) else str(text)
-        if naming:
+        if naming := [str(each) for each in naming]:
             assert [each for each in naming if each not in text] == [], text
             lines = text.splitlines()
             text = "\n".join(line for line in lines if any(each in line for each in naming))
         for pattern, replacement in (*self.places, *VARYING):
             text = re.sub(pattern, replacement, text)
         text = UNPRINTABLE.sub(lambda found: f"<{ord(found[0]):02x}>", text).rstrip("\n")
-        assert text, "nothing was printed"
-        self.texts[path_of(command)].append(text)
+        text = REPEATED.sub(lambda found: f"<{len(found[0])} times {found[1]}>", text)
+        self.texts[path_of(command)].append(text or "<nothing>")
 
     @contextmanager
     def raises(self, command, kind, *naming):

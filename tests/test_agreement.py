@@ -24,10 +24,10 @@ def test_a_model_with_progress_goals_is_not_compared():
     assert compared("relay", relay(0)) is None
 
 
-def test_two_searches_with_different_verdicts_are_reported():
+def test_two_searches_with_different_verdicts_are_reported(golden):
     holds = compared("counted", fencecore(2, 1, 1))
     broken = compared("counted", fencecore(2, 1, 1, has_defect=True))
 
     mixed = replace(holds, symmetric=broken.symmetric)
 
-    assert list(mixed.disagreements()) == ["counted: broken up to symmetry, holds whole"]
+    golden("check", list(mixed.disagreements()))

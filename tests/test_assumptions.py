@@ -83,7 +83,7 @@ def test_the_ledger_is_reported_as_json(capsys: pytest.CaptureFixture[str]) -> N
     ]
 
 
-def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str], golden) -> None:
     code = run(["assumptions", "PRIMARY-STORES-FIRST"])
 
     said = capsys.readouterr().out
@@ -91,7 +91,7 @@ def test_a_named_assumption_is_told(capsys: pytest.CaptureFixture[str]) -> None:
     assert "Assumed: what a majority holds, the primary holds too (ROL-32)" in said
     assert "Without it: followers that hold a batch count" in said
     assert "3. f1 hears that f1.1 is stored at 0" in said
-    assert said.splitlines()[-1] == "1 assumption, 1 that an invariant depends on"
+    golden("assumptions", said.splitlines()[-1])
 
 
 @pytest.mark.slow
@@ -106,7 +106,7 @@ def test_copies_that_refuse_a_batch_are_told_as_refusing_it(
 
 
 def test_an_assumption_that_is_worth_something_else_fails(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     pinned = next(each for each in ASSUMPTIONS if each.name == "A3")
     moved = replace(pinned, steps=4)
@@ -115,14 +115,14 @@ def test_an_assumption_that_is_worth_something_else_fails(
     code = run(["assumptions"])
 
     assert code == Exit.BROKEN
-    assert "A3 is pinned to" in capsys.readouterr().out
+    golden("assumptions", capsys.readouterr().out, "A3")
 
 
-def test_an_unknown_assumption_gets_one_line(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unknown_assumption_gets_one_line(capsys: pytest.CaptureFixture[str], golden) -> None:
     code = run(["assumptions", "A99"])
 
     assert code == Exit.USAGE
-    assert "there is no assumption 'A99'" in capsys.readouterr().err
+    golden("assumptions", capsys.readouterr().err, "'A99'")
 
 
 @pytest.mark.parametrize("is_heard", [True, False])

@@ -168,111 +168,83 @@ SEAL = "calls/seal-answered-to-nobody.toml"
 
 
 @pytest.mark.parametrize(
-    ("path", "old", "new", "said"),
+    ("path", "old", "new"),
     [
-        (D09, '"f1 counter" = 1', '"f1 counter" = 2', "step 1, f1 opens s0"),
-        (D09, '"f1 counter" = 1', '"f1 counter" = 2', "f1 counter is 1, not 2"),
-        (D09, "closes s0 at 0", "closes s0 at 5", "outcome is f1's fence closes s0 at 0, not"),
-        (D09, "step = 4", "step = 3", "step 4 breaks a_recorded_seal_sets_the_counter"),
-        (D09, "step = 4", "step = 3", "expected step 3 to break"),
-        (D09, 'defect = "D09"', "", "unbroken, 4 steps"),
-        (
-            D09,
-            "a_recorded_seal_sets_the_counter_to_the_edge",
-            "a_range_has_at_most_one_head",
-            "broken, 4 steps",
-        ),
-        (SEATS, '"offsets[t.0]" = 2', '"offsets[t.0]" = 3', "state.offsets[t.0] is 2, not 3"),
-        (SEATS, '"offsets[t.0]" = 2', '"offsets[t.1]" = 2', 'offsets[t.1] is "(absent)", not 2'),
-        (SEATS, '"offsets[t.0]" = 2', '"offsets[t.0]" = 3', "PRD-16: "),
-        (SEATS, "reply = {ok = 0}", "reply = {ok = 1}", "reply.ok is 0, not 1"),
-        (SEATS, "effects = []", 'effects = [{kind = "read"}]', 'effects is [], not ["read"]'),
-        (SEATS, 'reply = "ok"}]', 'reply = "no"}]', 'effects[0].reply is "ok", not "no"'),
-        (SEATS, '"[t.0.0].fence" = [1, 42]', '"[t.0.0].end" = 2', "store[t.0.0].end is 1, not 2"),
-        ("calls/start-above-nothing.toml", "step = 3", "step = 2", "step 3 breaks the_segments"),
+        (D09, '"f1 counter" = 1', '"f1 counter" = 2'),
+        (D09, "closes s0 at 0", "closes s0 at 5"),
+        (D09, "step = 4", "step = 3"),
+        (D09, 'defect = "D09"', ""),
+        (D09, "a_recorded_seal_sets_the_counter_to_the_edge", "a_range_has_at_most_one_head"),
+        (SEATS, '"offsets[t.0]" = 2', '"offsets[t.0]" = 3'),
+        (SEATS, '"offsets[t.0]" = 2', '"offsets[t.1]" = 2'),
+        (SEATS, "reply = {ok = 0}", "reply = {ok = 1}"),
+        (SEATS, "effects = []", 'effects = [{kind = "read"}]'),
+        (SEATS, 'reply = "ok"}]', 'reply = "no"}]'),
+        (SEATS, '"[t.0.0].fence" = [1, 42]', '"[t.0.0].end" = 2'),
+        ("calls/start-above-nothing.toml", "step = 3", "step = 2"),
     ],
 )
 def test_a_run_that_is_not_as_its_case_says_exits_1_and_says_where(
-    path: str,
-    old: str,
-    new: str,
-    said: str,
-    tmp_path: Path,
-    capsys: pytest.CaptureFixture[str],
+    path: str, old: str, new: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["run", changed(path, old, new, tmp_path)])
 
     shown = capsys.readouterr()
     assert code == Exit.BROKEN
-    assert said in shown.out
+    golden("run", shown.out)
     assert not shown.err
 
 
 @pytest.mark.parametrize(
-    ("path", "old", "new", "said"),
+    ("path", "old", "new"),
     [
-        (D09, "malachi-case/1", "malachi-case/2", 'format is "malachi-case/2"'),
-        (D09, "[world]", "[word]", "there is no key of the case called 'word': did you mean"),
-        (D09, "scope =", "scop =", "there is no key of world called 'scop': did you mean scope?"),
-        (D09, '"roll"', '"rol"', "there is no scope 'rol': did you mean roll"),
-        (D09, '"D09"', '"D8"', "there is no defect 'D8'"),
-        (D09, 'defect = "D09"', 'finding = "FX"', "there is no finding 'FX'"),
-        (D09, '"roll"', '"read"', "and does not fit 'read'"),
-        (D09, 'defect = "D09"', 'defect = "D09"\nfinding = "F1"', "one of defect, finding and"),
-        (D09, "ROL-6", "ROLL-6", "there is no clause 'ROLL-6': did you mean ROL-"),
-        (D09, "law = ", "lax = ", "there is no key of breaks called 'lax': did you mean law?"),
-        (D09, "a_recorded_seal", "a_recorded_zeal", "did you mean a_recorded_seal_sets"),
-        (D09, "step = 4", "step = 5", "breaks.step is 5, and the last step is 4"),
-        (D09, "step = 4", "step = 4\nloop = 9", "breaks.loop is 9, and the last step is 4"),
-        (D09, "step = 4", "step = 4\nloop = 1", "breaks.loop is only for a liveness goal"),
-        (D09, '"roll"', '"roll:faults=12"', "after roll: may come, with commas between them, ba"),
-        (D09, '"roll"', '"settling:faults=1"', "settling has one size, and takes no"),
-        (D09, "outcome", "outcom", "case.toml:14: step 1: there is no key of the step called"),
-        (D09, "f1 fences s0", "f1 fence s0", "step 2: there is no step of roll called"),
-        (
-            D09,
-            "f1 fences s0",
-            "f2 fences s0",
-            "'f2 fences s0' cannot be taken here; these can be taken: '",
-        ),
-        (D09, '"f1 counter"', '"f1 county"', "step 1: there is no part called 'f1 county': did"),
-        (D09, "= 1\n", "= 1.5\n", "steps[0].state.f1 counter is 1.5: a case cannot contain floats"),
-        (D09, "[world]", "[world", "not TOML: "),
-        (SEATS, '"authoritative"', '"quorum"', "plane.mode is"),
-        (SEATS, '"produce_plan"', '"produce_plans"', "there is no call 'produce_plans': did you"),
-        (SEATS, "bits = 1", "bit = 1", "there is no argument of create_topic called 'bit': did"),
-        (SEATS, ", bits = 1", "", "step 2: args.bits is missing"),
-        (SEATS, 'frontend = "b"', 'frontend = "c"', "step 7: frontend "),
-        (SEATS, 'deliver = "first"', 'deliver = "fist"', "no message called 'fist': did you"),
-        (SEATS, 'deliver = "first"', 'hear = "first"', "cannot hear 'first': it is sent"),
-        (SEATS, 'deliver = "first"', 'deliver = "first"\nitem = 1', "has 1 messages, counted"),
-        (SEATS, 'deliver = "first"', 'lose = "first"\nhear = "first"', "only one action"),
-        (SEATS, '"offsets[t.0]"', '"offset[t.0]"', "no part of state called 'offset': did you"),
-        (
-            SEATS,
-            'frontend = "b"',
-            'frontend = "plane"',
-            "step 3: a frontend cannot be called plane",
-        ),
-        (D09, 'defect = "D09"', 'remedy = "F0"', "there is no finding 'F0'"),
-        (SEATS, 'keep = "second"', 'keep = "first"', "an earlier step has that name"),
-        (SEAL, '"unanswered"', '"unanswerd"', "there is no answer to command called 'unanswerd'"),
-        (SEAL, "answers = {command", "answers = {comnd", "no kind of effect called 'comnd'"),
-        (SEAL, 'from = "fences"', 'from = "fence"', "there is no kept reply called 'fence': did"),
-        (SEAL, 'at = "[0]"', 'at = "[1]"', "the reply 'fences' has nothing at '[1]'"),
-        (D09, "f1's fence closes s0 at 0", "nonsense", "step 3: there is no outcome of 'f1/s0"),
-        (D09, "step = 4", "step = 0", "breaks.step is 0, and the first step is 1"),
-        (SEATS, "reply = {ok = 0}", 'reply = {error = "timeoot"}', "'timeoot': did you mean time"),
-        (SEAL, '"unanswered"', "{done = true}", "answers.command needs one of error, sealed"),
+        (D09, "malachi-case/1", "malachi-case/2"),
+        (D09, "[world]", "[word]"),
+        (D09, "scope =", "scop ="),
+        (D09, '"roll"', '"rol"'),
+        (D09, '"D09"', '"D8"'),
+        (D09, 'defect = "D09"', 'finding = "FX"'),
+        (D09, '"roll"', '"read"'),
+        (D09, 'defect = "D09"', 'defect = "D09"\nfinding = "F1"'),
+        (D09, "ROL-6", "ROLL-6"),
+        (D09, "law = ", "lax = "),
+        (D09, "a_recorded_seal", "a_recorded_zeal"),
+        (D09, "step = 4", "step = 5"),
+        (D09, "step = 4", "step = 4\nloop = 9"),
+        (D09, "step = 4", "step = 4\nloop = 1"),
+        (D09, '"roll"', '"roll:faults=12"'),
+        (D09, '"roll"', '"settling:faults=1"'),
+        (D09, "outcome", "outcom"),
+        (D09, "f1 fences s0", "f1 fence s0"),
+        (D09, "f1 fences s0", "f2 fences s0"),
+        (D09, '"f1 counter"', '"f1 county"'),
+        (D09, "= 1\n", "= 1.5\n"),
+        (D09, "[world]", "[world"),
+        (SEATS, '"authoritative"', '"quorum"'),
+        (SEATS, '"produce_plan"', '"produce_plans"'),
+        (SEATS, "bits = 1", "bit = 1"),
+        (SEATS, ", bits = 1", ""),
+        (SEATS, 'frontend = "b"', 'frontend = "c"'),
+        (SEATS, 'deliver = "first"', 'deliver = "fist"'),
+        (SEATS, 'deliver = "first"', 'hear = "first"'),
+        (SEATS, 'deliver = "first"', 'deliver = "first"\nitem = 1'),
+        (SEATS, 'deliver = "first"', 'lose = "first"\nhear = "first"'),
+        (SEATS, '"offsets[t.0]"', '"offset[t.0]"'),
+        (SEATS, 'frontend = "b"', 'frontend = "plane"'),
+        (D09, 'defect = "D09"', 'remedy = "F0"'),
+        (SEATS, 'keep = "second"', 'keep = "first"'),
+        (SEAL, '"unanswered"', '"unanswerd"'),
+        (SEAL, "answers = {command", "answers = {comnd"),
+        (SEAL, 'from = "fences"', 'from = "fence"'),
+        (SEAL, 'at = "[0]"', 'at = "[1]"'),
+        (D09, "f1's fence closes s0 at 0", "nonsense"),
+        (D09, "step = 4", "step = 0"),
+        (SEATS, "reply = {ok = 0}", 'reply = {error = "timeoot"}'),
+        (SEAL, '"unanswered"', "{done = true}"),
     ],
 )
 def test_what_cannot_be_run_gets_one_line_with_the_file_and_exit_2(
-    path: str,
-    old: str,
-    new: str,
-    said: str,
-    tmp_path: Path,
-    capsys: pytest.CaptureFixture[str],
+    path: str, old: str, new: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     file = changed(path, old, new, tmp_path)
 
@@ -280,28 +252,24 @@ def test_what_cannot_be_run_gets_one_line_with_the_file_and_exit_2(
 
     (line,) = capsys.readouterr().err.splitlines()
     assert code == Exit.USAGE
-    assert line.startswith(f"malachi-model: {file}:")
-    assert said in line
+    golden("run", line, file)
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    "content",
     [
-        (None, "No such file or directory"),
-        (b"\xff", "not UTF-8 at byte 0"),
-        (b"x = " + b"[" * 3000, "not TOML: |nested too deep"),
-        (b"x = 1" + b"0" * 5000, "a number has too many digits"),
-        (b"#" * (FILE_BYTES + 1), "longer than 4 MiB"),
-        (b'format = "malachi-case/1"', "either a .plane., for calls, or a .world."),
-        (b'format = "malachi-case/1"\nname = "x"\n[world]\n', "steps is missing"),
-        (
-            b'format = "malachi-case/1"\nname = "x"\nsteps = []\n[world]\nscope = "roll"',
-            "steps is empty",
-        ),
+        None,
+        b"\xff",
+        b"x = " + b"[" * 3000,
+        b"x = 1" + b"0" * 5000,
+        b"#" * (FILE_BYTES + 1),
+        b'format = "malachi-case/1"',
+        b'format = "malachi-case/1"\nname = "x"\n[world]\n',
+        b'format = "malachi-case/1"\nname = "x"\nsteps = []\n[world]\nscope = "roll"',
     ],
 )
 def test_a_file_that_is_no_case_gets_one_line(
-    content: bytes | None, said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    content: bytes | None, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     file = tmp_path / "no case.toml"
     if content is not None:
@@ -311,7 +279,7 @@ def test_a_file_that_is_no_case_gets_one_line(
 
     (line,) = capsys.readouterr().err.splitlines()
     assert code == Exit.USAGE
-    assert re.search(said, line)
+    golden("run", line)
 
 
 def test_the_worst_of_several_cases_counts_and_the_others_are_run(
@@ -338,37 +306,39 @@ def test_the_scenarios_that_ship_run_as_they_say(capsys: pytest.CaptureFixture[s
 
 
 @pytest.mark.parametrize("brokers", ['"p"', "5"])
-def test_an_open_without_a_list_of_brokers_has_to_say_what_comes_of_it(brokers: str) -> None:
+def test_an_open_without_a_list_of_brokers_has_to_say_what_comes_of_it(
+    brokers: str, golden
+) -> None:
     """[PLC-15] A slip of the pen is no refused open, unless its case says so."""
     case = (DATA / SEAL).read_text("utf-8").split('\n[[steps]]\nfrontend = "a"\ncall = "create')[0]
     case = case.replace('["p"]', brokers)
 
-    with pytest.raises(MalformedError, match=r"step 1: args.brokers is .*, not a list"):
+    with golden.raises("run", MalformedError):
         parse(case)
     said = 'reply = {raise = "ArgumentError"}'
     assert run_case(parse(case + said)).verdict == "as expected"
 
 
-def test_an_error_that_a_case_has_an_effect_answer_may_be_expected() -> None:
+def test_an_error_that_a_case_has_an_effect_answer_may_be_expected(golden) -> None:
     """[PRD-28] A reason of an effect's own is none that is misspelt."""
     text = (DATA / SEAL).read_text("utf-8").replace('"unanswered"', '{error = "odd"}')
     text = text.replace('reply = "ok"', 'reply = {error = "odd"}')
 
     assert run_case(parse(text)).verdict == "departs"
-    with pytest.raises(MalformedError, match="step 7: there is no error called 'odder': did you"):
+    with golden.raises("run", MalformedError, "'odder'"):
         run_case(parse(text.replace('reply = {error = "odd"}', 'reply = {error = "odder"}')))
 
 
 def test_a_folder_without_a_case_is_nothing_selected(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["run", str(tmp_path)])
 
     assert code == Exit.NOTHING
-    assert "no .toml file in this folder" in capsys.readouterr().err
+    golden("run", capsys.readouterr().err)
 
 
-def test_a_step_that_can_end_in_two_ways_needs_an_outcome() -> None:
+def test_a_step_that_can_end_in_two_ways_needs_an_outcome(golden) -> None:
     text = """
         format = "malachi-case/1"
         name = "a seal that nobody hears"
@@ -381,7 +351,7 @@ def test_a_step_that_can_end_in_two_ways_needs_an_outcome() -> None:
         ]
     """
 
-    with pytest.raises(MalformedError, match=r"step 4: .* needs an outcome: .* or .*unanswered"):
+    with golden.raises("run", MalformedError):
         run_case(parse(text))
 
 
@@ -421,14 +391,14 @@ def test_a_counterexample_that_was_kept_runs_as_its_case_says(
 
 
 def test_what_cannot_be_kept_is_one_line(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     (tmp_path / "file").write_text("in the way", "utf-8")
 
     code = run(["defects", "D41", "--out", str(tmp_path / "file" / "below")])
 
     assert code == Exit.USAGE
-    assert "cannot be written" in capsys.readouterr().err
+    golden("defects", capsys.readouterr().err)
 
 
 def test_an_expected_step_and_a_stored_case_stay_apart() -> None:

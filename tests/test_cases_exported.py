@@ -169,27 +169,25 @@ def test_a_command_that_nobody_answers_is_scripted(outcome: str, fault: dict[str
     assert exported.departs_at is None
 
 
-def test_a_world_without_frontends_has_states_and_no_calls() -> None:
+def test_a_world_without_frontends_has_states_and_no_calls(golden) -> None:
     trace = search(relay(losses=None)).trace
     assert trace is not None
 
     exported = export_trace(relay(losses=None), trace, "relay", "a letter")
 
-    assert (exported.calls, exported.why_not) == (
-        None,
-        "this scope has no frontends that could be called",
-    )
+    assert exported.calls is None
+    golden("run", exported.why_not)
     assert trace_of(exported)["loop"] == trace.loop
 
 
-def test_a_call_with_two_answers_of_a_kind_has_no_place_in_a_recording() -> None:
+def test_a_call_with_two_answers_of_a_kind_has_no_place_in_a_recording(golden) -> None:
     text = (DATA / "calls" / "other-offset-is-adopted.toml").read_text("utf-8")
     twice = "{offset = 7}", '["lost", "lost"]'
 
     exported = export_case(parse(text.replace(*twice).replace("offsets[t.0]", "offsets")))
 
     assert exported.calls is None
-    assert "a recording can inject only one replicate fault" in exported.why_not
+    golden("run", exported.why_not)
 
 
 @pytest.mark.parametrize(
@@ -266,6 +264,7 @@ def test_a_search_keeps_what_breaks_a_law(
     tmp_path: Path,
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
+    golden,
 ) -> None:
     model = fencecore(2, 2, 2, has_defect=True)
     scope = Scope("toy", "a toy", lambda: model)
@@ -276,7 +275,7 @@ def test_a_search_keeps_what_breaks_a_law(
     assert code == Exit.BROKEN
     assert sorted(path.name for path in tmp_path.glob("*.toml")) == kept
     assert len(list(tmp_path.glob("*.itf.json"))) == len(kept)
-    assert "no frontends that could be called" in capsys.readouterr().err
+    golden(command, capsys.readouterr().err)
     for name in kept:
         case = load(tmp_path / name)
         assert isinstance(case, WorldCase)

@@ -431,40 +431,34 @@ def test_parts_of_a_reply_and_rows_that_are_not_there_can_be_expected() -> None:
 
 
 @pytest.mark.parametrize(
-    ("step", "said"),
+    "step",
     [
-        (f'replica = "p"\nsegment = {SEGMENT}', "exactly one of `fenced = true` and"),
-        (f'replica = "p"\nsegment = {SEGMENT}\nholds = 2', "holds is 2, but p has only 1"),
-        (f'replica = "p"\nsegment = {SEGMENT}\nholds = -1', "holds is -1, not an integer"),
-        (
-            'hear = "plan"',
-            "it is sent; of messages, these can be taken: deliver",
-        ),
-        ('hear = "plan"\nagain = true', "`again` is allowed only with deliver"),
-        ('deliver = "plan"\nanswers = {replicate = {reaches = ["x"]}}', "reaches 'x', which"),
-        ('deliver = "plan"\nanswers = {read = "eof"}', "only answers.replicate"),
-        (
-            produce("w", more="answers = {command = {reaches = []}}"),
-            "only key of a replicate answer",
-        ),
+        f'replica = "p"\nsegment = {SEGMENT}',
+        f'replica = "p"\nsegment = {SEGMENT}\nholds = 2',
+        f'replica = "p"\nsegment = {SEGMENT}\nholds = -1',
+        'hear = "plan"',
+        'hear = "plan"\nagain = true',
+        'deliver = "plan"\nanswers = {replicate = {reaches = ["x"]}}',
+        'deliver = "plan"\nanswers = {read = "eof"}',
+        produce("w", more="answers = {command = {reaches = []}}"),
     ],
 )
-def test_a_step_that_cannot_be_taken_says_why(step: str, said: str) -> None:
+def test_a_step_that_cannot_be_taken_says_why(step: str, golden) -> None:
     with pytest.raises(MalformedError) as error:
         told(produce("v"), plan("w", "plan"), step)
 
     assert str(error.value).startswith("step 5: ")
-    assert said in str(error.value)
+    golden("run", error.value)
 
 
-def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recording() -> None:
+def test_a_case_with_replicas_of_its_own_reads_back_as_itself_and_is_no_recording(golden) -> None:
     steps, brokers, _ = STORIES_OF_HARM["a failover takes the shorter of two copies"]
     case = told(*steps, brokers=brokers).case
 
     assert parse(written(case)) == case
     exported = export_case(case)
     assert exported.calls is None
-    assert "one log of a segment" in exported.why_not
+    golden("run", exported.why_not)
 
 
 @pytest.mark.slow_except(every=5)

@@ -61,15 +61,14 @@ def test_the_story_of_a_step_names_the_position_of_each_new_key():
 
 
 @pytest.mark.parametrize("mode", ["raft", "authoritative", "memory"])
-def test_a_range_that_refuses_every_write_at_the_end_is_reported(mode, tmp_path, capsys):
+def test_a_range_that_refuses_every_write_at_the_end_is_reported(mode, tmp_path, capsys, golden):
     fence = call("store_fence", f"segment = {SEGMENT}")
     path = tmp_path / "case.toml"
     path.write_text(written(told(produce("v"), fence, produce("w"), produce("x"), mode=mode).case))
 
     assert run(["run", str(path)]) == Exit.OK
     said = capsys.readouterr().out
-    assert "no write to t succeeds from step 5 on (2 attempts)" in said
-    assert "range t.0 refuses every write at the end: its segment t.0.0 is fenced" in said
+    golden("run", said)
     assert "1 of 3 writes succeeded" in said
     run(["run", "--format", "json", str(path)])
     report = json.loads(capsys.readouterr().out)
@@ -96,9 +95,9 @@ def test_a_range_that_writes_again_gets_no_note():
         lambda n: f"a = {'{a.a = ' * n}1{'}' * n}",
     ],
 )
-def test_toml_that_is_nested_too_deep_is_refused_however_it_is_written(nested, depth):
+def test_toml_that_is_nested_too_deep_is_refused_however_it_is_written(nested, depth, golden):
     assert toml_of(nested(20))
-    with pytest.raises(UnreadableError, match="nested too deep"):
+    with golden.raises("run", UnreadableError):
         toml_of(nested(depth))
 
 

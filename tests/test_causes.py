@@ -43,7 +43,7 @@ def test_what_rests_on_an_assumption_breaks_the_same_invariant_as_giving_it_up()
     assert [name for name, each in assumed().items() if finding_named(name).law != each.law] == []
 
 
-def test_the_overview_tells_the_foremost_causes_in_full_and_names_every_finding():
+def test_the_overview_tells_the_foremost_causes_in_full_and_names_every_finding(golden):
     short, whole = text_of(is_whole=False), text_of(is_whole=True)
 
     assert {cause.name for cause in HOLES if cause.way in short} == {
@@ -52,7 +52,7 @@ def test_the_overview_tells_the_foremost_causes_in_full_and_names_every_finding(
     assert all(cause.closed_by in short for cause in HOLES[:FOREMOST])
     assert all(whole.count(cause.way) == 1 and cause.closed_by in whole for cause in CAUSES)
     assert {each.name for each in FINDINGS} <= {word.strip("(,)") for word in short.split()}
-    assert "a language model's judgement" in short
+    golden("findings", short)
 
 
 @pytest.mark.slow

@@ -80,7 +80,9 @@ READS = {
 
 
 @pytest.mark.parametrize("kind", READS)
-def test_a_rule_that_something_outside_it_breaks_is_not_cached_as_holding(copy, kind, monkeypatch):
+def test_a_rule_that_something_outside_it_breaks_is_not_cached_as_holding(
+    copy, kind, monkeypatch, golden
+):
     top, slack = READS[kind]
     text = copy.with_first_line(ROLLING, "record_seal", f"end_offset += {slack}") + top
     (copy.root / "shared").mkdir(exist_ok=True)
@@ -95,8 +97,8 @@ def test_a_rule_that_something_outside_it_breaks_is_not_cached_as_holding(copy, 
         right, broken = given("0"), given("1")
 
     assert (right.returncode, broken.returncode) == (Exit.OK, Exit.BROKEN)
-    said = "malachi-model: verdicts are not cached: reference.rolling.os depends on os, which"
-    assert right.stderr.startswith(said) if kind == "variable" else right.stderr == ""
+    assert bool(right.stderr) == (kind == "variable")
+    golden("check", right.stderr)
 
 
 def test_every_shipped_model_has_a_key_and_leaves_no_state_behind(copy):
@@ -143,7 +145,9 @@ def test_a_proof_is_cached_until_anything_that_its_rules_read_changes(copy):
     assert with_clock.startswith("False\nreference.rolling.time depends on time")
 
 
-def test_another_size_is_changed_and_shows_the_first_new_and_lost_state_until_recorded(copy):
+def test_another_size_is_changed_and_shows_the_first_new_and_lost_state_until_recorded(
+    copy, golden
+):
     line = "sealed_at += len(front.heads) + 1"
     with (
         copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", line)),
@@ -155,18 +159,17 @@ def test_another_size_is_changed_and_shows_the_first_new_and_lost_state_until_re
 
     assert changed.returncode == Exit.BROKEN
     assert changed.stdout.startswith(f"{WRITING}: changed, ")
-    assert "first differ at depth " in " ".join(changed.stdout.split())
+    golden("check", " ".join(changed.stdout.split()))
     steps = re.search(r"new states, the first after (\d+) steps:\n((?: +\d.*\n)+)", changed.stdout)
     assert len(steps[2].splitlines()) == int(steps[1])
     assert "records that s0 ends" in steps[2].splitlines()[-1]
-    assert re.search(
-        r"lost states, the first after the same steps:\n.*sealed_at was ", changed.stdout
-    )
+    assert "sealed_at" in changed.stdout
+    golden("check", changed.stdout)
     assert changed.stdout.splitlines()[-1].startswith("changed: ")
     assert (recorded.returncode, cached(recorded)) == (Exit.OK, [WRITING])
 
 
-def test_a_cached_verdict_is_compared_with_the_counts_on_record(copy):
+def test_a_cached_verdict_is_compared_with_the_counts_on_record(copy, golden):
     name, path = "overlap-raft", "checker/world/counts.txt"
     text = (copy.root / path).read_text()
     assert copy.run("check", name).returncode == Exit.OK
@@ -175,7 +178,8 @@ def test_a_cached_verdict_is_compared_with_the_counts_on_record(copy):
         changed = copy.run("check", name)
 
     assert (changed.returncode, cached(changed)) == (Exit.BROKEN, [name])
-    assert "never_judged is no longer judged" in changed.stdout
+    assert "never_judged" in changed.stdout
+    golden("check", changed.stdout)
 
 
 def test_without_shows_the_invariant_that_another_one_hides(monkeypatch, capsys):
@@ -194,13 +198,13 @@ def test_without_shows_the_invariant_that_another_one_hides(monkeypatch, capsys)
     assert "did you mean hidden" in capsys.readouterr().err
 
 
-def test_a_rule_that_allows_less_only_loses_states():
+def test_a_rule_that_allows_less_only_loses_states(golden):
     old, new = (Reachable(Scope("", "", partial(counters, most))) for most in (3, 2))
 
     count, trace = old.beyond(new)
 
     assert (count, len(trace.moves)) == (4 * 4 - 3 * 3, 3)
-    assert list(new.lines("new", *new.beyond(old))) == ["No state is new."]
+    golden("check", list(new.lines("new", *new.beyond(old))))
 
 
 def default_check(monkeypatch, *options, **worlds):
@@ -228,13 +232,15 @@ def test_an_invariant_of_harm_is_shown_rather_than_a_shorter_counterexample(monk
     assert "\nbroken: lost " in capsys.readouterr().out
 
 
-def test_without_the_old_rules_a_changed_size_says_why_no_state_is_shown(monkeypatch, capsys):
+def test_without_the_old_rules_a_changed_size_says_why_no_state_is_shown(
+    monkeypatch, capsys, golden
+):
     code = default_check(monkeypatch, a=lambda: counters(3))
 
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
     assert said.startswith("changed: a: 16 states")
-    assert "no commit with the recorded size was found" in said
+    golden("check", said)
 
 
 def test_an_interrupt_keeps_the_scopes_that_finished_out_of_order(monkeypatch, capsys):
@@ -254,14 +260,14 @@ def test_the_audit_has_no_complaint_about_real_scopes():
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    "line",
     [
-        ("end_offset = end_ofset", "raises NameError"),
-        ("end_offset = (", "no valid Python"),
-        ("pass\nLIMIT = limit\ndef unused():", "the import raises NameError"),
+        "end_offset = end_ofset",
+        "end_offset = (",
+        "pass\nLIMIT = limit\ndef unused():",
     ],
 )
-def test_a_slip_in_a_rule_is_told_by_its_line(copy, line, said):
+def test_a_slip_in_a_rule_is_told_by_its_line(copy, line, golden):
     text = copy.with_first_line(ROLLING, "record_seal", line)
     at = text[: text.index(f"    {line}")].count("\n") + 1 + ("LIMIT" in line)
 
@@ -269,11 +275,13 @@ def test_a_slip_in_a_rule_is_told_by_its_line(copy, line, said):
         done = copy.run("check", WRITING, REFRESHING, "--workers", "2")
 
     (told,) = done.stderr.splitlines()
-    assert (done.returncode, said in told) == (Exit.USAGE, True)
-    assert told.startswith(f"malachi-model: {ROLLING}:{at}: ")
+    assert done.returncode == Exit.USAGE
+    golden("check", told, ROLLING, at)
 
 
-def test_a_checkout_whose_rules_are_not_those_that_run_is_warned_of(copy, monkeypatch, capsys):
+def test_a_checkout_whose_rules_are_not_those_that_run_is_warned_of(
+    copy, monkeypatch, capsys, golden
+):
     monkeypatch.chdir(copy.root / "reference")
     command = ["check", "fencecore-1-1-1"]
     assert (run(command), capsys.readouterr().err) == (Exit.OK, "")
@@ -281,4 +289,4 @@ def test_a_checkout_whose_rules_are_not_those_that_run_is_warned_of(copy, monkey
     with copy.edited(ROLLING, copy.with_first_line(ROLLING, "record_seal", "end_offset += 1")):
         run(command)
 
-    assert f"{copy.root / ROLLING} is not what runs" in capsys.readouterr().err
+    golden("check", capsys.readouterr().err, copy.root / ROLLING)

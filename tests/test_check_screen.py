@@ -130,7 +130,7 @@ def test_verbose_adds_a_row_for_each_scope_and_the_invariants_of_a_named_one(che
 
 
 @pytest.mark.parametrize("are_named", [False, True])
-def test_a_failure_ends_with_one_run_its_rule_its_harm_and_the_command(check, are_named):
+def test_a_failure_ends_with_one_run_its_rule_its_harm_and_the_command(check, are_named, golden):
     scopes = [*toys(30, most=1), with_defect("D09"), with_defect("D02"), with_defect("D02", "twin")]
 
     code, said = check(scopes, *(each.name for each in scopes if are_named))
@@ -141,7 +141,7 @@ def test_a_failure_ends_with_one_run_its_rule_its_harm_and_the_command(check, ar
     assert "3. f1 records that s0 ends at 1" in screen
     assert f"\nbroken: {SEALED} [ROL-3]\n" in screen
     assert sentence_of("ROL-3") in " ".join(screen.split())
-    assert "Acknowledged records can be lost." in screen
+    golden("check", screen)
     assert "twin" in screen.partition("\nbroken: a_sealed")[2]
     assert "D09" in line_with("a_recorded_seal_sets_the_counter_to_the_edge", screen)
     assert re.search(r"toy-0, .* and \d+ more$", line_with("below_1", screen))
@@ -170,15 +170,15 @@ def test_the_command_of_a_failure_shows_what_each_step_changes(check):
     assert again.endswith(": malachi-model check D02\n")
 
 
-def test_a_failing_shard_says_that_it_is_a_part_and_still_ends_with_the_command(check):
+def test_a_failing_shard_says_that_it_is_a_part_and_still_ends_with_the_command(check, golden):
     code, said = check(toys(4, most=1), "--shard", "1/2")
 
     assert code == Exit.BROKEN
-    assert "shard 1/2: this is a part" in said
+    golden("check", said)
     assert re.search(r"malachi-model check toy-\d\n$", said)
 
 
-def test_changed_sizes_are_counted_and_verbose_gives_each(check, monkeypatch):
+def test_changed_sizes_are_counted_and_verbose_gives_each(check, monkeypatch, golden):
     monkeypatch.setattr("malachi_model.checker.compare.states._commits", list)
     scopes = toys(30, Size(8, 12, 4))
 
@@ -188,7 +188,8 @@ def test_changed_sizes_are_counted_and_verbose_gives_each(check, monkeypatch):
     assert numbers(line_with("scopes changed", said))[0] == 30
     assert "malachi-model check --record" in said
     assert said.splitlines()[-1].startswith("changed: ")
-    assert whole.count("where 8, 12 and 4 are on record") == 30
+    assert sum(numbers(line)[-3:] == [8, 12, 4] for line in whole.splitlines()) == 30
+    golden("check", whole, "toy-29")
 
 
 def test_a_changed_size_is_named_beside_a_broken_invariant(check):
@@ -227,11 +228,11 @@ def test_a_complaint_of_the_audit_is_shown_though_no_scope_is_named(check):
     assert "step s assigns to calls" in said
 
 
-def test_a_search_in_parts_says_so_though_no_scope_is_named(check):
+def test_a_search_in_parts_says_so_though_no_scope_is_named(check, golden):
     code, said = check(["open-single:acts=2"], "--parts", "2")
 
     assert code == Exit.OK
-    assert "2 of its 2 parts searched" in said
+    golden("check", said)
 
 
 @pytest.mark.parametrize("count", [1, 2, 11, 12, 13, 200])

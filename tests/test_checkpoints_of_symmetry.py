@@ -116,12 +116,14 @@ def test_five_kills_change_nothing_up_to_symmetry(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("first", ["whole", "up to symmetry"])
-def test_a_checkpoint_of_the_other_kind_of_search_is_refused(tmp_path: Path, first: str) -> None:
+def test_a_checkpoint_of_the_other_kind_of_search_is_refused(
+    tmp_path: Path, first: str, golden
+) -> None:
     was_reduced = first == "up to symmetry"
     begun = kept(tmp_path, symmetry=was_reduced, plain_states=10)
     search(painted(6), max_states=60, options=begun)
     (made,) = tmp_path.iterdir()
     shutil.copytree(made, tmp_path / ("painted" if was_reduced else "painted-up-to-symmetry"))
 
-    with pytest.raises(CheckpointError, match="so this search cannot resume from it"):
+    with golden.raises("check", CheckpointError):
         search(painted(6), options=replace(begun, symmetry=not was_reduced))

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from dataclasses import replace
@@ -152,15 +153,14 @@ def test_a_commit_that_an_old_view_drops_is_attributed_to_its_hole(capsys):
 
 
 @pytest.mark.slow
-def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys):
+def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys, golden):
     runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
     seed = next(e.schedule.seed for e in runs if {one.kind for one in e.harm} == {"position"})
     run(["cluster", "--seed", seed, "--actions=40", "--faults=migrate", "--out", str(tmp_path)])
     said, (case,) = capsys.readouterr().out, tmp_path.glob("holes/*")
 
-    assert "never reached: " in said
     assert "Harm, position" in said
-    assert "It belongs to the hole refused-command" in said
+    golden("cluster", said)
     assert "committed_offsets" in case.read_text("utf-8")
     assert ("finds no invariant broken" in said) == (run(["run", str(case)]) == Exit.OK)
 
@@ -207,9 +207,9 @@ def test_an_adapter_with_its_own_hash_runs_beside_the_reference():
     assert (played.departure, judged(log_of(played)).impossible) == (None, [])
 
 
-def test_an_adapter_without_the_calls_of_a_cluster_is_told_which_it_lacks(capsys):
+def test_an_adapter_without_the_calls_of_a_cluster_is_told_which_it_lacks(capsys, golden):
     assert run(["cluster", "--", sys.executable, sample.__file__]) == Exit.UNDETERMINED
-    assert "the adapter does not have" in capsys.readouterr().err
+    golden("cluster", capsys.readouterr().err)
 
 
 def without_state(adapter):
@@ -245,27 +245,28 @@ def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mo
         assert list(history_of(played)) == list(history_of(twin))
 
 
-def test_the_summary_says_how_much_was_judged(capsys):
+def test_the_summary_says_how_much_was_judged(capsys, golden):
     code, report = reported(capsys, "--runs", 2, "--actions", 20)
     run(["cluster", "--runs=2", "--actions=20"])
 
     answers, acknowledged = report["judged"]["answers"], report["judged"]["acknowledged"]
     assert (code, min(report["judged"].values()) > 0) == (Exit.OK, True)
-    said = f"judged: {answers} answers to clients, with {acknowledged} records acknowledged and "
-    assert said in capsys.readouterr().out
+    said = capsys.readouterr().out
+    assert re.search(rf"\b{answers}\b.*\b{acknowledged}\b", said)
+    golden("cluster", said)
 
 
 @pytest.mark.parametrize(
-    ("module", "name", "lacking"),
-    [(producing, "_store", "acknowledged or delivered"), (consuming, "read_copy", "delivered")],
+    ("module", "name"),
+    [(producing, "_store"), (consuming, "read_copy")],
 )
-def test_runs_in_which_no_record_arrives_are_undecided(module, name, lacking, monkeypatch, capsys):
+def test_runs_in_which_no_record_arrives_are_undecided(module, name, monkeypatch, capsys, golden):
     monkeypatch.setattr(module, name, lambda *_: TIMEOUT)
 
     code, report = reported(capsys, "--runs", 2, "--actions", 10)
 
     assert (code, report["departures"]) == (Exit.UNDETERMINED, [])
-    assert report["unjudged"] == [f"undecided: no record was {lacking} in any run"]
+    golden("cluster", report["unjudged"])
 
 
 @pytest.mark.slow
@@ -311,19 +312,19 @@ def test_steering_mutates_seeds_and_tells_what_it_never_reached():
 
 
 @pytest.mark.parametrize(
-    ("given", "said"),
+    "given",
     [
-        ("--seed x", "give a number"),
-        ("--frontends referenze", "did you mean reference"),
-        ("--frontends adapter", "go together"),
-        ("--faults loose", "did you mean lose"),
-        ("--runs 2 --events x", "hold one run"),
-        ("--kinds produce", "add --events"),
-        ("--skew-ms 5 --history x", "add --events"),
-        ("--events x --history ./x", "give two files"),
-        ("-- ./no-such-adapter", "no broker was judged"),
+        "--seed x",
+        "--frontends referenze",
+        "--frontends adapter",
+        "--faults loose",
+        "--runs 2 --events x",
+        "--kinds produce",
+        "--skew-ms 5 --history x",
+        "--events x --history ./x",
+        "-- ./no-such-adapter",
     ],
 )
-def test_a_wrong_command_line_gets_one_line(given, said, capsys):
+def test_a_wrong_command_line_gets_one_line(given, capsys, golden):
     assert run(["cluster", *given.split()]) == Exit.USAGE
-    assert said in capsys.readouterr().err
+    golden("cluster", capsys.readouterr().err)

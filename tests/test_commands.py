@@ -69,7 +69,7 @@ def test_check_writes_one_json_object_that_keeps_to_its_schema(
 
 @pytest.mark.slow
 def test_a_search_that_counts_otherwise_than_the_scope_pins_fails(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     moved = fencecore_scope(2, 1, 1, Size(2_858, 12_612, 20))
     monkeypatch.setattr(check_command, "scope_named", lambda _: moved)
@@ -77,11 +77,11 @@ def test_a_search_that_counts_otherwise_than_the_scope_pins_fails(
     code = run(["check", SMALL])
 
     assert code == Exit.BROKEN
-    assert "2,857 states, 12,612 transitions and depth 20, where 2,858" in capsys.readouterr().out
+    golden("check", capsys.readouterr().out, "2,858")
 
 
 def test_goals_and_dead_rules_fail_only_a_scope_of_pinned_size(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     name = "age:batches=1+0,refreshes=0+0,faults=0"
     free = scope_named(name)
@@ -92,8 +92,7 @@ def test_goals_and_dead_rules_fail_only_a_scope_of_pinned_size(
     assert run(["check", name, "-v"]) == Exit.OK
     said = capsys.readouterr().out
     assert f"{name}: holds, " in said
-    assert "not reached every_segment_is_opened" in said
-    assert "dead       the rule plan never fires" in said
+    golden("check", said, "every_segment_is_opened", " plan ")
     report = search(free.build())
     pinned = replace(free, size=Size(report.states, report.transitions, report.depth))
     monkeypatch.setattr(check_command, "scope_named", lambda _: pinned)
@@ -132,32 +131,32 @@ def test_an_interrupt_keeps_what_was_found_before_it(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (["check", "rol"], "there is no scope 'rol'"),
-        (["check", "fencecore-2-2"], "did you mean fencecore-2-"),
-        (["check", "--max-states", "0"], "0 is not in the range x>=1"),
-        (["check", "--format", "xml"], "'xml' is not one of 'text', 'json'"),
-        (["cheek"], "No such command 'cheek'"),
-        (["check", "--no-such-option"], "No such option"),
-        (["replay"], "Missing argument 'PATH...'"),
-        (["replay", "no/such/file.jsonl"], "no/such/file.jsonl"),
-        (["defects", "D00"], "there is no defect 'D00'"),
-        (["findings", "roll"], "there is no finding 'ROLL'"),
-        (["schema", "cheek"], "did you mean check?"),
+        ["check", "rol"],
+        ["check", "fencecore-2-2"],
+        ["check", "--max-states", "0"],
+        ["check", "--format", "xml"],
+        ["cheek"],
+        ["check", "--no-such-option"],
+        ["replay"],
+        ["replay", "no/such/file.jsonl"],
+        ["defects", "D00"],
+        ["findings", "roll"],
+        ["schema", "cheek"],
     ],
 )
 def test_bad_arguments_get_one_line_and_exit_2(
-    arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(arguments)
 
     assert code == Exit.USAGE
-    assert said in one_line(capsys.readouterr().err)
+    golden(arguments, one_line(capsys.readouterr().err))
 
 
 def test_a_contradiction_of_the_checker_itself_exits_70(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     def search(*_: object, **__: object) -> None:
         raise InternalError("the replay of the trace ends elsewhere")
@@ -167,7 +166,7 @@ def test_a_contradiction_of_the_checker_itself_exits_70(
     code = run(["check", SMALL])
 
     assert code == Exit.INTERNAL
-    assert "the replay of the trace ends elsewhere" in one_line(capsys.readouterr().err)
+    golden("check", one_line(capsys.readouterr().err))
 
 
 def test_whatever_else_goes_wrong_shows_no_traceback(
@@ -187,7 +186,7 @@ def test_whatever_else_goes_wrong_shows_no_traceback(
 
 
 def test_a_package_that_is_not_installed_is_named(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     def search(*_: object, **__: object) -> None:
         raise ModuleNotFoundError("No module named 'networkx'", name="networkx")
@@ -198,7 +197,7 @@ def test_a_package_that_is_not_installed_is_named(
 
     said = one_line(capsys.readouterr().err)
     assert code == Exit.INTERNAL
-    assert "the package networkx is missing: install malachi-model again" in said
+    golden("check", said)
 
 
 def test_a_bare_check_searches_scopes_defects_and_findings(
@@ -262,7 +261,7 @@ def unnoticed() -> Defect:
 
 
 def test_a_survivor_fails_a_bare_check(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     survivor = unnoticed()
     monkeypatch.setattr(check_command, "SCOPES", ())
@@ -273,7 +272,8 @@ def test_a_survivor_fails_a_bare_check(
 
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
-    assert said.startswith(f"changed: {survivor.name} is not caught")
+    assert survivor.name in said
+    golden("check", said)
     assert said.splitlines()[-1].startswith("changed: ")
 
 
@@ -308,6 +308,7 @@ def test_a_trace_of_another_length_than_is_pinned_fails(
     entry: str,
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
+    golden,
 ) -> None:
     pinned = min(getattr(table, entry), key=lambda each: int(each.steps))
     monkeypatch.setattr(table, entry, (replace(pinned, steps=pinned.steps + 1),))
@@ -315,7 +316,7 @@ def test_a_trace_of_another_length_than_is_pinned_fails(
     code = run([command])
 
     assert code == Exit.BROKEN
-    assert f"after {pinned.steps + 1} steps, and was caught by" in capsys.readouterr().out
+    golden(command, capsys.readouterr().out, f"{pinned.steps + 1} steps")
 
 
 def test_a_defect_that_no_law_notices_fails(
@@ -422,26 +423,26 @@ def test_a_search_up_to_symmetry_is_not_held_to_the_size_of_the_whole(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (["--memory", "much"], "'much' is not a size; write it as 800M or 1.5G"),
-        (["--resume"], "--resume needs a checkpoint: give its folder with --checkpoint"),
-        (["--workers", "0"], "0 is not in the range"),
-        (["--symmetry", "--reduction"], "take one of them"),
-        (["roll", "--symmetry"], "roll declares no symmetries: search it without --symmetry"),
+        ["--memory", "much"],
+        ["--resume"],
+        ["--workers", "0"],
+        ["--symmetry", "--reduction"],
+        ["roll", "--symmetry"],
     ],
 )
 def test_options_of_a_search_that_make_no_sense_are_refused(
-    arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["check", SMALL, *arguments])
 
     assert code == Exit.USAGE
-    assert said in capsys.readouterr().err
+    golden("check", capsys.readouterr().err)
 
 
 def test_a_checkpoint_of_other_rules_is_one_line_and_no_internal_error(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     folder = tmp_path / "fencecore-2-1-1"
     folder.mkdir()
@@ -450,7 +451,7 @@ def test_a_checkpoint_of_other_rules_is_one_line_and_no_internal_error(
     code = run(["check", SMALL, "--checkpoint", str(tmp_path), "--resume"])
 
     assert code == Exit.USAGE
-    assert "for other rules than fencecore 2 1 1 has now" in capsys.readouterr().err
+    golden("check", capsys.readouterr().err)
 
 
 @pytest.mark.parametrize("name", sorted(COMMANDS))

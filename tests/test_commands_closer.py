@@ -31,27 +31,24 @@ def said_as_json(command: str, capsys: pytest.CaptureFixture[str]) -> dict[str, 
 
 
 @pytest.mark.parametrize(
-    ("model", "said"),
+    "model",
     [
-        (relay(losses=None), "And for ever:"),
-        (replace(relay(1), fair=frozenset()), "the world may stay so for ever"),
-        (locked_box(), "From here no way leads to it any more."),
-        (diners(), "From here no step leads on."),
+        relay(losses=None),
+        replace(relay(1), fair=frozenset()),
+        locked_box(),
+        diners(),
     ],
     ids=["lasso", "unfair", "lost", "stuck"],
 )
 def test_what_is_not_reached_as_the_model_says_exits_1(
-    model: Model,
-    said: str,
-    capsys: pytest.CaptureFixture[str],
-    monkeypatch: pytest.MonkeyPatch,
+    model: Model, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     stands_for(monkeypatch, model)
 
     code = run(["check", "toy"])
 
     assert code == Exit.BROKEN
-    assert said in capsys.readouterr().out
+    golden("check", capsys.readouterr().out)
 
 
 def test_a_lasso_is_shown_in_the_json_with_the_place_where_it_begins(
@@ -67,11 +64,11 @@ def test_a_lasso_is_shown_in_the_json_with_the_place_where_it_begins(
 
 
 @pytest.mark.slow
-def test_an_audit_that_finds_nothing_says_so(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_audit_that_finds_nothing_says_so(capsys: pytest.CaptureFixture[str], golden) -> None:
     code = run(["check", "fencecore-2-1-1", "--audit"])
 
     assert code == Exit.OK
-    assert "audit: rules and invariants answered the same" in capsys.readouterr().out
+    golden("check", capsys.readouterr().out)
 
 
 def counting_model() -> Model:
@@ -88,7 +85,7 @@ def counting_model() -> Model:
 
 @pytest.mark.parametrize("form", ["text", "json"])
 def test_a_complaint_of_the_audit_exits_1(
-    form: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    form: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     stands_for(monkeypatch, counting_model())
 
@@ -96,13 +93,13 @@ def test_a_complaint_of_the_audit_exits_1(
 
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
-    assert "step s assigns to calls, which lies outside of it" in said
+    golden("check", said, "calls")
     if form == "json":
         validator("check").validate(json.loads(said))
 
 
 def test_all_shortest_counterexamples_are_told_where_they_are_asked_for(
-    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     law = replace(below(9), reads=("left", "right"), holds=lambda left, right: left + right < 2)
     stands_for(monkeypatch, counters(laws=(law,)))
@@ -113,20 +110,20 @@ def test_all_shortest_counterexamples_are_told_where_they_are_asked_for(
     report = said_as_json("check", capsys)
 
     assert text_code == Exit.BROKEN
-    assert "shortest counterexample 3 of 3:" in text
+    golden("check", text)
     assert text.count("This breaks below_9") == 3
     assert len(report["scopes"][0]["traces"]) == 4  # type: ignore[index] # the schema has it
 
 
 def test_walks_that_break_nothing_say_that_this_proves_nothing(
-    capsys: pytest.CaptureFixture[str],
+    capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["simulate", "roll", "--walks", "3", "--steps", "20"])
 
     said = capsys.readouterr()
     assert code == Exit.OK
     assert "roll: unbroken, 3 walks, " in said.out
-    assert "This proves nothing" in said.out
+    golden("simulate", said.out)
     assert not said.err
 
 
@@ -162,8 +159,10 @@ def test_walks_that_the_clock_stops_are_unfinished(capsys: pytest.CaptureFixture
     assert "stopped by max_seconds" in capsys.readouterr().out
 
 
-def test_a_scope_that_nobody_knows_cannot_be_walked(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_scope_that_nobody_knows_cannot_be_walked(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     code = run(["simulate", "rol"])
 
     assert code == Exit.USAGE
-    assert "there is no scope 'rol'" in capsys.readouterr().err
+    golden("simulate", capsys.readouterr().err, "'rol'")

@@ -32,30 +32,30 @@ def one_line(text: str) -> str:
     return line
 
 
-def test_a_time_that_is_no_number_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_time_that_is_no_number_is_refused(capsys: pytest.CaptureFixture[str], golden) -> None:
     code = run(["check", SMALL, "--max-seconds", "nan"])
 
     assert code == Exit.USAGE
-    assert "'nan' is not a time" in one_line(capsys.readouterr().err)
+    golden("check", one_line(capsys.readouterr().err), "'nan'")
 
 
 @pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize(
-    ("line", "code", "said"),
+    ("line", "code"),
     [
-        ("scopes > /dev/full", Exit.USAGE, "standard output cannot be written"),
-        ("scopes >&-", Exit.USAGE, "standard output cannot be written"),
-        ("spec ROL-7 >&-", Exit.USAGE, "standard output cannot be written"),
-        ("site /proc/x", Exit.USAGE, "/proc/x cannot be created as a folder"),
-        ("draw --graphs /proc/x", Exit.USAGE, "/proc/x cannot be created as a folder"),
-        ("site spec", Exit.USAGE, "spec holds other files"),
-        ("run ''", Exit.USAGE, "a PATH is empty"),
-        ("check nothing 2>/dev/full", Exit.USAGE, ""),
-        ("check nothing 2>&-", Exit.USAGE, ""),
+        ("scopes > /dev/full", Exit.USAGE),
+        ("scopes >&-", Exit.USAGE),
+        ("spec ROL-7 >&-", Exit.USAGE),
+        ("site /proc/x", Exit.USAGE),
+        ("draw --graphs /proc/x", Exit.USAGE),
+        ("site spec", Exit.USAGE),
+        ("run ''", Exit.USAGE),
+        ("check nothing 2>/dev/full", Exit.USAGE),
+        ("check nothing 2>&-", Exit.USAGE),
     ],
 )
 def test_a_stream_that_takes_nothing_gets_one_line_and_the_right_code(
-    line: str, code: Exit, said: str
+    line: str, code: Exit, golden
 ) -> None:
     command = f"{sys.executable} -m malachi_model.checker {line}"
 
@@ -64,8 +64,8 @@ def test_a_stream_that_takes_nothing_gets_one_line_and_the_right_code(
     )
 
     assert done.returncode == code
-    assert said in done.stderr
-    assert len(done.stderr.splitlines()) == bool(said)
+    assert len(done.stderr.splitlines()) == ("2>" not in line)
+    golden(line.split(), done.stderr)
 
 
 def test_python_that_strips_the_laws_of_their_sentences_is_refused() -> None:
@@ -97,7 +97,7 @@ def test_a_signal_ends_a_check_with_what_it_found(number: signal.Signals) -> Non
 
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc").is_dir(), reason="the system does not tell processor time")
-def test_a_signal_ends_a_check_for_programs_with_what_it_found() -> None:
+def test_a_signal_ends_a_check_for_programs_with_what_it_found(golden) -> None:
     command = [
         sys.executable,
         "-m",
@@ -119,7 +119,7 @@ def test_a_signal_ends_a_check_for_programs_with_what_it_found() -> None:
     assert process.returncode == Exit.UNFINISHED
     assert [each["verdict"] for each in report["scopes"]] == ["holds", "unfinished"]
     assert report["scopes"][1]["stopped_by"] == "interrupt"
-    assert err.splitlines() == [f"malachi-model: interrupted in {LARGE}"]
+    golden("check", err.splitlines())
 
 
 def processor_seconds(pid: int) -> float:

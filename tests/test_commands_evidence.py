@@ -31,15 +31,15 @@ def offer(monkeypatch, *models, size=None):
 
 
 @pytest.mark.parametrize(
-    ("model", "said"),
+    "model",
     [
-        (counters(2), "no invariant applies"),
-        (counters(2, laws=(NEVER,)), "no invariant applies"),
-        (counters(0, laws=(below(9),)), "no step changes anything"),
+        counters(2),
+        counters(2, laws=(NEVER,)),
+        counters(0, laws=(below(9),)),
     ],
 )
 def test_a_scope_in_which_nothing_is_judged_is_undetermined(
-    model, said, monkeypatch, capsys, tmp_path
+    model, monkeypatch, capsys, tmp_path, golden
 ):
     offer(monkeypatch, counters(2, laws=(below(9),)), model)
 
@@ -49,7 +49,7 @@ def test_a_scope_in_which_nothing_is_judged_is_undetermined(
     validator("check").validate(report := json.loads(out))
     assert (code, report["verdict"]) == (Exit.UNDETERMINED, "undetermined")
     assert [each["verdict"] for each in report["scopes"]] == ["holds", "undetermined"]
-    assert err == f"malachi-model: s1 shows nothing: {said} in it\n"
+    golden("check", err)
     assert (tmp_path / "junit.xml").read_text().count("<skipped") == len(model.laws)
 
 
@@ -68,13 +68,13 @@ def test_a_check_of_no_scope_does_not_pass(more, monkeypatch):
 
 
 @pytest.mark.parametrize("command", ["check", "simulate"])
-def test_a_world_without_any_batch_is_no_scope(command, capsys):
+def test_a_world_without_any_batch_is_no_scope(command, capsys, golden):
     assert run([command, "roll:batches=0+0"]) == Exit.USAGE
-    assert "no frontend would send a batch" in capsys.readouterr().err
+    golden(command, capsys.readouterr().err)
 
 
 @pytest.mark.slow
-def test_defects_count_though_a_scope_had_to_be_searched_a_second_time(monkeypatch, capsys):
+def test_defects_count_though_a_scope_had_to_be_searched_a_second_time(monkeypatch, capsys, golden):
     model, search = counters(2, laws=(below(9),)), Job.search
     offer(monkeypatch, model, model, size=Size(9, 12, 4))
     wrong = replace(recorded.record_of(defect_named("D02")), steps=1)
@@ -86,11 +86,11 @@ def test_defects_count_though_a_scope_had_to_be_searched_a_second_time(monkeypat
     )
 
     assert run(["check", "--deep", "--workers", "1"]) == Exit.BROKEN
-    assert "D02 is pinned to" in capsys.readouterr().out
+    golden("check", capsys.readouterr().out, "D02")
 
 
-def test_a_step_that_no_state_takes_is_not_proved():
-    assert "no state takes this step" in work("it", lambda _: ()).unknown
+def test_a_step_that_no_state_takes_is_not_proved(golden):
+    golden("check", work("it", lambda _: ()).unknown)
 
 
 def test_an_invariant_that_judged_no_step_is_not_proved(monkeypatch, capsys):

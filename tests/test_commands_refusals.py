@@ -56,20 +56,20 @@ def test_a_long_name_is_not_repeated_whole(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (("check", "race", "--memory", "1G", "--memory", "2G"), "--memory is given 2 times"),
-        (("check", "race", "--max-states", "5", "--max-states", "5"), "--max-states is given 2"),
-        (("conform", "run", "--seed", "1", "--reference", "--seed=2"), "--seed is given 2 times"),
-        (("conform", "run", "-j", "1", "--jobs", "2", "--reference"), "-j is given 2 times"),
-        (("spec", "--format", "json", "--format", "text"), "--format is given 2 times"),
+        ("check", "race", "--memory", "1G", "--memory", "2G"),
+        ("check", "race", "--max-states", "5", "--max-states", "5"),
+        ("conform", "run", "--seed", "1", "--reference", "--seed=2"),
+        ("conform", "run", "-j", "1", "--jobs", "2", "--reference"),
+        ("spec", "--format", "json", "--format", "text"),
     ],
 )
 def test_a_setting_is_given_once(
-    capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], said: str
+    capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], golden
 ) -> None:
     assert run(arguments) == Exit.USAGE
-    assert f"malachi-model: {said}" in capsys.readouterr().err
+    golden(arguments, capsys.readouterr().err)
 
 
 def test_what_may_be_repeated_is_and_so_is_what_stands_behind_two_dashes() -> None:
@@ -81,26 +81,28 @@ def test_what_may_be_repeated_is_and_so_is_what_stands_behind_two_dashes() -> No
 
 
 def test_a_program_that_is_missing_is_told_and_not_its_repeated_settings(
-    capsys: pytest.CaptureFixture[str],
+    capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     run(["conform", "run", "--", "/no/such/program", "--seed", "1", "--seed", "2"])
 
-    assert "'/no/such/program' cannot be started" in capsys.readouterr().err
+    golden("conform run", capsys.readouterr().err, "'/no/such/program'")
 
 
 @pytest.mark.parametrize("size", ["0", "0.0001K", "9" * 400, "0G", "99999999999T"])
 def test_a_size_that_no_memory_has_is_refused(
-    capsys: pytest.CaptureFixture[str], size: str
+    capsys: pytest.CaptureFixture[str], size: str, golden
 ) -> None:
     assert run(["check", "race", "--memory", size]) == Exit.USAGE
-    assert "is not a size: give 1 byte or more, as 800M or 1.5G" in capsys.readouterr().err
+    golden("check", capsys.readouterr().err)
 
 
 @pytest.mark.skipif(not Path("/proc/self").exists(), reason="no folder that takes no files")
-def test_a_folder_that_takes_no_files_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_folder_that_takes_no_files_is_refused(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     """Who may do anything is told that it may be written."""
     assert run(["check", "race", "--spill", "/proc"]) == Exit.USAGE
-    assert "no file can be made in '/proc'" in capsys.readouterr().err
+    golden("check", capsys.readouterr().err, "'/proc'")
 
 
 def test_a_case_whose_file_has_its_name_is_named_once(capsys: pytest.CaptureFixture[str]) -> None:
@@ -160,7 +162,7 @@ def test_the_solver_takes_any_time(seconds: float) -> None:
 
 
 def test_a_folder_for_checkpoints_that_cannot_be_made_is_refused_before_the_search(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     (tmp_path / "file").write_text("")
 
@@ -168,4 +170,4 @@ def test_a_folder_for_checkpoints_that_cannot_be_made_is_refused_before_the_sear
 
     said = capsys.readouterr()
     assert (code, said.out) == (Exit.USAGE, "")
-    assert "cannot be created as a folder" in said.err
+    golden("check", said.err)

@@ -104,8 +104,8 @@ def test_names_among_several_words_stay_names() -> None:
     ]
 
 
-def test_a_word_that_no_clause_says_is_named_among_several() -> None:
-    with pytest.raises(UnknownNameError, match="there is no name 'xyzzy'"):
+def test_a_word_that_no_clause_says_is_named_among_several(golden) -> None:
+    with golden.raises("spec", UnknownNameError, "'xyzzy'"):
         find_all(["seal", "xyzzy"])
 
 
@@ -159,15 +159,12 @@ def test_programs_get_what_the_schema_says(capsys: pytest.CaptureFixture[str]) -
     assert [each["kind"] for each in report["found"]] == ["reply", "property"]
 
 
-def test_an_unknown_name_exits_2_with_one_line(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unknown_name_exits_2_with_one_line(capsys: pytest.CaptureFixture[str], golden) -> None:
     code = run(["spec", "healin"])
 
     said = capsys.readouterr()
     assert (code, said.out) == (Exit.USAGE, "")
-    assert said.err == (
-        "malachi-model: there is no name 'healin': did you mean healing or healing_candidates"
-        " or reading?\n"
-    )
+    golden("spec", said.err, "'healin'", "healing_candidates")
 
 
 def test_a_terminal_gets_formatted_text() -> None:

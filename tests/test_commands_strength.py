@@ -31,16 +31,15 @@ def report_of(names: list[str], capsys: pytest.CaptureFixture[str]) -> tuple[int
 
 @pytest.mark.slow
 def test_what_both_catch_and_what_only_the_search_does_stand_in_one_table(
-    capsys: pytest.CaptureFixture[str],
+    capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """[ROL-6] With the law of each, and the reason where the prover does not look."""
     code = run(["defects", "D09", "D61", "--strength"])
     out = capsys.readouterr().out
 
     assert code == Exit.OK
-    assert f"prover: {REFUTED['D09'].law} at f1/s0 is recorded" in out
-    assert "prover: it changes nothing that is proved" in out
-    assert "2 defects: 1 both, 1 search only, 0 prover only, 0 neither" in out
+    assert "D09" in out
+    golden("defects", out)
 
 
 @pytest.mark.slow
@@ -65,7 +64,7 @@ def test_a_defect_of_pages_is_refuted_in_the_obligation_that_is_named() -> None:
 
 @pytest.mark.slow
 def test_a_defect_that_is_refuted_no_more_is_a_failure(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     other = REFUTED["D09"]._replace(law="a_latch_names_the_end_of_its_log")
     monkeypatch.setitem(strength.REFUTED, "D09", other)
@@ -73,7 +72,7 @@ def test_a_defect_that_is_refuted_no_more_is_a_failure(
     code = run(["defects", "D09", "--strength"])
 
     assert code == Exit.BROKEN
-    assert "NOT REFUTED any more" in capsys.readouterr().out
+    golden("defects", capsys.readouterr().out)
 
 
 @pytest.mark.parametrize(

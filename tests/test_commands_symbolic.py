@@ -20,15 +20,13 @@ SYMBOLIC = ["check", "--data", "symbolic"]
 
 def test_a_scope_holds_for_all_integers_and_says_how_many_states_stand_for_them(
     capsys: pytest.CaptureFixture[str],
+    golden,
 ) -> None:
     code = run([*SYMBOLIC, SMALL])
 
     said = capsys.readouterr().out
     assert code == Exit.OK
-    assert f"{SMALL}: holds for all batches and bytes, " in said
-    assert "symbolic states" in said
-    assert "the bound segments: at most 1" in said
-    assert "each of any number of records from 1 on" in said
+    golden("check", said, SMALL, "segments: ", "f1.1, f2.1")
 
 
 def test_the_json_keeps_to_the_schema_of_check(capsys: pytest.CaptureFixture[str]) -> None:
@@ -43,29 +41,28 @@ def test_the_json_keeps_to_the_schema_of_check(capsys: pytest.CaptureFixture[str
 
 
 @pytest.mark.parametrize(
-    ("name", "reason"),
+    "name",
     [
-        ("settling", "graph of its plain states"),
-        ("read", "made of single records"),
-        ("split", "told apart by their keys"),
-        ("journal", "nothing is produced in it"),
-        ("fencecore-2-1-1", "a model of its own"),
+        "settling",
+        "read",
+        "split",
+        "journal",
+        "fencecore-2-1-1",
     ],
 )
 def test_a_scope_that_is_not_offered_is_refused_with_its_reason(
-    name: str, reason: str, capsys: pytest.CaptureFixture[str]
+    name: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run([*SYMBOLIC, name])
 
     said = capsys.readouterr().err
     assert code == Exit.USAGE
     assert said.count("\n") == 1
-    assert f"{name} is not searched with --data symbolic: " in said
-    assert reason in said
+    golden("check", said, name, "--data")
 
 
 def test_a_bare_search_takes_what_is_offered_and_lists_the_others(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     found = [scope_named(name) for name in (SMALL, "settling", "split", "merge")]
     scopes = tuple(replace(each, level=Level.QUICK) for each in found if each is not None)
@@ -75,13 +72,12 @@ def test_a_bare_search_takes_what_is_offered_and_lists_the_others(
 
     said = capsys.readouterr().out
     assert code == Exit.OK
-    assert "not offered: settling: what it comes to" in said
-    assert "not offered: split, merge: its records" in said
+    golden("check", said)
     assert "holds: 1 scope" in said
 
 
 def test_a_broken_law_comes_with_numbers_and_a_story(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """[PRD-23] The defect D19, told with the least numbers that show it."""
     build = FAULTS["D19"].build
@@ -95,26 +91,26 @@ def test_a_broken_law_comes_with_numbers_and_a_story(
     assert "with f1.1.bytes = 55, f1.1.records = 1, f1.2.bytes = 55," in said
     assert "s0 at its primary: nothing -> f1.1 (1 record) from 0" in said
     assert "This breaks an_answer_only_raises_the_counter [PRD-23]" in said
-    assert "See it again: malachi-model check --data symbolic batches" in said
+    golden("check", said, "--data")
 
 
 @pytest.mark.parametrize("budget", [["--max-states", "50"], ["--memory", "1M"]])
 def test_a_budget_that_is_used_up_exits_4(
-    budget: list[str], capsys: pytest.CaptureFixture[str]
+    budget: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run([*SYMBOLIC, SMALL, *budget])
 
     assert code == Exit.UNFINISHED
-    assert "what was searched holds, the rest is open" in capsys.readouterr().out
+    golden("check", capsys.readouterr().out, budget[0][2:].replace("-", "_") + ":")
 
 
 @pytest.mark.parametrize(
     "option", [["--audit"], ["--symmetry"], ["--reduction"], ["--all-shortest", "2"]]
 )
 def test_an_option_that_means_nothing_here_is_refused(
-    option: list[str], capsys: pytest.CaptureFixture[str]
+    option: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run([*SYMBOLIC, SMALL, *option])
 
     assert code == Exit.USAGE
-    assert f"{option[0]} and --data symbolic do not go together" in capsys.readouterr().err
+    golden("check", capsys.readouterr().err, option[0], "--data")

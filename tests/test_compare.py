@@ -47,7 +47,7 @@ def compared(capsys):
 
 
 @pytest.mark.slow
-def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, capsys):
+def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, capsys, golden):
     if shutil.which("git") is None:
         pytest.skip("git is not installed")
     monkeypatch.chdir(copy)
@@ -58,7 +58,7 @@ def test_a_refactoring_since_a_commit_changes_no_behaviour(copy, monkeypatch, ca
     monkeypatch.chdir("reference")
 
     assert run(["compare", "HEAD", SMALL, *ALONE]) == 0
-    assert capsys.readouterr().out.startswith("No behaviour changed within these scopes")
+    golden("compare", capsys.readouterr().out)
 
 
 @pytest.mark.slow
@@ -160,14 +160,14 @@ def test_a_finding_that_left_the_list_is_still_searched(copy, compared):
     assert {"name": f"F26 {finding.title}", "old": "open", "new": "closed"} in report["findings"]
 
 
-def test_a_defect_is_put_into_the_worlds_of_findings(compared):
+def test_a_defect_is_put_into_the_worlds_of_findings(compared, golden):
     scope = finding_named("F26").scope
 
     _, report = compared("D09", "--scope", scope, "--skip=scopes", "--skip=scenarios")
 
     assert "F26" in report["compared"]["findings"]
     assert (report["findings"], report["verdict"]) == ([], "undetermined")
-    assert [each["reason"] for each in report["not_compared"]] == ["left out by --skip"]
+    golden("compare", [each["reason"] for each in report["not_compared"]], "--skip")
 
 
 def test_a_search_that_stops_early_is_no_success(compared):
@@ -178,23 +178,23 @@ def test_a_search_that_stops_early_is_no_success(compared):
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "said"),
+    ("words", "code"),
     [
-        ("D999", 2, "there is no version 'D999'"),
-        ("no/such/place", 2, "'no/such/place'"),
-        ("-- --all", 2, "'--all'"),
-        ("D09 --scope rol", 2, "did you mean roll"),
-        ("D09 --scope fencecore-2-1-1", 2, "D09 does not fit the scope 'fencecore-2-1-1'"),
-        ("F26 --scope fencecore-2-1-1", 2, "F26 does not fit the scope 'fencecore-2-1-1'"),
-        ("D09 --scenario nothing*", 2, "there is no scenario"),
-        ("D09 --skip scopes --skip findings --skip scenarios", 5, "nothing is left"),
+        ("D999", 2),
+        ("no/such/place", 2),
+        ("-- --all", 2),
+        ("D09 --scope rol", 2),
+        ("D09 --scope fencecore-2-1-1", 2),
+        ("F26 --scope fencecore-2-1-1", 2),
+        ("D09 --scenario nothing*", 2),
+        ("D09 --skip scopes --skip findings --skip scenarios", 5),
     ],
 )
-def test_bad_arguments_get_one_line(words, code, said, capsys):
+def test_bad_arguments_get_one_line(words, code, capsys, golden):
     assert run(["compare", *words.split()]) == code
 
     (line,) = capsys.readouterr().err.splitlines()
-    assert said in line
+    golden("compare", line)
 
 
 @pytest.mark.slow

@@ -207,19 +207,21 @@ def test_a_version_that_does_not_import_is_refused_with_its_line(tmp_path, line)
 
 
 @pytest.mark.parametrize(
-    ("line", "reason"),
+    "line",
     [
-        ("while True: pass", "stopped by --max-seconds"),
-        ("raise SystemExit", "in the new version reference/toy.py:5 raises SystemExit"),
+        "while True: pass",
+        "raise SystemExit",
     ],
 )
-def test_a_task_that_raises_or_never_ends_is_a_gap(tmp_path, line, reason):
+def test_a_task_that_raises_or_never_ends_is_a_gap(tmp_path, line, golden):
     with folders(tmp_path, "return 0", line) as pair:
         rule = pair.new.module("reference.toy").rule
 
         found = attempt(pair, 0.1 if "while" in line else 60, Task("scope", "s", lambda: rule(10)))
 
-    assert (found.verdict, found.gaps) == ("undetermined", [Gap("scope", "s", reason)])
+    (gap,) = found.gaps
+    assert (found.verdict, gap) == ("undetermined", Gap("scope", "s", gap.reason))
+    golden("compare", gap.reason)
 
 
 def difference(kind, text="x"):

@@ -175,7 +175,7 @@ def test_a_skeleton_hears_and_says_any_text(language: str, text: str, tmp_path: 
 @pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("language", ["python", "javascript", "go", "elixir-port"])
 def test_a_skeleton_speaks_the_protocol_before_anything_is_filled_in(
-    language: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    language: str, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     program, *arguments = SKELETONS[language].program
     if shutil.which(program) is None:
@@ -186,7 +186,7 @@ def test_a_skeleton_speaks_the_protocol_before_anything_is_filled_in(
     code = run(["conform", "smoke", *PATIENT, "--", program, *arguments, str(adapter)])
 
     assert (written, code) == (Exit.OK, Exit.OK)
-    assert "it speaks protocol 1: 2 calls answered" in capsys.readouterr().out
+    golden("conform smoke", capsys.readouterr().out)
     assert "FILL IN" in adapter.read_text()
 
 

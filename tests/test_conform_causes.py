@@ -59,12 +59,13 @@ def test_the_first_cause_names_the_clause_of_the_defect(name):
     assert first_clause(results_of(broker)) in clauses_of(broker)
 
 
-def test_a_seal_without_a_fence_is_reported_in_words():
+def test_a_seal_without_a_fence_is_reported_in_words(golden):
     said = report_of([run_one(wrong("D02"), shipped_named("roll-a-fence-is-sent-once"), "L3")])
 
-    assert "1. fences_to_send: it should answer, and not send seal_segment (1 scenario)" in said
     assert "    ROL-3: " in said
-    assert "A user may see: acknowledged records are lost" in said
+    assert "fences_to_send" in said
+    assert "seal_segment" in said
+    golden("conform run", said)
     assert "a create_topic(t, bits 1): " in said
     assert said.count("  <- not allowed") == 1
     assert not [word for word in ("RangeId", "Record(", "Effect", "...") if word in said]
@@ -128,7 +129,7 @@ def test_shrinking_keeps_the_failure_that_it_began_with(name):
     assert {at: each.key for at, each in small.items()} == {at: first[at].key for at in small}
 
 
-def test_impossible_inputs_are_left_out_only_for_an_adapter_that_opts_out():
+def test_impossible_inputs_are_left_out_only_for_an_adapter_that_opts_out(golden):
     class Careless:
         adapter = faulty_broker_named("P6").adapter()
 
@@ -144,7 +145,7 @@ def test_impossible_inputs_are_left_out_only_for_an_adapter_that_opts_out():
     result = run_one(bench_of(Careless()), default, "L3")
 
     assert result.outcome == "pass"
-    assert "no control plane produce: 1 (--profile defensive" in report_of([result])
+    golden("conform run", report_of([result]), "--profile")
     assert run_one(bench_of(Careless()), asked, "L3").outcome == "fail/crash"
     assert run_one(wrong("P6"), default, "L3").outcome == "fail/crash"
     older = Known(asked.id, "fail/crash read", "why", "none", TODAY, "RDG-36", "a rule")
@@ -191,7 +192,7 @@ def test_a_known_cause_in_a_further_scenario_is_news(listed_for, second):
 
 
 @pytest.mark.slow
-def test_a_list_without_scenarios_keeps_its_meaning_and_is_tightened(tmp_path, capsys):
+def test_a_list_without_scenarios_keeps_its_meaning_and_is_tightened(tmp_path, capsys, golden):
     path = tmp_path / "known.toml"
     path.write_text(
         '[[known]]\nid = "roll-a-fence-is-sent-once"\nclause = "ROL-17"\nreason = "why"\n'
@@ -202,7 +203,7 @@ def test_a_list_without_scenarios_keeps_its_meaning_and_is_tightened(tmp_path, c
     command = ["conform", "run", *only, "--write-known", str(path), "--", *SERVE, "--wrong", "D02"]
 
     assert run(command) == Exit.OK
-    assert "known failures without `scenarios`, which may hide" in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
     (entry,) = read_known(path)
     assert (entry.reason, entry.clause, len(entry.scenarios)) == ("why", "ROL-3", 3)
 
@@ -221,31 +222,28 @@ def test_a_list_that_is_written_again_keeps_the_scenarios_that_were_not_played(t
 
 
 @pytest.mark.parametrize(
-    ("more", "said"),
-    [
-        ('scenarios = "a"', "scenarios must be a list of names"),
-        ("scenarios = []", "needs clause and"),
-    ],
+    "more",
+    ['scenarios = "a"', "scenarios = []"],
 )
-def test_scenarios_in_a_list_are_names_beside_a_cause(more, said, tmp_path):
+def test_scenarios_in_a_list_are_names_beside_a_cause(more, tmp_path, golden):
     entry = 'id = "a"\nsignature = "s"\nreason = "why"\nissue = "none"\nuntil = 2027-01-01'
     (tmp_path / "known.toml").write_text(f"[[known]]\n{entry}\n{more}\n")
 
-    with pytest.raises(KnownError, match=said):
+    with golden.raises("conform run", KnownError):
         read_known(tmp_path / "known.toml")
 
 
 @pytest.mark.slow
-def test_a_cluster_puts_up_with_a_known_failure_and_judges_on(tmp_path, capsys):
+def test_a_cluster_puts_up_with_a_known_failure_and_judges_on(tmp_path, capsys, golden):
     path = tmp_path / "known.toml"
     results = [weigh(each, {}, TODAY) for each in results_of(faulty_broker_named("D43"))]
     path.write_text(known_failures_of(results, {}, (), date(2999, 1, 1)))
     command = ["cluster", "--runs", "2", "--actions", "30", "--known", str(path), "--frontends"]
 
     assert run([*command, "D43,reference"]) == Exit.OK
-    assert "known failure: fences_to_send, state.rolling (2 runs)" in capsys.readouterr().out
+    golden("cluster", capsys.readouterr().out, "fences_to_send")
     assert run([*command, "D43,D58"]) == Exit.BROKEN
-    assert "f2 has a mismatch with the specification in read_consume" in capsys.readouterr().out
+    golden("cluster", capsys.readouterr().out, "read_consume")
     assert departures_of(read_known(path), date(3000, 1, 1)) == set()
 
 

@@ -76,7 +76,7 @@ def test_the_reference_over_a_socket_passes(capsys: pytest.CaptureFixture[str]) 
 
 @pytest.mark.slow
 def test_a_wrong_broker_is_named_with_every_report(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     kinds = ("events", "junit", "markdown", "sarif", "html")
     reports = [part for kind in kinds for part in (f"--{kind}", str(tmp_path / kind))]
@@ -87,7 +87,7 @@ def test_a_wrong_broker_is_named_with_every_report(
     assert code == Exit.BROKEN
     assert f"{ONE}: fail/state" in said
     assert "ROL-6: `record_seal` sets the range's counter to the end that was recorded" in said
-    assert "state.offsets[t.0]: 0 is allowed, 1 came" in said
+    golden("conform run", said)
     events = [json.loads(line) for line in (tmp_path / "events").read_text().splitlines()]
     assert [event["event"] for event in events] == ["header", "result", "footer"]
     assert events[1]["signature"] == SIGNATURE
@@ -95,10 +95,9 @@ def test_a_wrong_broker_is_named_with_every_report(
     suite = ET.parse(tmp_path / "junit").getroot()  # noqa: S314 # our own file
     assert [case.attrib["name"] for case in suite.iter("testcase")] == [ONE]
     assert len(list(suite.iter("failure"))) == 1
-    title = "record_seal: expected a lower number in state.offsets, got a higher number"
-    assert f"1. {title} (1 scenario)" in said
+    (title,) = [each.attrib["message"] for each in suite.iter("failure")]
+    golden("conform run", said, f"1. {title} ")
     assert f"| {escaped(title)} | ROL-6 | 1 | <code>" in (tmp_path / "markdown").read_text()
-    assert [each.attrib["message"] for each in suite.iter("failure")] == [title]
     sarif = json.loads((tmp_path / "sarif").read_text())
     assert sarif["runs"][0]["results"][0]["ruleId"] == "ROL-6"
     html = (tmp_path / "html").read_text()
@@ -109,7 +108,7 @@ def test_a_wrong_broker_is_named_with_every_report(
 
 @pytest.mark.slow
 def test_a_known_failure_is_as_expected_and_strict_both_ways(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     def judged(*program: str, **changed: str) -> int:
         known = ["--known", listed(tmp_path, **changed)]
@@ -119,44 +118,41 @@ def test_a_known_failure_is_as_expected_and_strict_both_ways(
     assert judged(*THERE) == Exit.OK
     assert "1 fail/state, 1 known" in capsys.readouterr().out
     assert judged("--reference") == Exit.BROKEN
-    assert "passes, and is listed as a known failure" in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
     assert judged(*THERE, until="2020-01-01") == Exit.BROKEN
-    assert "was to be put up with until 2020-01-01 only" in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out, "2020")
     assert judged(*THERE, signature='"fail/reply read"') == Exit.BROKEN
     assert judged(*THERE, id='"no-such-scenario"') == Exit.USAGE
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    "content",
     [
-        (
-            "[[known]]\nid = 1",
-            "known failure 1 needs exactly the keys id, signature, reason, issue, until",
-        ),
-        ("x = 1", "may contain only [[known]] tables"),
-        ("[[known", "cannot be read"),
+        "[[known]]\nid = 1",
+        "x = 1",
+        "[[known",
     ],
 )
-def test_a_list_that_cannot_be_used_says_why(tmp_path: Path, content: str, said: str) -> None:
+def test_a_list_that_cannot_be_used_says_why(tmp_path: Path, content: str, golden) -> None:
     path = tmp_path / "known.toml"
     path.write_text(content)
 
     with pytest.raises(KnownError) as raised:
         read_known(path)
 
-    assert said in str(raised.value)
+    golden("conform run", raised.value)
 
 
-def test_a_list_names_no_scenario_twice_and_dates_its_entries(tmp_path: Path) -> None:
+def test_a_list_names_no_scenario_twice_and_dates_its_entries(tmp_path: Path, golden) -> None:
     once = Path(listed(tmp_path)).read_text()
     twice = tmp_path / "twice.toml"
     twice.write_text(once + once)
 
-    with pytest.raises(KnownError, match="names roll-the-counter-is-set-back twice"):
+    with golden.raises("conform run", KnownError):
         read_known(twice)
-    with pytest.raises(KnownError, match="until must be a date"):
+    with golden.raises("conform run", KnownError):
         read_known(Path(listed(tmp_path, until='"soon"')))
-    with pytest.raises(KnownError, match="reason must be a non-empty string"):
+    with golden.raises("conform run", KnownError):
         read_known(Path(listed(tmp_path, reason='""')))
 
 
@@ -181,33 +177,35 @@ def test_what_cannot_be_run_ends_with_its_code(arguments: tuple[str, ...], code:
     assert conform(*arguments) == code
 
 
-def test_a_call_that_an_adapter_lacks_is_untestable(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_call_that_an_adapter_lacks_is_untestable(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     program = [sys.executable, str(HOSTILE), "wrong_id"]
 
     code = conform("run", "--only", "core-a-read-outside", "--", *program)
 
     assert code == Exit.UNDETERMINED
-    assert "the adapter does not have produce, read: 1 (-v names them)" in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
 
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
-    ("behaviour", "said"),
+    "behaviour",
     [
-        ("wrong_id", "error/protocol at step 1, open: the id is 999"),
-        ("leave", "error/exit at step 1, open: ended with exit code 3"),
-        ("crash", "fail/crash at step 1, open: crashed (KeyError): no such thing"),
+        "wrong_id",
+        "leave",
+        "crash",
     ],
 )
 def test_a_hostile_adapter_ends_a_run_with_1(
-    behaviour: str, said: str, capsys: pytest.CaptureFixture[str]
+    behaviour: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = conform(
         "run", "--only", "core-a-keyspace*", "--", sys.executable, str(HOSTILE), behaviour
     )
 
     assert code == Exit.BROKEN
-    assert said in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
 
 
 @pytest.mark.slow
@@ -247,21 +245,19 @@ def test_what_is_unsupported_speaks_against_the_calls_that_are_lacking_alone() -
 
 @pytest.mark.slow
 def test_smoke_tells_whether_a_program_speaks_the_protocol(
-    capsys: pytest.CaptureFixture[str],
+    capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     installed = [sys.executable, "-m", "malachi_model.checker", "conform", "serve"]
 
     assert conform("smoke", "--", *installed) == Exit.OK
-    assert capsys.readouterr().out == (
-        "malachi-model reference: 43 of 43 calls\nit speaks protocol 1: 2 calls answered\n"
-    )
+    golden("conform smoke", capsys.readouterr().out)
     assert conform("smoke", "--", sys.executable, str(HOSTILE), "no_behaviour") == Exit.USAGE
     assert conform("smoke", "--", sys.executable, str(HOSTILE), "unknown_type") == Exit.BROKEN
 
 
 @pytest.mark.slow
 def test_two_runs_are_compared_by_their_events(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     good, bad, cut = (tmp_path / name for name in ("good", "bad", "cut"))
     conform("run", "--only", ONE, "--events", str(good), "--reference")
@@ -272,7 +268,7 @@ def test_two_runs_are_compared_by_their_events(
     assert conform("diff", str(good), str(bad)) == Exit.BROKEN
     assert f"{ONE}: pass -> {SIGNATURE}" in capsys.readouterr().out
     assert conform("diff", str(cut), str(good)) == Exit.USAGE
-    assert "was cut off" in capsys.readouterr().err
+    golden("conform diff", capsys.readouterr().err)
 
 
 @pytest.mark.slow
@@ -312,7 +308,7 @@ def test_a_walk_is_found_by_its_name(capsys: pytest.CaptureFixture[str]) -> None
     assert "1 scenario, " in capsys.readouterr().out
 
 
-def test_each_cause_has_an_annotation_and_at_most_ten_are_written() -> None:
+def test_each_cause_has_an_annotation_and_at_most_ten_are_written(golden) -> None:
     ops = [*OPERATIONS][:12]
     findings = [Finding("fail/reply", 0, "f1", op, "says 100%,\nnot: 99", "RDG-3") for op in ops]
     weighed = tuple(
@@ -326,20 +322,20 @@ def test_each_cause_has_an_annotation_and_at_most_ten_are_written() -> None:
     assert len(lines) == 10
     said = f"{ops[0]}%3A fail/reply%2C says 100%25%2C%0Anot%3A 99 (2 scenarios)"
     assert lines[0].startswith(f"::error title={said}::RDG-3: ")
-    assert lines[-1].endswith("%0A2 more causes follow")
+    golden("conform run", lines[-1])
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "said"),
+    ("arguments", "code"),
     [
-        (("--scenarios", "{}/no.txt"), Exit.USAGE, "no.txt: expected a case"),
-        (("--scenarios", "{}"), Exit.NOTHING, "no scenario is selected by --scenarios"),
-        (("--only", "nope", "--walks", "1000000"), Exit.NOTHING, "is selected by --only nope"),
-        (("--walks", "-1"), Exit.USAGE, "-1 is not in the range"),
-        (("--start-ms", "-1"), Exit.USAGE, "-1 is not in the range"),
-        (("--turn-ms", "-1"), Exit.USAGE, "-1 is not in the range"),
-        (("--effects", "-1"), Exit.USAGE, "-1 is not in the range"),
-        (("--known", "/no/such"), Exit.USAGE, "/no/such cannot be read: No such file or directory"),
+        (("--scenarios", "{}/no.txt"), Exit.USAGE),
+        (("--scenarios", "{}"), Exit.NOTHING),
+        (("--only", "nope", "--walks", "1000000"), Exit.NOTHING),
+        (("--walks", "-1"), Exit.USAGE),
+        (("--start-ms", "-1"), Exit.USAGE),
+        (("--turn-ms", "-1"), Exit.USAGE),
+        (("--effects", "-1"), Exit.USAGE),
+        (("--known", "/no/such"), Exit.USAGE),
     ],
 )
 def test_a_selection_or_a_number_that_is_of_no_use_is_refused_in_a_line(
@@ -347,30 +343,30 @@ def test_a_selection_or_a_number_that_is_of_no_use_is_refused_in_a_line(
     capsys: pytest.CaptureFixture[str],
     arguments: tuple[str, ...],
     code: Exit,
-    said: str,
+    golden,
 ) -> None:
     (tmp_path / "no.txt").write_text("root:x:0:0")
     given = [each.replace("{}", str(tmp_path)) for each in arguments]
 
     assert conform("run", "--reference", *given) == code
-    assert said in capsys.readouterr().err
+    golden("conform run", capsys.readouterr().err)
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    "content",
     [
-        (f"x = {'[' * 5_000}", "cannot be read: nested too deep"),
-        ("nosuch = 1", ": there is no setting 'nosuch'"),
-        ("walks = -1", ": walks is -1, and has to be from 0 to 1000000"),
-        ('level = "L9"', ": level is 'L9', and has to be one of L0, L1, L2, L3"),
-        ("only = [1]", ': only is [1], and has to be a list of strings, such as ["core-'),
-        ('program = "python3 a.py"', "program is 'python3 a.py', and has to be a list of strings"),
-        ("walks = true", "walks is True, and has to be an integer"),
-        (None, "cannot be read: No such file or directory"),
+        f"x = {'[' * 5_000}",
+        "nosuch = 1",
+        "walks = -1",
+        'level = "L9"',
+        "only = [1]",
+        'program = "python3 a.py"',
+        "walks = true",
+        None,
     ],
 )
 def test_a_configuration_that_cannot_be_used_is_named_in_a_line(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], content: str | None, said: str
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], content: str | None, golden
 ) -> None:
     path = tmp_path / "mine.toml"
     if content is not None:
@@ -378,14 +374,14 @@ def test_a_configuration_that_cannot_be_used_is_named_in_a_line(
 
     assert conform("run", "--config", str(path)) == Exit.USAGE
     told = capsys.readouterr().err
-    assert said in told
+    golden("conform run", told)
     assert told.count(str(path)) == told.count("\n") == 1
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="no file that is always full")
 def test_a_report_that_cannot_be_written_is_named_after_all_others(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     html = tmp_path / "page.html"
     full = ("events", "junit", "markdown", "sarif", "transcript")
@@ -396,30 +392,29 @@ def test_a_report_that_cannot_be_written_is_named_after_all_others(
 
     told = capsys.readouterr()
     assert code == Exit.USAGE
-    assert told.out.endswith("claim: L3 core (of a selection: 1 of the 61 scenarios that ship)\n")
-    assert told.err.count("/dev/full cannot be written: No space left on device") == len(full)
+    assert "L3" in told.out
+    golden("conform run", told.out)
+    assert told.err.count("/dev/full") == len(full)
+    golden("conform run", told.err)
     assert html.exists()
     assert conform("run", "--only", ONE, "--html", "/dev/full", *THERE) == Exit.BROKEN
 
 
 @pytest.mark.parametrize(
-    ("printed", "said"),
+    "printed",
     [
-        ("hi", "the adapter sent what is no message: not JSON: Expecting value, column 1: hi"),
-        (
-            "Starting ...",
-            "Starting ...; standard output is for messages alone: write logs to standard",
-        ),
-        ('{"type":"hello"}', 'the adapter sent a wrong welcome: type is "hello", not welcome'),
+        "hi",
+        "Starting ...",
+        '{"type":"hello"}',
     ],
 )
 def test_what_answers_hello_wrongly_is_told_in_a_sentence(
-    capsys: pytest.CaptureFixture[str], printed: str, said: str
+    capsys: pytest.CaptureFixture[str], printed: str, golden
 ) -> None:
     program = (sys.executable, "-c", f"print({printed!r})")
 
     assert conform("run", "--only", ONE, "--", *program) == Exit.BROKEN
-    assert said in capsys.readouterr().err
+    golden("conform run", capsys.readouterr().err)
 
 
 def test_walks_are_drawn_only_where_one_may_be_meant() -> None:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import resource
 import signal
 import subprocess
@@ -50,7 +51,7 @@ def wait_for(path: Path) -> None:
 
 
 def test_a_run_that_is_interrupted_tells_what_it_had_written_already(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     path = tmp_path / "events"
     written: list[dict[str, object]] = []
@@ -69,11 +70,12 @@ def test_a_run_that_is_interrupted_tells_what_it_had_written_already(
     assert code == Exit.UNDETERMINED
     number, every = len(written) - 1, found_in(path)[-1]["unplayed"]
     assert isinstance(every, int)
-    said = f"interrupted after {number} of {number + every} scenarios"
     assert every > 0
-    assert told.err == f"malachi-model: {said}\n"
-    assert f"\n{said}\nclaim: partial (" in told.out
-    assert "unsupported, as the adapter does not have" in told.out
+    said = told.err.removeprefix("malachi-model: ")
+    assert re.findall(r"\d+", said) == [str(number), str(number + every)]
+    assert f"\n{said}claim: partial (" in told.out
+    golden("conform run", re.sub(r"\d+", "N", told.err))
+    golden("conform run", re.sub(r"\d+", "N", told.out), "unsupported")
     assert {each["event"] for each in written[1:]} == {"result"}
     assert found_in(path)[:-1] == written
     assert found_in(path)[-1]["event"] == "footer"
@@ -84,7 +86,7 @@ def test_a_run_that_is_interrupted_tells_what_it_had_written_already(
 
 @pytest.mark.slow
 def test_a_run_of_several_processes_is_interrupted_without_a_word_of_theirs(
-    tmp_path: Path,
+    tmp_path: Path, golden
 ) -> None:
     program = ("--", sys.executable, str(HOSTILE), "silence")
     running = subprocess.Popen(
@@ -112,15 +114,15 @@ def test_a_run_of_several_processes_is_interrupted_without_a_word_of_theirs(
     out, err = running.communicate(timeout=SECONDS)
 
     assert running.returncode == Exit.UNDETERMINED
-    assert err.startswith("malachi-model: interrupted after ")
     assert err.count("\n") == 1
-    assert "unsupported, as the adapter does not have" in out
+    golden("conform run", re.sub(r"\d+", "N", err))
+    assert "unsupported" in out
     assert found_in(tmp_path / "events")[-1]["whole"] is False
 
 
 @pytest.mark.slow
 def test_a_run_whose_judge_is_killed_tells_what_it_found(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     def kill() -> None:
         wait_for(tmp_path / "events")
@@ -140,14 +142,14 @@ def test_a_run_whose_judge_is_killed_tells_what_it_found(
     thread.join()
     told = capsys.readouterr()
     assert code == Exit.INTERNAL
-    assert "WorkerError: a process that judges ended before it had answered" in told.err
     assert told.err.count("\n") == 1
-    assert "unsupported, as the adapter does not have" in told.out
+    golden("conform run", re.sub(r"\d+", "N", told.err))
+    assert "unsupported" in told.out
     assert found_in(tmp_path / "events")[-1]["whole"] is False
 
 
 def test_an_adapter_that_cannot_be_started_again_ends_the_run_and_fails_no_other_scenario(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     program = tmp_path / "adapter"
     program.write_text(
@@ -160,16 +162,14 @@ def test_an_adapter_that_cannot_be_started_again_ends_the_run_and_fails_no_other
     code = run(["conform", "run", *only, *limits, "--", str(program)])
 
     told = capsys.readouterr()
-    said = f"'{program}' cannot be started: No such file or directory"
     assert code == Exit.BROKEN
-    assert f"the adapter could not be started again: {said}" in told.out
     assert "1 scenario, " in told.out
-    assert told.err == f"malachi-model: interrupted after 1 of 2 scenarios: {said}\n"
+    golden("conform run", told.out + told.err, f"'{program}'")
 
 
 @pytest.mark.slow
 def test_an_adapter_that_ends_in_one_call_spoils_no_other_scenario(
-    capsys: pytest.CaptureFixture[str],
+    capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """Whichever process plays it."""
     only = ("--only", "core-a-keyspace*", "--only", "core-a-t*", "--no-shrink")
@@ -180,7 +180,7 @@ def test_an_adapter_that_ends_in_one_call_spoils_no_other_scenario(
 
     told = capsys.readouterr().out
     assert codes == [Exit.BROKEN, Exit.BROKEN]
-    assert "active_range_ids: ended with exit code 9" in told
+    golden("conform run", told, "active_range_ids")
     assert " pass, " in told
     assert told[: len(told) // 2] == told[len(told) // 2 :]
 
@@ -202,33 +202,33 @@ def test_an_adapter_that_ends_in_one_call_fails_the_scenarios_that_make_it_and_n
 
 
 @pytest.mark.slow
-def test_a_run_ends_where_its_adapter_is_started_again_and_again() -> None:
+def test_a_run_ends_where_its_adapter_is_started_again_and_again(golden) -> None:
     limits = Limits(start_ms=120_000, turn_ms=60_000, restarts=2)
     program = [sys.executable, str(HOSTILE.parent / "failing_adapter.py"), "read"]
     bench = Bench(lambda: start(program, limits), limits)
     scenarios = [each for each in shipped() if "read" in each.ops][:5]
 
-    with pytest.raises(StartError, match="was started 3 times, and had to be again"):
+    with golden.raises("conform run", StartError):
         list(run_all(bench, scenarios, "L1"))
     bench.close()
 
 
 @pytest.mark.parametrize(
-    ("content", "code", "said"),
+    ("content", "code"),
     [
-        (b"", Exit.USAGE, "holds no events"),
-        (b"\x00\xff\xfe", Exit.USAGE, "events:1: not UTF-8 at byte 1"),
-        (b"\xff\n", Exit.USAGE, "events:1: not UTF-8 at byte 0"),
-        (b"[" * 100_000 + b"\n", Exit.USAGE, "events:1: nested more than 64 deep"),
-        (b"9" * 5_000 + b"\n", Exit.USAGE, "events:1: a number has too many digits"),
-        (b" " * (LINE_BYTES + 1), Exit.USAGE, "events:1: longer than 16 MiB"),
-        (HEADER.encode(), Exit.USAGE, "was cut off: it has no footer for its 0 results"),
-        (HEADER.encode()[:-9], Exit.USAGE, "was cut off in the middle of line 1"),
-        ((HEADER + FOOTER).encode(), Exit.NOTHING, "hold no results to compare"),
+        (b"", Exit.USAGE),
+        (b"\x00\xff\xfe", Exit.USAGE),
+        (b"\xff\n", Exit.USAGE),
+        (b"[" * 100_000 + b"\n", Exit.USAGE),
+        (b"9" * 5_000 + b"\n", Exit.USAGE),
+        (b" " * (LINE_BYTES + 1), Exit.USAGE),
+        (HEADER.encode(), Exit.USAGE),
+        (HEADER.encode()[:-9], Exit.USAGE),
+        ((HEADER + FOOTER).encode(), Exit.NOTHING),
     ],
 )
 def test_a_stream_that_says_nothing_is_no_success(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], content: bytes, code: Exit, said: str
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], content: bytes, code: Exit, golden
 ) -> None:
     path = tmp_path / "events"
     path.write_bytes(content)
@@ -236,7 +236,7 @@ def test_a_stream_that_says_nothing_is_no_success(
     assert run(["conform", "diff", str(path), str(path)]) == code
     told = capsys.readouterr()
     assert told.out == ""
-    assert said in told.err
+    golden("conform diff", told.err)
     assert told.err.count("\n") == 1
 
 
@@ -255,7 +255,7 @@ def test_a_stream_that_says_nothing_is_no_success(
     ],
 )
 def test_a_file_without_an_end_is_refused(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], arguments: tuple[str, ...], golden
 ) -> None:
     """Were it read without bound, the machine would pay for it: so the limit."""
     for name in ("zero.toml", "zero.jsonl"):
@@ -270,8 +270,7 @@ def test_a_file_without_an_end_is_refused(
 
     told = capsys.readouterr().err
     assert code == Exit.USAGE
-    refusals = ("longer than", "not a regular file", "it is not a text file")
-    assert any(each in told for each in refusals)
+    golden(f"conform {arguments[0]}", told, "zero")
 
 
 def test_what_other_files_say_reaches_no_terminal_raw(
@@ -295,16 +294,16 @@ def test_an_empty_list_of_known_failures_is_no_success(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("address", "said"),
+    "address",
     [
-        ("localhost:" + "9" * 5_000, "and not HOST:PORT"),
-        ("localhost:\u0663", "and not HOST:PORT"),
-        ("localhost:99999", "and not HOST:PORT"),
-        ("x" * 70 + ":1", "cannot connect to xxxx"),
+        "localhost:" + "9" * 5_000,
+        "localhost:\u0663",
+        "localhost:99999",
+        "x" * 70 + ":1",
     ],
 )
 def test_an_address_that_is_none_is_named(
-    capsys: pytest.CaptureFixture[str], address: str, said: str
+    capsys: pytest.CaptureFixture[str], address: str, golden
 ) -> None:
     assert run(["conform", "run", "--connect", address]) == Exit.USAGE
-    assert said in capsys.readouterr().err
+    golden("conform run", capsys.readouterr().err)

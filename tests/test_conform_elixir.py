@@ -133,14 +133,14 @@ def judged(modules: Path, *options: str, is_script: bool = False) -> int:
 
 @pytest.mark.parametrize("form", ["modules", "today"])
 def test_a_broker_in_elixir_conforms_in_every_profile(
-    form: str, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
+    form: str, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """An implementation that shares no code with the reference, behind the adapter that ships."""
     code = judged(request.getfixturevalue(form), "--walks", "0", is_script=True)
 
     said = capsys.readouterr().out
     assert code == Exit.OK, said
-    assert f"{len(OPERATIONS)} of {len(OPERATIONS)} functions of the document" in said
+    golden("conform run", said, len(OPERATIONS))
     assert f"claim: {WHOLE}" in said
     assert f"{len(shipped())} scenarios" in said
 
@@ -208,19 +208,19 @@ def test_a_checkout_that_cannot_be_driven_gets_one_line(misfit, modules, tmp_pat
 
 
 @pytest.mark.parametrize(
-    ("module", "why"),
+    "module",
     [
-        ("Cluster.DSRSM", "there is no module Malachi.Cluster.DSRSM on the code path"),
-        ("Broker.Reading", "read needs Malachi.Broker.Reading.read/5, which is not on the code"),
+        "Cluster.DSRSM",
+        "Broker.Reading",
     ],
 )
-def test_a_checkout_without_a_module_gets_one_line(module, why, modules, tmp_path, capsys):
+def test_a_checkout_without_a_module_gets_one_line(module, modules, tmp_path, capsys, golden):
     shutil.copytree(modules, tmp_path / "ebin")
     (tmp_path / "ebin" / f"Elixir.Malachi.{module}.beam").unlink()
 
     code = judged(tmp_path / "ebin", "--walks", "0")
 
-    assert why in refusal(code, capsys)
+    golden("conform run", refusal(code, capsys))
 
 
 @pytest.fixture(scope="module")
@@ -289,7 +289,7 @@ def test_a_broker_that_always_raises_in_a_call_is_judged(modules, tmp_path, caps
 
 
 def test_a_broker_as_in_production_fails_for_its_faults_alone(
-    production: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    production: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """By the default run; once the faults are listed as known, it is green beside a pass."""
     events, known = tmp_path / "events.jsonl", tmp_path / "known.toml"
@@ -303,12 +303,8 @@ def test_a_broker_as_in_production_fails_for_its_faults_alone(
     failed = {each["id"]: each for each in results if each["outcome"] != "pass"}
     assert code == Exit.BROKEN
     assert {name: each["clause"] for name, each in failed.items()} == FAULTS
-    assert "not visible: it has listed-replicas; " in said
-
-    assert "9 failures of 5 causes:" in said
-    assert "A segment without replicas makes the call crash (3 scenarios)" in said
-    assert "crashed (argument): ArgumentError: " in said
-    assert "A reader in a hole stays there for ever when the next segment is empty (2 scen" in said
+    golden("conform run", re.findall(r"(?m)^\d.*", said))
+    golden("conform run", said, "listed-replicas", "ArgumentError")
     assert {name for each in read_known(known) for name in each.scenarios} == FAULTS.keys()
     only = [each for name in (*failed, "core-headers-count") for each in ("--only", name)]
     assert judged(production, "--no-shrink", "--known", str(known), *whole, *only) == Exit.OK
@@ -367,16 +363,15 @@ def test_a_broker_in_elixir_that_only_raises_its_counter_is_red_with_the_clause(
 
 
 def test_a_checkout_that_lacks_functions_or_parts_is_told_which(
-    faulty: Path, capsys: pytest.CaptureFixture[str]
+    faulty: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = judged(faulty, "--only", "roll-an-answer-is-recorded")
 
     said, complaints = capsys.readouterr()
     assert code == Exit.UNDETERMINED
-    assert complaints == "malachi-model: not compared, as the adapter cannot show it: migrating\n"
+    golden("conform run", complaints)
     assert "42 of 43 functions" in said
-    assert "without record_fence/5; not compared: migrating" in said
-    assert "unsupported, as the adapter does not have record_fence: 1 (-v names them)" in said
+    golden("conform run", said, "record_fence")
 
 
 def test_a_broker_in_elixir_is_reached_over_a_socket(
@@ -413,10 +408,12 @@ def test_a_checkout_that_hides_a_part_is_brought_into_a_state_from_open(
     assert "overlap (90db99450db2): 25 of 25 transitions\n" in said
 
 
-def test_no_checkout_at_all_is_told_so(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_no_checkout_at_all_is_told_so(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
+) -> None:
     code = judged(tmp_path, "--only", "core-*", is_script=True)
 
-    assert "there is no module Malachi.Broker on the code path" in refusal(code, capsys)
+    golden("conform run", refusal(code, capsys))
 
 
 def test_the_elixir_files_are_laid_out_as_its_formatter_does() -> None:

@@ -1,6 +1,7 @@
 """`conform` ends with 0 only where it has shown something, and says how much it judged."""
 
 import json
+import re
 import sys
 from dataclasses import replace
 
@@ -57,11 +58,11 @@ def assert_in_reports(folder, said):
 
 
 @pytest.mark.slow
-def test_a_run_of_known_failures_alone_is_undecided(tmp_path, capsys):
+def test_a_run_of_known_failures_alone_is_undecided(tmp_path, capsys, golden):
     known = ("--known", listed(tmp_path), "--only", ONE)
 
     assert conform("run", *known, *reports(tmp_path), *THERE) == Exit.UNDETERMINED
-    assert "undecided: no scenario passed\n" in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
     assert_in_reports(tmp_path, "undecided: no scenario passed")
 
     assert conform("run", *known, "--only", PASSING, *THERE) == Exit.OK
@@ -69,14 +70,14 @@ def test_a_run_of_known_failures_alone_is_undecided(tmp_path, capsys):
 
 
 @pytest.mark.slow
-def test_an_adapter_without_calls_is_undecided(capsys):
+def test_an_adapter_without_calls_is_undecided(capsys, golden):
     assert conform("run", "--only", "plan-*", *without("all")) == Exit.UNDETERMINED
     said = capsys.readouterr().out
     assert ", 0 calls: " in said
-    assert said.endswith("undecided: no scenario passed\nclaim: nothing\n")
+    golden("conform run", said.splitlines()[-2:])
 
     assert conform("smoke", *without("all")) == Exit.UNDETERMINED
-    assert "does not have create_topic, open, so no call was made" in capsys.readouterr().err
+    golden("conform smoke", capsys.readouterr().err, "create_topic")
 
 
 def test_a_scenario_without_a_call_does_not_pass(tmp_path, capsys):
@@ -88,45 +89,45 @@ def test_a_scenario_without_a_call_does_not_pass(tmp_path, capsys):
     assert "1 scenario, 0 calls: 1 inconclusive\n" in capsys.readouterr().out
 
 
-def test_a_pattern_that_selects_nothing_is_named_beside_one_that_does(tmp_path, capsys):
+def test_a_pattern_that_selects_nothing_is_named_beside_one_that_does(tmp_path, capsys, golden):
     code = conform("run", "--reference", "--only", PASSING, "--only", "rol-*", *reports(tmp_path))
 
     said = capsys.readouterr().out
     assert code == Exit.NOTHING
     assert ": 1 pass\n" in said
-    assert "no scenario is selected by --only rol-*\n" in said
+    golden("conform run", said, "--only")
     assert_in_reports(tmp_path, "no scenario is selected by --only rol-*")
 
 
 @pytest.mark.slow
-def test_a_folder_without_scenarios_is_named_beside_one_with_some(tmp_path, capsys):
+def test_a_folder_without_scenarios_is_named_beside_one_with_some(tmp_path, capsys, golden):
     empty, saved = tmp_path / "empty", tmp_path / "saved"
     empty.mkdir()
     conform("run", "--only", ONE, "--save", str(saved), *THERE)
 
     assert conform("run", "--reference", f"--scenarios={saved}") == Exit.OK
     assert conform("run", "--reference", f"--scenarios={saved}", f"--scenarios={empty}") == 5
-    assert f"no scenario is selected by --scenarios {empty}\n" in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out, empty)
 
 
-def test_transitions_that_need_a_missing_call_are_undecided(capsys):
+def test_transitions_that_need_a_missing_call_are_undecided(capsys, golden):
     options = ("--only", "local-*", "--exhaustive", "overlap")
 
     assert conform("run", *options, *without("put_cache")) == Exit.UNDETERMINED
-    assert "undecided: the adapter lacks calls for " in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
 
 
-def test_a_scope_without_a_playable_transition_is_undecided(capsys):
+def test_a_scope_without_a_playable_transition_is_undecided(capsys, golden):
     options = ("--profile", "plan", "--walks", "0", "--exhaustive", "overlap")
 
     assert conform("run", "--reference", *options) == Exit.UNDETERMINED
-    assert "undecided: no transition of overlap can be played\n" in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
 
 
-def test_a_scope_says_when_only_a_part_of_it_was_played(capsys):
+def test_a_scope_says_when_only_a_part_of_it_was_played(capsys, golden):
     conform("run", "--reference", "--only", PASSING, "--exhaustive", "overlap")
 
-    assert "25 of 25 transitions; only 0 of their " in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
 
 
 @pytest.mark.slow_except(every=2)
@@ -166,11 +167,13 @@ def test_a_cause_shows_each_exception_once_and_counts_the_rest():
     assert Group("", tuple(shown)).crashes == ("a", "b", "c", "and 2 other exceptions")
 
 
-def test_the_one_line_of_an_adapter_that_gives_up_is_a_part_of_the_message(tmp_path, capsys):
+def test_the_one_line_of_an_adapter_that_gives_up_is_a_part_of_the_message(
+    tmp_path, capsys, golden
+):
     program = [sys.executable, "-c", "raise SystemExit('no such broker')"]
 
     assert run(["conform", "run", *reports(tmp_path), "--", *program]) == Exit.USAGE
 
-    said = "the adapter did not start: it ended with exit code 1 and said: no such broker"
-    assert capsys.readouterr().err == f"malachi-model: {said}; no broker was judged\n"
-    assert_in_reports(tmp_path, said)
+    said = capsys.readouterr().err
+    golden("conform run", said)
+    assert_in_reports(tmp_path, re.match("malachi-model: (.*no such broker)", said)[1])

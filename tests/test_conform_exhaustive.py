@@ -164,7 +164,7 @@ def test_without_load_a_state_is_reached_by_its_shortest_run() -> None:
     assert failing(bench, cases) == []
 
 
-def test_what_cannot_be_played_is_counted_by_its_reason() -> None:
+def test_what_cannot_be_played_is_counted_by_its_reason(golden) -> None:
     welcome = bench_of(reference_adapter()).welcome()
     modest = replace(welcome.capabilities, load=False)
     plain = replace(welcome, ops=welcome.ops - {"request_rolls"})
@@ -173,14 +173,14 @@ def test_what_cannot_be_played_is_counted_by_its_reason() -> None:
     def left_out(who: object, scope: str = "race") -> dict[str, int]:
         return dict(exhaustive(scope, who, PROFILES).reasons)  # type: ignore[arg-type] # a welcome
 
-    assert left_out(plain) == {"the adapter does not have request_rolls": 93}
-    assert left_out(hashed) == {"the adapter hashes otherwise, and does not take states": 641}
+    golden("conform run", left_out(plain), "request_rolls", "93")
+    golden("conform run", left_out(hashed), "641")
     assert exhaustive("race", welcome, ("plan",)).covered == 154 + 43
     routed = replace(welcome, capabilities=replace(welcome.capabilities, position="oracle"))
-    assert left_out(routed, "overlap") == {"topics are routed by another hash there": 25}
+    golden("conform run", left_out(routed, "overlap"), "25")
 
 
-def test_what_cannot_be_played_is_listed_call_by_call() -> None:
+def test_what_cannot_be_played_is_listed_call_by_call(golden) -> None:
     welcome = bench_of(reference_adapter()).welcome()
     plain = replace(welcome, ops=welcome.ops - {"put_cache"})
 
@@ -189,7 +189,7 @@ def test_what_cannot_be_played_is_listed_call_by_call() -> None:
     lines = [each.line() for each in left_out]
     assert len(set(lines)) == 9
     assert all(line.startswith("put_cache ") for line in lines)
-    assert all(line.endswith(": the adapter does not have put_cache") for line in lines)
+    golden("conform run", sorted({line.rpartition(": ")[2] for line in lines}))
 
 
 def test_the_sample_takes_states_and_forks_them() -> None:

@@ -94,15 +94,14 @@ def test_each_kind_of_anomaly_is_seen(lines: list[Line], kind: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("lines", "why"),
-    [(sent("1", "2"), "was sent later"), ([produce(0, "1", "2"), {"ok": 0}], "same produce")],
+    "lines",
+    [sent("1", "2"), [produce(0, "1", "2"), {"ok": 0}]],
 )
-def test_a_reordering_names_both_records_and_the_stream(lines, why):
+def test_a_reordering_names_both_records_and_the_stream(lines, golden):
     (found,) = judged(*lines, consume(9), page(9, 2, "2", "1")).anomalies
 
     assert found.text.startswith("'1' of key")
-    assert "is delivered to c after '2' of key" in found.text
-    assert found.text.endswith(f"{why}, in stream 0")
+    golden("conform history", found.text, "'2'")
 
 
 def test_a_cursor_that_is_not_the_end_of_its_page_shows_as_a_loss_or_a_duplicate() -> None:
@@ -214,10 +213,10 @@ def test_a_record_that_is_told_as_lost_is_not_counted_as_open() -> None:
     assert ([each.kind for each in verdict.anomalies], verdict.unread) == (["lost"], 0)
 
 
-def test_whoever_is_given_records_again_is_told_how_to_say_that_this_is_promised() -> None:
+def test_whoever_is_given_records_again_is_told_how_to_say_that_this_is_promised(golden) -> None:
     (note,) = judged(*sent("1"), consume(8), page(8, 1, "1"), consume(9, 1), page(9, 2, "1")).notes
 
-    assert 'write "delivery": "at-least-once" into the header' in note
+    golden("conform history", note, '"delivery"', '"at-least-once"')
 
 
 def committed(number: int, cursor: int, frontend: str, outcome: str = "ok") -> list[Line]:
@@ -269,27 +268,21 @@ def test_a_reading_from_offset_0_begins_at_the_beginning(origin: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "said"),
+    "name",
     [
-        (
-            "tail-lost-after-it-was-read",
-            "is missing where d reaches the end of stream orders.0; it was delivered on line 9",
-        ),
-        ("reading-begins-at-offset-0", "line 7: lost: '1' of key 'k' in orders"),
-        (
-            "same-value-twice-one-lost",
-            "is missing for the second time where c reaches the end",
-        ),
-        ("null-keys-over-two-partitions", 'write "without_key": "spread" into the header'),
+        "tail-lost-after-it-was-read",
+        "reading-begins-at-offset-0",
+        "same-value-twice-one-lost",
+        "null-keys-over-two-partitions",
     ],
 )
 def test_a_record_that_was_lost_is_told_with_what_shows_it(
-    name: str, said: str, capsys: pytest.CaptureFixture[str]
+    name: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     assert run(["conform", "history", str(DATA / f"{name}.jsonl")]) == Exit.BROKEN
 
     out = capsys.readouterr().out
-    assert said in out
+    golden("conform history", out)
     assert out.count(": lost: ") == 1
 
 
@@ -326,14 +319,12 @@ def test_an_empty_page_is_not_the_end_where_the_reading_goes_on() -> None:
     assert kinds(*early, *on, *final(10, 3), *final(11, 0)) == ["lost"] * 3
 
 
-def test_a_reading_that_did_not_come_to_the_end_leaves_open_what_it_did_not_get_to() -> None:
+def test_a_reading_that_did_not_come_to_the_end_leaves_open_what_it_did_not_get_to(golden) -> None:
     early = [*sent("1", "2"), consume(7), page(7, 2, "1", "2")]
     begun = [consume(8, final=True), page(8, 1, "1")]
 
     assert judged(*early, *begun).unread == 1
-    assert judged(*early, *begun).notes == [
-        "stream 0 of t was not read to the end: no final reading ends with an empty page"
-    ]
+    golden("conform history", judged(*early, *begun).notes)
     assert judged(*early, consume(8, final=True), {"lost": 8}).unread == 2
     assert judged(*early, consume(8, 2, final=True), {"lost": 8}).unread == 0
     other = [consume(9, "start", "1", final=True), page(9, 0)]
@@ -410,16 +401,14 @@ def test_a_history_ends_with_its_code(tmp_path: Path, lines: list[Line], code: E
 
 
 def test_an_anomaly_is_told_with_its_line_and_reader_and_at_most_ten_times(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     strangers = page(9, 12, *(f"x{number}" for number in range(12)))
 
     run(["conform", "history", written(tmp_path / "h", *whole(consume(9), strangers))])
 
     said = capsys.readouterr().out.splitlines()
-    assert (
-        said[0] == "line 3: phantom: 'x0' of key 'k' in t is delivered to c, and nobody had sent it"
-    )
+    golden("conform history", said[0], "line 3", "'x0'", "'k'")
     assert len([each for each in said if each.startswith("line")]) == 10
     assert said[10] == "and 2 more phantom"
     assert said[11] == "seen by c: 12 phantom"
@@ -427,18 +416,18 @@ def test_an_anomaly_is_told_with_its_line_and_reader_and_at_most_ten_times(
 
 
 def test_a_history_that_was_cut_off_never_passes(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     good = whole(*sent("1"), consume(9), page(9, 1, "1"))
     bad = whole(*sent("1"), consume(9), page(9, 1, "x"))
 
     assert run(["conform", "history", written(tmp_path / "h", *good[:-1])]) == Exit.USAGE
-    assert "h was cut off: it has no footer after 4 events" in capsys.readouterr().err
+    golden("conform history", capsys.readouterr().err)
     assert run(["conform", "history", written(tmp_path / "h", *bad[:-1])]) == Exit.BROKEN
     text = "".join(json.dumps(line) + "\n" for line in good)
     (tmp_path / "h").write_text(text[:-40])
     assert run(["conform", "history", str(tmp_path / "h")]) == Exit.USAGE
-    assert "was cut off: line 5 ends in the middle" in capsys.readouterr().err
+    golden("conform history", capsys.readouterr().err)
     (tmp_path / "h").write_text("")
     assert run(["conform", "history", str(tmp_path / "h")]) == Exit.USAGE
     missing = [good[0], *good[2:]]
@@ -449,70 +438,64 @@ HEAD: Callable[..., list[Any]] = lambda *lines: [{"format": "malachi-history/1"}
 
 
 @pytest.mark.parametrize(
-    ("lines", "said"),
+    "lines",
     [
-        ([{"format": "other/1"}], "line 1: it is not a header of malachi-history/1"),
-        (
-            [{"format": "malachi-history/1", "delivery": "twice"}],
-            'line 1: delivery is "twice", and not one of exactly-once, at-least-once',
-        ),
-        (HEAD([1]), "line 2: it is not an object"),
-        (HEAD({"op": "produce"}), "line 2: it has none of invoke, ok, fail, lost, footer"),
-        (HEAD({**produce(0, "1"), "op": "send"}), 'line 2: op is "send", and not one of produce,'),
-        (HEAD({"invoke": 0, "op": "consume"}), "line 2: client is missing"),
-        (HEAD({"invoke": 0, "opp": "consume"}), 'line 2: op is missing, and "opp" is unknown'),
-        (HEAD({"okay": 0}), 'footer: it has "okay"'),
-        (HEAD({**produce(0, "1"), "ok": 0}), "line 2: it has both invoke and ok"),
-        (HEAD({**produce(0, "1"), "records": 1}), "line 2: records is 1, and not a list"),
-        (HEAD({**produce(0), "records": [{"key": "k"}]}), "and has no value"),
-        (HEAD({"Lost": 0}), 'footer: it has "Lost"'),
-        (HEAD({"id": 0, "records": []}), "it has none of invoke"),
-        (HEAD(produce(0, "1"), produce(0, "2")), 'line 3: invoke 0 of "p" is there, and has not'),
-        (
-            HEAD(produce(0, "1"), produce(0, "2", client="q"), {"ok": 0}),
-            'line 4: ok 0 may end a call of "p" or "q": say `client`',
-        ),
-        (HEAD({"ok": 4}), "h, line 2: ok 4 ends a call that is not open"),
-        (HEAD({"ok": -1}), "line 2: ok is -1, and not an integer of 0 or more"),
-        (HEAD(consume(0, 1.5)), "a cursor is a string, an integer or a list of integers"),
-        (HEAD(consume(0, "start", final=1)), "final is 1, and neither true nor false"),
-        (HEAD(consume(0), {"ok": 0, "skipped": "many"}), "and neither a count nor 'unknown'"),
-        (HEAD({**produce(0, "1"), "topic": []}), "line 2: topic is [], and neither a string nor"),
-        (HEAD({"footer": 1}), "line 2: a footer is"),
-        (HEAD({"footer": {"events": 0}}, {}), "line 2: something follows the footer"),
+        [{"format": "other/1"}],
+        [{"format": "malachi-history/1", "delivery": "twice"}],
+        HEAD([1]),
+        HEAD({"op": "produce"}),
+        HEAD({**produce(0, "1"), "op": "send"}),
+        HEAD({"invoke": 0, "op": "consume"}),
+        HEAD({"invoke": 0, "opp": "consume"}),
+        HEAD({"okay": 0}),
+        HEAD({**produce(0, "1"), "ok": 0}),
+        HEAD({**produce(0, "1"), "records": 1}),
+        HEAD({**produce(0), "records": [{"key": "k"}]}),
+        HEAD({"Lost": 0}),
+        HEAD({"id": 0, "records": []}),
+        HEAD(produce(0, "1"), produce(0, "2")),
+        HEAD(produce(0, "1"), produce(0, "2", client="q"), {"ok": 0}),
+        HEAD({"ok": 4}),
+        HEAD({"ok": -1}),
+        HEAD(consume(0, 1.5)),
+        HEAD(consume(0, "start", final=1)),
+        HEAD(consume(0), {"ok": 0, "skipped": "many"}),
+        HEAD({**produce(0, "1"), "topic": []}),
+        HEAD({"footer": 1}),
+        HEAD({"footer": {"events": 0}}, {}),
     ],
 )
 def test_a_file_that_is_no_history_is_refused_in_one_line(
-    tmp_path: Path, lines: list[Any], said: str, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, lines: list[Any], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     assert run(["conform", "history", written(tmp_path / "h", *lines)]) == Exit.USAGE
 
     error = capsys.readouterr().err
-    assert said in error
+    golden("conform history", error)
     assert error.count("\n") == 1
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    "content",
     [
-        (b"\xff\n", ":1: not UTF-8 at byte 0"),
-        (b"{1}\n", ":1: not JSON"),
-        (b"{\n", "was cut off: line 1 ends in the middle"),
-        (b"[1\n", ":1: not JSON"),
-        (b"[" * 100_000 + b"\n", ":1: nested more than 64 deep"),
-        (b'{"ok": ' + b"1" * 5_000 + b"}\n", ":1: a number has too many digits"),
-        (b'{"format": 1, "format": 2}\n', ':1: key "format" occurs twice in one object'),
+        b"\xff\n",
+        b"{1}\n",
+        b"{\n",
+        b"[1\n",
+        b"[" * 100_000 + b"\n",
+        b'{"ok": ' + b"1" * 5_000 + b"}\n",
+        b'{"format": 1, "format": 2}\n',
     ],
 )
 def test_a_file_that_is_no_text_or_no_json_is_refused_in_one_line(
-    tmp_path: Path, content: bytes, said: str, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, content: bytes, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     (tmp_path / "h").write_bytes(content)
 
     assert run(["conform", "history", str(tmp_path / "h")]) == Exit.USAGE
     error = capsys.readouterr().err
     assert f"{tmp_path / 'h'}" in error
-    assert said in error
+    golden("conform history", error)
     assert error.count("\n") == 1
 
 
@@ -529,11 +512,11 @@ def test_what_a_terminal_would_obey_is_told_escaped(
 
 
 def test_one_record_that_was_not_read_is_told_as_one(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     run(["conform", "history", written(tmp_path / "h", *whole(*sent("1"), consume(9), page(9, 0)))])
 
-    assert "1 record may be lost: no reading to the end shows it" in capsys.readouterr().out
+    golden("conform history", capsys.readouterr().out)
 
 
 def test_a_file_that_is_not_there_is_refused(tmp_path: Path) -> None:

@@ -143,11 +143,11 @@ def test_a_consumer_that_goes_back_without_a_rebalance_delivers_again(
 
 
 def test_what_nobody_read_stays_open_unless_everything_was_read(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     for some in (ALL[:3], ALL[1:], []):
         assert saw(tmp_path, SENT, consumer_log(some, [2], 0)) == Exit.UNDETERMINED
-        assert "--complete reports these" in capsys.readouterr().out
+        golden("conform history", capsys.readouterr().out, "--complete")
         log = consumer_log(some, [2], 0)
         assert saw(tmp_path, SENT, log, options=("--complete",)) == Exit.BROKEN
 
@@ -161,7 +161,7 @@ def test_a_log_that_became_shorter_lost_what_an_earlier_reader_was_given(tmp_pat
 
 
 def test_an_error_and_a_killed_producer_may_have_stored_their_records(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     error = {"name": "producer_send_error", "value": "9"}
     seen = consumer_log([*ALL, (4, "9")], [2], 0)
@@ -170,12 +170,12 @@ def test_an_error_and_a_killed_producer_may_have_stored_their_records(
     assert saw(tmp_path, failed, seen) == Exit.OK
     assert saw(tmp_path, failed, consumer_log(ALL, [2], 0), options=("--complete",)) == Exit.OK
     assert saw(tmp_path, SENT, seen) == Exit.BROKEN
-    assert "phantom: '9' at offset 4 in t-0 is delivered to 1.log" in capsys.readouterr().out
+    golden("conform history", capsys.readouterr().out, "'9'")
     assert saw(tmp_path, SENT, seen, options=("--complete",)) == Exit.BROKEN
     assert "; 1 phantom" in capsys.readouterr().out
     killed = SENT.rsplit("{", 1)[0]
     assert saw(tmp_path, killed, seen) == Exit.OK
-    assert "0.log has a producer without shutdown_complete" in capsys.readouterr().out
+    golden("conform history", capsys.readouterr().out, "0.log")
 
 
 def test_without_acknowledgements_nothing_is_lost_and_nothing_is_shown(tmp_path: Path) -> None:
@@ -203,42 +203,42 @@ def test_an_offset_with_another_record_than_the_acknowledged_one_is_a_loss(tmp_p
 
 
 def test_lines_that_are_missing_in_a_log_are_no_lost_records(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     lines = consumer_log(ALL, [4], 0).splitlines(keepends=True)
 
     assert saw(tmp_path, SENT, "".join([*lines[:4], *lines[5:]])) == Exit.USAGE
-    assert "it counts 4 records of t-0, and the lines before it show 3" in capsys.readouterr().err
+    golden("conform history", capsys.readouterr().err)
 
 
 def test_what_a_tool_logs_between_its_events_is_passed_over(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     noisy = "SLF4J: no provider\r\n\r\n" + consumer_log(ALL, [2], 0).replace("\n", "\r\n")
 
     assert saw(tmp_path, "\ufeff" + SENT, noisy + '{"timestamp": 1') == Exit.OK
-    assert "1.log: 2 lines without an event" in capsys.readouterr().out
+    golden("conform history", capsys.readouterr().out, "1.log")
 
 
 @pytest.mark.parametrize(
-    ("texts", "said"),
+    "texts",
     [
-        ([SENT], "the logs of producers alone do not say what was delivered"),
-        ([consumer_log(ALL, [2], 0)], "the logs of consumers alone do not say what was ack"),
-        ([SENT, '{"type": "ok", "process": 1}'], "any other history is judged alone"),
-        ([SENT.replace('"offset": 2', '"offset": "2"')], 'offset is "2", and not an integer'),
-        ([SENT.replace('"topic": "t", ', "")], "line 2: "),
-        ([SENT.replace("3}", "3")], "0.log, line 5: it is not JSON"),
-        ([SENT, written([{"name": "offsets_acknowledged"}]) + SENT], "the log of a share group"),
+        [SENT],
+        [consumer_log(ALL, [2], 0)],
+        [SENT, '{"type": "ok", "process": 1}'],
+        [SENT.replace('"offset": 2', '"offset": "2"')],
+        [SENT.replace('"topic": "t", ', "")],
+        [SENT.replace("3}", "3")],
+        [SENT, written([{"name": "offsets_acknowledged"}]) + SENT],
     ],
 )
 def test_logs_that_say_too_little_are_refused_in_one_line(
-    tmp_path: Path, texts: list[str], said: str, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, texts: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     assert saw(tmp_path, *texts) == Exit.USAGE
 
     error = capsys.readouterr().err
-    assert said in error
+    golden("conform history", error)
     assert error.count("\n") == 1
 
 
@@ -250,38 +250,37 @@ DUMP = (
 
 
 @pytest.mark.parametrize(
-    ("content", "looks"),
+    "content",
     [
-        (b"key,value,offset\na,1,0\nb,2,1\n", "CSV"),
-        (b"key;value\na;1\nb;2\n", "CSV with semicolons"),
-        (DUMP.encode(), "what kafka-dump-log prints"),
-        (b"CreateTime:17\tPartition:0\tvalue\n", "what kafka-console-consumer prints"),
-        (json.dumps(ITF).encode(), "an ITF trace"),
-        (json.dumps(ITF, indent=2).encode(), "an ITF trace"),
-        (b'{"format": "malachi-trace/1", "name": "x"}\n{"n": 0}\n', "a recording"),
-        (b'format = "malachi-case/1"\n', "a case"),
-        (b"Everything went well.\nReally.\n", "plain text"),
-        (gzip.compress(b"{}", mtime=0), "a gzip archive: unpack it first"),
-        (b"JEPSEN\0\0\0\1", "Jepsen's binary test file: take history.edn"),
-        (b"0\t:invoke\t:txn\t[[:r 1 nil]]\n", "Jepsen's history.txt: take history.edn"),
-        (b"{:valid? true, :stats {:count 3}}\n", "EDN without operations"),
-        (b"[2026-12-24 18:49:42,123] INFO started (kafka.server)\n", "the log of a server"),
-        (b'<?xml version="1.0"?><a/>', "XML"),
-        (b"name: x\nitems:\n  - 1\n", "YAML"),
-        (b'{"a": 1, "b": 2}\n', "JSON with a, b"),
-        (b"\x7fELF\0\0\0", "a binary file"),
+        b"key,value,offset\na,1,0\nb,2,1\n",
+        b"key;value\na;1\nb;2\n",
+        DUMP.encode(),
+        b"CreateTime:17\tPartition:0\tvalue\n",
+        json.dumps(ITF).encode(),
+        json.dumps(ITF, indent=2).encode(),
+        b'{"format": "malachi-trace/1", "name": "x"}\n{"n": 0}\n',
+        b'format = "malachi-case/1"\n',
+        b"Everything went well.\nReally.\n",
+        gzip.compress(b"{}", mtime=0),
+        b"JEPSEN\0\0\0\1",
+        b"0\t:invoke\t:txn\t[[:r 1 nil]]\n",
+        b"{:valid? true, :stats {:count 3}}\n",
+        b"[2026-12-24 18:49:42,123] INFO started (kafka.server)\n",
+        b'<?xml version="1.0"?><a/>',
+        b"name: x\nitems:\n  - 1\n",
+        b'{"a": 1, "b": 2}\n',
+        b"\x7fELF\0\0\0",
     ],
 )
 def test_a_file_in_another_format_is_named_in_one_line(
-    tmp_path: Path, content: bytes, looks: str, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, content: bytes, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     (tmp_path / "it").write_bytes(content)
 
     assert judged(tmp_path / "it") == Exit.USAGE
 
     error = capsys.readouterr().err
-    assert f"it looks like {looks}" in error or looks in error
-    assert "`malachi-model schema history` prints the schema of malachi-history/1" in error
+    golden("conform history", error, tmp_path / "it")
     assert error.count("\n") == 1
 
 
@@ -398,50 +397,35 @@ def test_an_array_of_json_is_read_however_it_is_printed(
 
 
 def test_a_file_that_is_given_twice_is_refused(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     (tmp_path / "p.log").write_text("{}")
 
     assert judged(tmp_path / "p.log", tmp_path / ".." / tmp_path.name / "p.log") == Exit.USAGE
-    assert "is given twice: name each file once" in capsys.readouterr().err
+    golden("conform history", capsys.readouterr().err)
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    "text",
     [
-        (THREE.replace("[1 1]", "[1 1"), "history.edn, line 4: it is not EDN"),
-        (
-            THREE.replace("[1 1]", "[x 1]"),
-            "line 4: it is not an operation of the kafka workload: the",
-        ),
-        (
-            THREE + ops("0 ok send nil"),
-            "line 7: it is not an operation of the kafka workload: process",
-        ),
-        (
-            THREE.replace(":f :send", ":g 1", 1),
-            "line 2: it is not an operation of the kafka workload",
-        ),
-        (
-            "{:type {" + "[" * 9000 + "]" * 9000 + " 1}}",
-            "line 1: it is not EDN (nested too deeply)",
-        ),
-        (
-            f"{{:process 1, :type {'[' * 9000}{']' * 9000}}}",
-            "history.edn, line 1: it is nested too deeply",
-        ),
-        ("[" + THREE, "history.edn was cut off: it does not end in ]"),
-        (ops("0 invoke read nil", "0 ok read 1"), "whose operations are send, poll and txn: its"),
-        (ops("0 invoke txn [[:r 1 nil]]", "0 ok txn [[:r 1 1]]"), "r is neither send nor poll"),
+        THREE.replace("[1 1]", "[1 1"),
+        THREE.replace("[1 1]", "[x 1]"),
+        THREE + ops("0 ok send nil"),
+        THREE.replace(":f :send", ":g 1", 1),
+        "{:type {" + "[" * 9000 + "]" * 9000 + " 1}}",
+        f"{{:process 1, :type {'[' * 9000}{']' * 9000}}}",
+        "[" + THREE,
+        ops("0 invoke read nil", "0 ok read 1"),
+        ops("0 invoke txn [[:r 1 nil]]", "0 ok txn [[:r 1 1]]"),
     ],
 )
 def test_a_history_that_cannot_be_judged_is_refused_with_its_line(
-    tmp_path: Path, text: str, said: str, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, text: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     assert saw_operations(tmp_path, text) == Exit.USAGE
 
     error = capsys.readouterr().err
-    assert said in error
+    golden("conform history", error)
     assert error.count("\n") == 1
 
 

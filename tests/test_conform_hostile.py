@@ -2,7 +2,6 @@
 
 import json
 import os
-import signal
 import subprocess
 import sys
 import time
@@ -29,50 +28,47 @@ SECONDS = 60.0
 """So long may each take, the start of its Python included, on a machine that is busy."""
 
 CASES = {
-    "log_lines": (
-        "error/protocol",
-        "not JSON: Expecting value, column 2: [info] broker",
-    ),
-    "half_a_line": ("error/timeout", 'within 250 ms; it wrote half a line: {"type": "rep'),
-    "half_a_line_and_leave": ("error/exit", "ended with exit code 0 in the middle of a line"),
-    "silence": ("error/timeout", "did not answer within 250 ms"),
-    "flood": ("error/timeout", "did not answer within 250 ms"),
-    "chatter": ("error/exit", "ended with exit code 0"),
-    "leave": ("error/exit", "ended with exit code 3"),
-    "killed": ("error/exit", "was ended by signal SIGKILL"),
-    "grandchild": ("error/exit", "ended with exit code 4"),
-    "not_a_number": ("error/protocol", "NaN is not an integer"),
-    "a_fraction": ("error/protocol", "1.5 is not an integer"),
-    "a_key_twice": ("error/protocol", 'key "id" occurs twice in one object'),
-    "deep": ("error/protocol", "nested more than 64 deep"),
-    "huge": ("error/protocol", "sent a line longer than 16,777,216 bytes"),
-    "many_values": ("error/protocol", "holds more than 1,000,000 values"),
-    "many_digits": ("error/protocol", "holds a number of more than 400 digits"),
-    "wrong_id": ("error/protocol", "the id is 999, and that of the message was 2"),
-    "a_reply_too_many": ("error/protocol", "sent unexpected output"),
-    "effect_after_reply": ("error/protocol", "sent unexpected output"),
-    "effect_of_another_call": ("error/protocol", "an effect of call 999 came during call 2"),
-    "endless_effects": ("error/protocol", "asked for 301 effects in one call"),
-    "slow_drip": ("error/timeout", "did not answer within 250 ms"),
-    "not_utf8": ("error/protocol", "not UTF-8 at byte 10"),
-    "unknown_type": ("error/protocol", "said banana instead of a reply"),
-    "not_an_object": ("error/protocol", "the message is a list of 2, not an object"),
-    "old_id": ("error/protocol", "the id is 1, and that of the message was 2"),
-    "closed_input": ("error/exit", "closed the connection"),
-    "closed_output": ("error/exit", "closed the connection"),
-    "flood_behind_closed_output": ("error/exit", "closed the connection"),
-    "daemon": ("error/exit", "ended with exit code 0"),
-    "deaf_to_signals": ("error/timeout", "did not answer within 250 ms"),
-    "stopped": ("error/timeout", "did not answer within 250 ms"),
-    "odd_signal": ("error/exit", f"was ended by signal {signal.SIGRTMIN + 5}"),
-    "crash": ("fail/crash", "crashed (KeyError): no such thing"),
+    "log_lines": "error/protocol",
+    "half_a_line": "error/timeout",
+    "half_a_line_and_leave": "error/exit",
+    "silence": "error/timeout",
+    "flood": "error/timeout",
+    "chatter": "error/exit",
+    "leave": "error/exit",
+    "killed": "error/exit",
+    "grandchild": "error/exit",
+    "not_a_number": "error/protocol",
+    "a_fraction": "error/protocol",
+    "a_key_twice": "error/protocol",
+    "deep": "error/protocol",
+    "huge": "error/protocol",
+    "many_values": "error/protocol",
+    "many_digits": "error/protocol",
+    "wrong_id": "error/protocol",
+    "a_reply_too_many": "error/protocol",
+    "effect_after_reply": "error/protocol",
+    "effect_of_another_call": "error/protocol",
+    "endless_effects": "error/protocol",
+    "slow_drip": "error/timeout",
+    "not_utf8": "error/protocol",
+    "unknown_type": "error/protocol",
+    "not_an_object": "error/protocol",
+    "old_id": "error/protocol",
+    "closed_input": "error/exit",
+    "closed_output": "error/exit",
+    "flood_behind_closed_output": "error/exit",
+    "daemon": "error/exit",
+    "deaf_to_signals": "error/timeout",
+    "stopped": "error/timeout",
+    "odd_signal": "error/exit",
+    "crash": "fail/crash",
 }
 
 
 @pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize("behaviour", CASES)
-def test_a_hostile_adapter_gives_its_own_outcome_in_time(behaviour: str) -> None:
-    outcome, said = CASES[behaviour]
+def test_a_hostile_adapter_gives_its_own_outcome_in_time(behaviour: str, golden) -> None:
+    outcome = CASES[behaviour]
     started = time.monotonic()
     limits = IMPATIENT if outcome == "error/timeout" else LIMITS
     channel = start([sys.executable, str(HOSTILE), behaviour], limits)
@@ -85,7 +81,7 @@ def test_a_hostile_adapter_gives_its_own_outcome_in_time(behaviour: str) -> None
 
     assert found is not None
     assert found.outcome == outcome
-    assert said in found.text
+    golden("conform run", found.text)
     assert time.monotonic() - started < SECONDS
 
 
@@ -106,11 +102,10 @@ for behaviour, turn_ms in json.loads(sys.argv[2]):
 
 
 @pytest.mark.slow
-def test_a_run_survives_every_hostile_adapter_with_its_exit_code_in_little_memory() -> None:
+def test_a_run_survives_every_hostile_adapter_with_its_exit_code_in_little_memory(golden) -> None:
     """One process judges them all, so its peak is above that of each."""
     turns = [
-        (name, 250 if outcome == "error/timeout" else 60_000)
-        for name, (outcome, _) in CASES.items()
+        (name, 250 if outcome == "error/timeout" else 60_000) for name, outcome in CASES.items()
     ]
     done = subprocess.run(
         [sys.executable, "-c", RUNS, str(HOSTILE), json.dumps(turns)],
@@ -124,10 +119,10 @@ def test_a_run_survives_every_hostile_adapter_with_its_exit_code_in_little_memor
 
     assert [each[0] for each in found] == list(CASES)
     for behaviour, code, told, seconds, peak in found:
-        outcome, said = CASES[behaviour]
+        outcome = CASES[behaviour]
         assert code == Exit.BROKEN, behaviour
         assert f": {outcome}" in told, behaviour
-        assert said in told, behaviour
+        golden("conform run", told, f"{outcome} at ")
         assert seconds < 3 * SECONDS, behaviour
         assert peak < MEGABYTES, (behaviour, peak)
 
@@ -146,14 +141,14 @@ def test_what_an_adapter_wrote_on_standard_error_is_kept_up_to_a_size() -> None:
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
-    ("behaviour", "outcome", "said"),
+    ("behaviour", "outcome"),
     [
-        ("another_protocol", "error/protocol", "protocol is 2, not 1, the only supported version"),
-        ("deaf", "error/timeout", "did not answer within 1,000 ms"),
-        ("banner", "error/protocol", "not JSON: Expecting value, column 1: broker 1.0 is starting"),
+        ("another_protocol", "error/protocol"),
+        ("deaf", "error/timeout"),
+        ("banner", "error/protocol"),
     ],
 )
-def test_a_greeting_that_fails_says_how(behaviour: str, outcome: str, said: str) -> None:
+def test_a_greeting_that_fails_says_how(behaviour: str, outcome: str, golden) -> None:
     limits = Limits(start_ms=1_000 if behaviour == "deaf" else 120_000)
     channel = start([sys.executable, str(HOSTILE), behaviour], limits)
     try:
@@ -163,7 +158,7 @@ def test_a_greeting_that_fails_says_how(behaviour: str, outcome: str, said: str)
         channel.close()
 
     assert raised.value.outcome == outcome
-    assert said in str(raised.value)
+    golden("conform run", raised.value)
 
 
 def test_a_child_that_stays_is_ended_with_all_of_its_group() -> None:
@@ -191,8 +186,8 @@ def marked(mark: str) -> list[int]:
     ]
 
 
-def test_a_program_that_is_missing_cannot_be_started() -> None:
+def test_a_program_that_is_missing_cannot_be_started(golden) -> None:
     with pytest.raises(StartError) as raised:
         start(["/no/such/program"], LIMITS)
 
-    assert str(raised.value) == "'/no/such/program' cannot be started: No such file or directory"
+    golden("conform run", raised.value, "'/no/such/program'")

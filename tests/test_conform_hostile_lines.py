@@ -239,24 +239,24 @@ def test_a_hostile_reply_is_told_in_a_line_in_little_time_and_memory(
 
 
 @pytest.mark.parametrize(
-    ("changed", "said"),
+    "changed",
     [
-        ({"protocol": True}, "protocol is true, not 1, the only supported version"),
-        ({"protocol": 1 << 70}, "protocol is 1180591620717411303424, not 1"),
-        ({"level": ["L1"]}, "level is a list of 1, not L0 or L1 or L2 or L3"),
-        ({"ops": {"open": 1}}, "ops is an object of 1, not a list"),
-        ({"ops": [1]}, "ops is 1, not a string"),
-        ({"implementation": None}, "implementation is null, not a string"),
-        ({"implementation": "\udc00"}, "implementation holds half a surrogate pair"),
-        ({"capabilities": {"clock": []}}, "capabilities.clock is a list of 0, not injected or"),
-        ({"capabilities": {"brokers": -1}}, "capabilities.brokers is -1, not an integer"),
-        ({"capabilities": {"x" * 5000: 1}}, f"capabilities.{'x' * 67} is unknown"),
-        ({"y" * 5000: 1}, f"welcome: {'y' * 60} is unknown"),
-        ({"type": ["welcome"]}, "type is a list of 1, not a string"),
+        {"protocol": True},
+        {"protocol": 1 << 70},
+        {"level": ["L1"]},
+        {"ops": {"open": 1}},
+        {"ops": [1]},
+        {"implementation": None},
+        {"implementation": "\udc00"},
+        {"capabilities": {"clock": []}},
+        {"capabilities": {"brokers": -1}},
+        {"capabilities": {"x" * 5000: 1}},
+        {"y" * 5000: 1},
+        {"type": ["welcome"]},
     ],
 )
 def test_a_hostile_welcome_is_told_in_a_line(
-    server: Server, capsys: pytest.CaptureFixture[str], changed: dict[str, object], said: str
+    server: Server, capsys: pytest.CaptureFixture[str], changed: dict[str, object], golden
 ) -> None:
     server.welcome = json.dumps({**WELCOME, **changed}).encode()
 
@@ -265,13 +265,13 @@ def test_a_hostile_welcome_is_told_in_a_line(
     told = capsys.readouterr()
     assert code == Exit.BROKEN
     assert told.out == ""
-    assert f"error/protocol: the adapter sent a wrong welcome: {said}" in told.err
+    golden("conform run", told.err)
     assert told.err.count("\n") == 1
     assert len(told.err) < 400
 
 
 def test_a_ready_with_true_for_an_id_is_no_answer(
-    server: Server, capsys: pytest.CaptureFixture[str]
+    server: Server, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """Python holds true for equal to 1, the id of the first message."""
     server.ready = True
@@ -279,7 +279,7 @@ def test_a_ready_with_true_for_an_id_is_no_answer(
     code = judged(server)
 
     assert code == Exit.BROKEN
-    assert "the id is true, and that of the message was 1" in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
 
 
 def test_what_an_adapter_calls_itself_is_told_without_control_characters_and_not_at_length(
@@ -312,7 +312,7 @@ def test_every_report_can_be_written_of_what_has_no_utf_8_form(
 
 
 def test_who_was_not_greeted_is_not_played_with(
-    server: Server, capsys: pytest.CaptureFixture[str]
+    server: Server, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """An adapter that speaks another protocol once it was started anew has no say."""
     server.say = line(b"no")
@@ -329,5 +329,4 @@ def test_who_was_not_greeted_is_not_played_with(
     assert good != bad
     assert code == Exit.BROKEN
     assert "open: error/protocol" in told
-    assert told.count("protocol is 2, not 1, the only supported version") == 1
-    assert "sent unexpected output" not in told
+    golden("conform run", told, "error/protocol")

@@ -23,7 +23,7 @@ WRONG = ("--", *SERVE, "--wrong", "D09")
 
 @pytest.mark.slow
 def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     path = tmp_path / "known.toml"
     few = ("conform", "run", *PATIENT, "--only", "roll-the-counter-is-set-back*")
@@ -36,33 +36,32 @@ def test_written_causes_are_expected_in_their_scenarios_and_missed_once_mended(
     assert run([*every, "--write-known", str(path), *WRONG]) == Exit.OK
     assert {each.reason for each in read_known(path)} == {"why"}
     assert run([*every, "--only", "roll-a-conflict-converges", *WRONG]) == Exit.BROKEN
-    assert "(known only in other scenarios)" in capsys.readouterr().out
+    golden("conform run", capsys.readouterr().out)
 
     assert run([*every, "--reference"]) == Exit.BROKEN
     said = capsys.readouterr().out
-    assert "2 failures of 2 causes:" in said
+    golden("conform run", said)
     for each in read_known(path):
-        assert f"{each.id} passes, and is listed as a known failure (1 scenario)" in said
-        assert f"It was known as `{each.signature}`. Take the entry off the list" in said
+        golden("conform run", said, each.id, each.signature)
 
 
 @pytest.mark.parametrize(
-    ("allowed", "observed", "rule"),
+    ("allowed", "observed"),
     [
-        (State.SEALED, State.ACTIVE, "expected sealed, got active"),
-        (True, False, "expected True, got False"),
-        (2, 1, "expected a higher number, got a lower number"),
-        (None, b"v", "expected none, got bytes"),
-        (b"w", b"v", "expected bytes, got another bytes"),
+        (State.SEALED, State.ACTIVE),
+        (True, False),
+        (2, 1),
+        (None, b"v"),
+        (b"w", b"v"),
     ],
 )
-def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, rule) -> None:
+def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden) -> None:
     place = Difference("state.heads[t.0]", allowed, observed)
 
     finding = Finding("fail/state", 0, "a", "read", "", "", observed, (allowed,), (place,))
 
-    assert finding.cause.rule == rule
-    said = rule.replace(",", " in state.heads,")
+    golden("conform run", finding.cause.rule)
+    said = finding.cause.rule.replace(",", " in state.heads,")
     assert sentence(finding) == f"read: {said}"
     assert "<State" not in "".join(finding.lines())
 
@@ -78,25 +77,19 @@ def test_a_random_run_goes_on_behind_its_first_cause() -> None:
 
 
 @pytest.mark.parametrize(
-    ("also", "said"),
+    "also",
     [
-        ('"RDG-3"', "also must be a list"),
-        (
-            '[{ clause = "RDG-3" }]',
-            "each of also needs exactly the keys id, signature, clause, rule",
-        ),
-        (
-            '[{ id = "b", signature = 3, clause = "", rule = "r" }]',
-            "signature must be a non-empty string",
-        ),
+        '"RDG-3"',
+        '[{ clause = "RDG-3" }]',
+        '[{ id = "b", signature = 3, clause = "", rule = "r" }]',
     ],
 )
-def test_what_else_a_mistake_shows_is_listed_whole(also: str, said: str, tmp_path: Path) -> None:
+def test_what_else_a_mistake_shows_is_listed_whole(also: str, tmp_path: Path, golden) -> None:
     path = tmp_path / "known.toml"
     path.write_text(
         '[[known]]\nid = "a"\nsignature = "s"\nclause = ""\nrule = "r"\nreason = "why"\n'
         f'issue = "none"\nuntil = 2027-01-01\nalso = {also}\n'
     )
 
-    with pytest.raises(KnownError, match=said):
+    with golden.raises("conform run", KnownError):
         read_known(path)

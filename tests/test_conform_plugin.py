@@ -1,6 +1,7 @@
 """The pytest plugin: scenarios as items, and nothing at all for whoever does not ask."""
 
 import json
+import re
 import shlex
 import subprocess
 import sys
@@ -91,7 +92,7 @@ def test_the_scenarios_of_a_file_are_items_with_their_claim(pytester: pytest.Pyt
 
 @pytest.mark.slow
 def test_a_failure_is_told_as_the_terminal_report_tells_it(
-    pytester: pytest.Pytester, capsys: pytest.CaptureFixture[str]
+    pytester: pytest.Pytester, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     configured(pytester, WRONG, ONE)
 
@@ -104,7 +105,7 @@ def test_a_failure_is_told_as_the_terminal_report_tells_it(
     causes, _, rest = told.split("\nwrong broker")[0].partition(f"{ONE}: fail/state")
     report = f"{ONE}: fail/state{rest}"
     assert causes.startswith(f"configuration: {CONFIG}\n1 failure of 1 cause:\n1. record_seal: ")
-    assert f"See it again: malachi-model conform run --config {CONFIG} --only" in report
+    golden("conform run", report, CONFIG)
     assert report in failed.stdout.str()
 
 
@@ -194,7 +195,7 @@ until = {until}
 
 @pytest.mark.slow
 def test_a_known_failure_is_expected_to_fail_and_strict_both_ways(
-    pytester: pytest.Pytester,
+    pytester: pytest.Pytester, golden
 ) -> None:
     signature = "fail/state record_seal state.offsets"
     entries = (
@@ -211,42 +212,36 @@ def test_a_known_failure_is_expected_to_fail_and_strict_both_ways(
     assert found.parseoutcomes() == {"xfailed": 1, "failed": 3}
     said = found.stdout.str()
     assert f"XFAIL {CONFIG}::{ONE} - known: raises (12)" in said
-    assert "was to be put up with until 2020-01-01 only" in said
-    assert f"fails otherwise than known: {signature}" in said
-    assert f"{OTHER}: passes, and is listed as a known failure" in said
+    golden("conform run", said, "2020", signature, OTHER)
 
 
 @pytest.mark.parametrize(
-    ("arguments", "more", "said"),
+    ("arguments", "more"),
     [
-        ((CONFIG,), "", "'/no/such/program' cannot be started: there is no such program"),
-        (("--conform-adapter", "'"), "", "the adapter's command \"'\" cannot be read"),
-        (("--conform-config", "none.toml"), "", "none.toml cannot be read: "),
-        ((CONFIG,), "colour = 1", "there is no setting 'colour'"),
-        (
-            (CONFIG,),
-            f"x = {'[' * 5_000}",
-            f"{CONFIG} cannot be read: nested too deep",
-        ),
-        ((CONFIG,), 'level = "L9"', "level is 'L9', and has to be one of L0, L1, L2, L3"),
-        ((CONFIG,), 'connect = "localhost:1"', "name a program to start, or --connect"),
-        ((CONFIG,), 'profiles = ["heal"]', f"no scenario is selected by heal, {ONE}"),
-        ((CONFIG,), 'known = "none.toml"', "none.toml cannot be read: "),
+        ((CONFIG,), ""),
+        (("--conform-adapter", "'"), ""),
+        (("--conform-config", "none.toml"), ""),
+        ((CONFIG,), "colour = 1"),
+        ((CONFIG,), f"x = {'[' * 5_000}"),
+        ((CONFIG,), 'level = "L9"'),
+        ((CONFIG,), 'connect = "localhost:1"'),
+        ((CONFIG,), 'profiles = ["heal"]'),
+        ((CONFIG,), 'known = "none.toml"'),
     ],
 )
 def test_what_cannot_be_judged_is_a_usage_error_before_anything_runs(
-    pytester: pytest.Pytester, arguments: tuple[str, ...], more: str, said: str
+    pytester: pytest.Pytester, arguments: tuple[str, ...], more: str, golden
 ) -> None:
     configured(pytester, ["/no/such/program"], ONE, more=more)
 
     ended = asked(pytester, *arguments)
 
     assert ended.ret == pytest.ExitCode.USAGE_ERROR
-    assert said in ended.stderr.str().partition("ERROR: conform: ")[2]
+    golden("conform run", ended.stderr.str().partition("ERROR: conform: ")[2])
 
 
 @pytest.mark.slow
-def test_a_run_of_known_failures_alone_does_not_pass(pytester: pytest.Pytester) -> None:
+def test_a_run_of_known_failures_alone_does_not_pass(pytester: pytest.Pytester, golden) -> None:
     entry = {"id": ONE, "signature": "fail/state record_seal state.offsets", "until": "2999-01-01"}
     (pytester.path / "known.toml").write_text(KNOWN.format(**entry))
     configured(pytester, WRONG, ONE, more='known = "known.toml"')
@@ -255,7 +250,7 @@ def test_a_run_of_known_failures_alone_does_not_pass(pytester: pytest.Pytester) 
 
     assert found.parseoutcomes() == {"xfailed": 1}
     assert found.ret == pytest.ExitCode.NO_TESTS_COLLECTED
-    assert "conform: 0 of 1 selected scenario passed, so nothing is shown" in found.outlines
+    golden("conform run", found.outlines, "conform: ")
 
 
 def test_nothing_left_to_run_ends_as_pytest_ends_it(pytester: pytest.Pytester) -> None:
@@ -266,14 +261,16 @@ def test_nothing_left_to_run_ends_as_pytest_ends_it(pytester: pytest.Pytester) -
 
 def test_an_adapter_that_does_not_start_is_an_error_of_each_item_and_no_failure(
     pytester: pytest.Pytester,
+    golden,
 ) -> None:
     configured(pytester, [sys.executable, "-c", "exit('one\\nnot me')"], ONE, OTHER)
 
     failed = asked(pytester, CONFIG)
 
     failed.assert_outcomes(errors=2)
-    said = "the adapter did not start: it ended with exit code 1\n  one\n  not me"
-    assert failed.stdout.str().count(f"\n{said}\n") == 2
+    first, second = re.findall(r"\n(.*)\n  one\n  not me\n", failed.stdout.str())
+    assert first == second
+    golden("conform run", first)
 
 
 def test_what_an_adapter_lacks_is_no_pass(pytester: pytest.Pytester) -> None:

@@ -56,7 +56,7 @@ def test_it_fails_where_it_harms_and_nowhere_else(played) -> None:
     assert failed == FAULTS
 
 
-def test_each_of_its_faults_is_told_once(played) -> None:
+def test_each_of_its_faults_is_told_once(played, golden) -> None:
     results = [
         Result(
             scenario, "pass" if one.finding is None else one.finding.outcome, "L3", 0, one.finding
@@ -68,12 +68,8 @@ def test_each_of_its_faults_is_told_once(played) -> None:
 
     causes = grouped(weighed, diagnosed(results, "L3"))
 
-    assert {each.title: len(each.shown) for each in causes} == {
-        "A segment without replicas makes the call crash": 3,
-        "A reader in a hole stays there for ever when the next segment is empty": 3,
-        "read_consume: expected Skip in reply.skips, got nothing": 1,
-        "record_fence: expected Ok, got no_such_segment": 1,
-    }
+    assert sorted(len(each.shown) for each in causes) == [1, 1, 3, 3]
+    golden("conform run", [f"{each.title}: {len(each.shown)}" for each in causes])
 
 
 def test_no_failure_names_only_how_much_a_store_was_asked_for(played) -> None:
@@ -132,11 +128,9 @@ def test_what_a_frontend_can_close_are_findings_with_a_remedy() -> None:
         assert found.remedy is not None
 
 
-def test_a_run_tells_of_open_holes_and_does_not_fail_for_them(capsys) -> None:
+def test_a_run_tells_of_open_holes_and_does_not_fail_for_them(capsys, golden) -> None:
     code = run(["conform", "run", "--reference", "--profile", "plan", "--walks", "0"])
 
     said = capsys.readouterr().out
     assert code == Exit.OK
-    assert " open, 0 closed, " in said
-    assert "open: Offsets are used twice. It lacks fetch-topic, keep-edge\n" in said
-    assert "not visible: keep-latch lies in the stores\n" in said
+    golden("conform run", said)

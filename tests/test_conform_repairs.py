@@ -115,7 +115,7 @@ def test_the_messages_of_a_repaired_broker_fit_the_schema():
 
 
 @pytest.mark.slow
-def test_a_repair_that_is_demanded_and_absent_is_one_cause(capsys):
+def test_a_repair_that_is_demanded_and_absent_is_one_cause(capsys, golden):
     only = ["--only", "repair-*", "--only", "cross-a-refused-*"]
     served = [*SERVE, "--repairs", "open-at-edge"]
 
@@ -127,7 +127,7 @@ def test_a_repair_that_is_demanded_and_absent_is_one_cause(capsys):
     assert "REP-5: " in said
     assert "--repairs fetch-topic,open-at-edge,pass-closed,keep-latch --only repair-pass-cl" in said
     assert "repairs demanded: fetch-topic, open-at-edge, pass-closed\n" in said
-    assert "not demanded, as they lie outside a frontend: keep-latch in the stores\n" in said
+    golden("conform run", said)
 
 
 def test_a_scenario_demands_a_repair_whose_probe_is_not_selected(capsys):

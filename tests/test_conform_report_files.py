@@ -27,6 +27,7 @@ def test_two_reports_to_one_file_are_refused_before_the_run(
     capsys: pytest.CaptureFixture[str],
     first: tuple[str, str],
     second: tuple[str, str],
+    golden,
 ) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "linked").symlink_to("zz")
@@ -39,8 +40,8 @@ def test_two_reports_to_one_file_are_refused_before_the_run(
     told = capsys.readouterr()
     assert code == Exit.USAGE
     assert told.out == ""
-    said = f"{first[0]} and {second[0]} name one file, {second[1]}: give each"
-    assert told.err == f"malachi-model: {said} its own\n"
+    assert told.err.count("\n") == 1
+    golden("conform run", told.err, first[0], *second)
     assert not (tmp_path / "zz").exists()
     assert (tmp_path / "known").read_text() == "kept"
 

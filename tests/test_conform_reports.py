@@ -79,8 +79,11 @@ def test_a_junit_file_counts_what_it_holds_and_every_case_has_what_readers_ask_f
 
 def test_every_report_tells_that_a_run_was_interrupted_and_claims_no_more_than_a_part(
     tmp_path: Path,
+    golden,
 ) -> None:
-    said = "interrupted after 7 of 12 scenarios"
+    lines = terminal.lines(summary(is_whole=False))
+    (said,) = [line for line in lines if re.fullmatch(r"\D+7\D+12\D+", line)]
+    golden("conform run", said)
     for is_whole in (False, True):
         told = summary(is_whole=is_whole)
         junit.write(told, tmp_path / "junit")
@@ -193,7 +196,7 @@ def test_a_page_of_html_stands_alone_and_shows_what_was_said_as_text() -> None:
     assert "script" not in written.seen
 
 
-def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported() -> None:
+def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported(golden) -> None:
     short = list(terminal.lines(summary()))
     whole = list(terminal.lines(summary(), is_verbose=True))
 
@@ -203,15 +206,14 @@ def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported() -> N
     assert short[0] == "4 failures of 4 causes:"
     assert [line for line in short if line.startswith(f"{shipped()[1].id}: fail/reply")] == []
     assert len([line for line in whole if line.startswith(f"{shipped()[1].id}: fail/reply")]) == 1
-    said = "unsupported, as the adapter does not have room for so many brokers: 1 (-v names them)"
-    assert said in short
+    golden("conform run", short)
     others = "2 fail/reply, 1 unsupported, 1 error/exit, 1 flaky"
     assert f"  cache: 2 of 7 pass, {others}; reaches L3" in short
 
 
 @pytest.mark.parametrize(("found", "is_told"), [("ROL-25", True), ("ROL-26", False), ("", False)])
 def test_what_a_scenario_is_of_is_told_where_the_place_tells_another_clause(
-    found: str, is_told: bool
+    found: str, is_told: bool, golden
 ) -> None:
     at = next(
         number
@@ -222,7 +224,9 @@ def test_what_a_scenario_is_of_is_told_where_the_place_tells_another_clause(
 
     told = [*terminal.told(weigh(result(at, "fail/reply", found), {}, DAY))]
 
-    assert any(line.startswith("  the scenario is of ROL-26: ") for line in told) is is_told
+    of_the_scenario = [line for line in told if re.match(r"  \w.* ROL-26: ", line)]
+    assert bool(of_the_scenario) is is_told
+    golden("conform run", of_the_scenario)
 
 
 def test_of_many_calls_that_are_lacking_the_profiles_are_named() -> None:
@@ -242,7 +246,9 @@ def test_a_page_of_markdown_keeps_its_table_whatever_was_said() -> None:
     assert not any(line.startswith("::") for line in lines)
 
 
-def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_leaves_out() -> None:
+def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_leaves_out(
+    golden,
+) -> None:
     """A summary of more than 1,024 KiB is not shown at all."""
     failed = result(1, "fail/reply")
     assert failed.finding is not None
@@ -256,7 +262,7 @@ def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_le
     size = len(text.encode())
     assert 1_020 * 1_024 < size <= 1_024 * 1_024
     rows = [line for line in text.splitlines() if line.startswith("| ")][2:]
-    assert text.endswith(f"\n{3_001 - len(rows):,} more rows are left out.\n")
+    golden("conform run", text.splitlines()[-1], f"{3_001 - len(rows):,}")
 
 
 def test_an_annotation_is_one_command_whatever_was_said() -> None:
@@ -286,17 +292,17 @@ def test_a_stream_of_events_reads_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("dropped", "added", "said"),
+    ("dropped", "added"),
     [
-        (-1, "", "was cut off"),
-        (3, "", "was cut off"),
-        (None, '{"event": "result"}', "has a result without id, outcome, signature"),
-        (None, "[]", "holds no events"),
-        (None, "{", "events:3: not JSON: "),
+        (-1, ""),
+        (3, ""),
+        (None, '{"event": "result"}'),
+        (None, "[]"),
+        (None, "{"),
     ],
 )
 def test_a_stream_of_events_that_is_none_is_refused_in_one_line(
-    tmp_path: Path, dropped: int | None, added: str, said: str, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, dropped: int | None, added: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     path = streamed(tmp_path / "events", summary())
     lines = path.read_text().splitlines()
@@ -309,7 +315,7 @@ def test_a_stream_of_events_that_is_none_is_refused_in_one_line(
     assert run(["conform", "diff", str(path), str(path)]) == Exit.USAGE
 
     error = capsys.readouterr().err
-    assert said in error
+    golden("conform diff", error)
     assert error.count("\n") == 1
 
 
@@ -334,7 +340,7 @@ def test_two_runs_differ_in_what_is_new_gone_or_otherwise(
 
 
 def test_a_list_with_a_known_failure_that_has_expired_is_no_success(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     entry = '[[known]]\nid = "{id}"\nsignature = "s"\nreason = "r"\nissue = "1"\nuntil = {until}\n'
     path = tmp_path / "known.toml"
@@ -345,5 +351,4 @@ def test_a_list_with_a_known_failure_that_has_expired_is_no_success(
 
     assert run(["conform", "known", str(path)]) == Exit.BROKEN
     said = capsys.readouterr().out
-    assert "b: s EXPIRED on 2020-01-01, 1: r" in said
-    assert "2 known failures, 1 of them expired" in said
+    golden("conform known", said)

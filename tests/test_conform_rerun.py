@@ -167,7 +167,7 @@ def no_adapter(told: str, *lines: str) -> None:
 
 @pytest.mark.parametrize("command", [["run", "--only", ONE], ["run", "-j2"], ["smoke"]])
 def test_an_adapter_that_dies_before_it_speaks_shows_the_end_of_its_errors(
-    command: list[str], capsys: pytest.CaptureFixture[str]
+    command: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     said = "raise SystemExit('first line\\n' + 'second ' * 40 + '\\nport 7000 is taken')"
 
@@ -175,12 +175,14 @@ def test_an_adapter_that_dies_before_it_speaks_shows_the_end_of_its_errors(
 
     told = capsys.readouterr()
     assert code == Exit.USAGE
-    assert "the adapter did not start: it ended with exit code 1" in told.err
+    golden(["conform", *command], told.err)
     no_adapter(told.err, "first line", ("second " * 40), "port 7000 is taken")
     assert "fail/" not in told.out
 
 
-def test_what_listens_and_is_no_adapter_is_not_judged(capsys: pytest.CaptureFixture[str]) -> None:
+def test_what_listens_and_is_no_adapter_is_not_judged(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     """The port of an adapter may be taken by another program."""
     with socket.create_server(("127.0.0.1", 0)) as server:
 
@@ -198,7 +200,7 @@ def test_what_listens_and_is_no_adapter_is_not_judged(capsys: pytest.CaptureFixt
 
     told = capsys.readouterr().err
     assert code == Exit.USAGE
-    assert f"what listens at {address} is no adapter: it sent what is no message" in told
+    golden("conform run", told, address)
     no_adapter(told)
 
 

@@ -223,7 +223,7 @@ def test_another_offset_in_an_answer_is_adopted() -> None:
     assert judged(opened(), created(), moved, produced(b"a")) is None
 
 
-def test_a_finding_tells_all_of_it_in_lines() -> None:
+def test_a_finding_tells_all_of_it_in_lines(golden) -> None:
     def early(front: Frontend, _args: Arguments, _effects: Effects) -> Answered:
         return front, Ok()
 
@@ -235,9 +235,7 @@ def test_a_finding_tells_all_of_it_in_lines() -> None:
     found = judged(*steps, adapter=adapter)
 
     assert found is not None
-    assert "\n".join(found.lines()).startswith(
-        "fail/state at step 4, adopt_offsets: shows a state that is not allowed\n  PRD-23: "
-    )
+    golden("conform run", "\n".join(found.lines()))
     assert found.signature == "fail/state adopt_offsets state.offsets"
 
 

@@ -105,43 +105,44 @@ def test_nobody_is_asked_to_show_a_state_below_l3() -> None:
 
 @pytest.mark.parametrize("is_wired", [False, True])
 @pytest.mark.parametrize(
-    ("change", "outcome", "said"),
+    ("change", "outcome"),
     [
-        (replied(state=None), "error/protocol", "reply: state is missing"),
-        (replied(state=[]), "error/protocol", "state is a list of 0, not an object"),
-        (replied(state={}), "error/protocol", "state.fencing is missing"),
-        (replied(value=None), "error/protocol", "reply: value is missing"),
-        (replied(more=1), "error/protocol", "reply: more is unknown"),
-        (replied(id=7), "error/protocol", "the id is 7, and that of the message was 2"),
+        (replied(state=None), "error/protocol"),
+        (replied(state=[]), "error/protocol"),
+        (replied(state={}), "error/protocol"),
+        (replied(value=None), "error/protocol"),
+        (replied(more=1), "error/protocol"),
+        (replied(id=7), "error/protocol"),
     ],
 )
 def test_a_reply_without_its_state_is_no_message(
-    change: Change, outcome: str, said: str, is_wired: bool
+    change: Change, outcome: str, is_wired: bool, golden
 ) -> None:
     found, _ = passed(change, *STEPS, is_wired=is_wired)
 
     assert found is not None
     assert found.outcome == outcome
-    assert said in found.text
+    golden("conform run", found.text)
 
 
-def test_a_state_that_nobody_asked_for_is_an_unknown_field() -> None:
+def test_a_state_that_nobody_asked_for_is_an_unknown_field(golden) -> None:
     def unasked(message: Message, answer: Message) -> Message:
         return replied(state={})(message, asked_only(message, answer))
 
     found, _ = passed(unasked, *STEPS)
 
     assert found is not None
-    assert (found.outcome, found.text) == ("error/protocol", "reply: state is unknown")
+    assert found.outcome == "error/protocol"
+    golden("conform run", found.text)
 
 
-def test_a_refused_open_shows_nothing_or_the_broker_that_was_there_before() -> None:
+def test_a_refused_open_shows_nothing_or_the_broker_that_was_there_before(golden) -> None:
     assert passed(lambda _, answer: answer, REFUSED, *STEPS, REFUSED, *STEPS)[0] is None
 
     found, _ = passed(replied(state={}), REFUSED)
 
     assert found is not None
-    assert "state is unknown: nothing was opened" in found.text
+    golden("conform run", found.text)
 
 
 def test_a_refusal_is_read_the_same_after_another_one_was_written() -> None:

@@ -294,7 +294,7 @@ def test_files_and_folders_are_read_as_scenarios(tmp_path: Path) -> None:
     assert [each.id for each in found] == ["one", min(TRACES.rglob("*.jsonl")).stem]
 
 
-def test_a_case_of_a_world_is_no_scenario() -> None:
+def test_a_case_of_a_world_is_no_scenario(golden) -> None:
     text = (
         'format = "malachi-case/1"\nname = "w"\nsteps = [{step = "f1 opens s0"}]\n'
         '[world]\nscope = "roll"\n'
@@ -303,6 +303,4 @@ def test_a_case_of_a_world_is_no_scenario() -> None:
     with pytest.raises(MalformedError) as raised:
         of_text("w", text)
 
-    assert (
-        str(raised.value) == "this case has a [world]; only a case with a [plane] can test a broker"
-    )
+    golden("conform run", raised.value)

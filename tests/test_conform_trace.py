@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -160,7 +161,9 @@ def lines_in(text):
 
 
 @pytest.mark.slow
-def test_the_log_of_a_correct_node_is_whole_and_possible(node, environment, command, tmp_path):
+def test_the_log_of_a_correct_node_is_whole_and_possible(
+    node, environment, command, tmp_path, golden
+):
     path = tmp_path / "events.jsonl"
     node.wait_until_clean()
     node.value_of('{Work.create("old"), Work.produce("old", 2)}')
@@ -173,7 +176,7 @@ def test_the_log_of_a_correct_node_is_whole_and_possible(node, environment, comm
 
     node.wait_until_clean()
     assert second[0] == Exit.USAGE
-    assert "another tracer is attached" in second[1]
+    golden("conform trace", second[1])
     text = path.read_text()
     report = judged(lines_in(text))
     laws = (*RECOMMENDED, "continuity", "commands", "stores", "answers", "lengths")
@@ -221,7 +224,7 @@ def test_the_tracer_detaches_when_the_command_is_killed(node, environment, tmp_p
 
 
 @pytest.mark.slow
-def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path):
+def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path, golden):
     path = tmp_path / "events.jsonl"
     node.wait_until_clean()
 
@@ -233,7 +236,7 @@ def test_a_full_queue_ends_the_log_with_a_gap(node, environment, tmp_path):
         (line,) = tracer.stderr.readlines()
 
     node.wait_until_clean()
-    assert "ends with a gap" in line
+    golden("conform trace", re.sub(r"after [\d,]+ events?", "after N events", line), "--queue")
     assert "--queue" in line
     assert judged(lines_in(path.read_text())).exit(["refresh"]) == Exit.UNDETERMINED
 
@@ -253,7 +256,7 @@ def test_the_tracer_detaches_from_a_reader_that_is_stuck(node, monkeypatch):
 
 @pytest.mark.slow
 def test_a_node_is_refused_until_its_broker_runs_and_leaves_a_gap_when_it_dies(
-    otp, environment, modules, command, tmp_path
+    otp, environment, modules, command, tmp_path, golden
 ):
     with started("brief@127.0.0.1", otp, environment, modules) as brief:
         code, line = command(brief.name)
@@ -264,7 +267,7 @@ def test_a_node_is_refused_until_its_broker_runs_and_leaves_a_gap_when_it_dies(
             assert "was lost" in tracer.stderr.read()
 
     assert code == Exit.USAGE
-    assert "runs no Malachi.BrokerServer" in line
+    golden("conform trace", line)
 
 
 @contextmanager
@@ -293,7 +296,7 @@ OLD = shutil.which("erl")
 
 
 @pytest.mark.slow
-def test_an_older_node_is_told_that_it_needs_otp_27(environment, command):
+def test_an_older_node_is_told_that_it_needs_otp_27(environment, command, golden):
     if OLD is None or (release := release_of(OLD)) >= 27:
         pytest.skip("the `erl` on the path is not older than OTP 27")
 
@@ -301,21 +304,21 @@ def test_an_older_node_is_told_that_it_needs_otp_27(environment, command):
         code, line = command(name)
 
     assert code == Exit.USAGE
-    assert f"runs OTP {release}, and tracing needs OTP 27" in line
+    golden("conform trace", line.replace(f"OTP {release},", "OTP N,"), "OTP N,")
 
 
 @pytest.mark.parametrize(
-    ("cookie", "arguments", "words"),
+    ("cookie", "arguments"),
     [
-        (COOKIE, ["a@127.0.0.1"], "`erl` is not on the path"),
-        ("", ["a@127.0.0.1"], "give the node's cookie in the variable MALACHI_COOKIE"),
-        (f"{COOKIE}\nmore", ["a@127.0.0.1"], "holds no cookie"),
-        ("", ["a@127.0.0.1", "--cookie-file", COOKIE], "--cookie-file cannot be read"),
-        (COOKIE, [COOKIE], "write NAME@HOST"),
+        (COOKIE, ["a@127.0.0.1"]),
+        ("", ["a@127.0.0.1"]),
+        (f"{COOKIE}\nmore", ["a@127.0.0.1"]),
+        ("", ["a@127.0.0.1", "--cookie-file", COOKIE]),
+        (COOKIE, [COOKIE]),
     ],
 )
 def test_bad_input_gets_one_line_without_the_cookie(
-    cookie, arguments, words, monkeypatch, tmp_path, capsys
+    cookie, arguments, monkeypatch, tmp_path, capsys, golden
 ):
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setenv("MALACHI_COOKIE", cookie)
@@ -325,6 +328,6 @@ def test_bad_input_gets_one_line_without_the_cookie(
 
     (line,) = capsys.readouterr().err.splitlines()
     assert code == Exit.USAGE
-    assert words in line
+    golden("conform trace", line)
     assert COOKIE not in line
     assert (tmp_path / "older.jsonl").read_text() == "older"

@@ -1,6 +1,7 @@
 """The reference over each transport, and sockets that misbehave."""
 
 import json
+import re
 import socket
 import sys
 import threading
@@ -60,35 +61,35 @@ def test_the_reference_fits_over_a_socket_that_it_listens_on_itself() -> None:
 
 
 @pytest.mark.parametrize(
-    ("behaviour", "outcome", "said"),
+    ("behaviour", "outcome"),
     [
-        ("never_connects", "error/timeout", "did not connect in time"),
-        ("leaves", "error/exit", "ended with exit code 5 before it connected"),
-        ("resets", "error/exit", "closed the connection"),
-        ("wrong_token", "error/protocol", "sent the wrong token"),
+        ("never_connects", "error/timeout"),
+        ("leaves", "error/exit"),
+        ("resets", "error/exit"),
+        ("wrong_token", "error/protocol"),
     ],
 )
-def test_a_socket_that_misbehaves_says_how(behaviour: str, outcome: str, said: str) -> None:
+def test_a_socket_that_misbehaves_says_how(behaviour: str, outcome: str, golden) -> None:
     limits = Limits(start_ms=500) if behaviour == "never_connects" else LIMITS
 
     with pytest.raises(ChannelError) as raised:
         greeted(behaviour, limits)
 
     assert raised.value.outcome == outcome
-    assert str(raised.value) == said
+    golden("conform run", raised.value)
 
 
 @pytest.mark.parametrize(
-    ("behaviour", "code", "said"),
+    ("behaviour", "code"),
     [
-        ("never_connects", 2, "did not connect in time; --start-ms gives it more time"),
-        ("leaves", 2, "ended with exit code 5 before it connected"),
-        ("resets", 2, "closed the connection"),
-        ("wrong_token", 1, "sent the wrong token"),
+        ("never_connects", 2),
+        ("leaves", 2),
+        ("resets", 2),
+        ("wrong_token", 1),
     ],
 )
 def test_an_adapter_that_does_not_start_ends_with_2_and_one_that_says_a_wrong_word_with_1(
-    capsys: pytest.CaptureFixture[str], behaviour: str, code: int, said: str
+    capsys: pytest.CaptureFixture[str], behaviour: str, code: int, golden
 ) -> None:
     start_ms = "500" if behaviour == "never_connects" else "120000"
 
@@ -97,15 +98,12 @@ def test_an_adapter_that_does_not_start_ends_with_2_and_one_that_says_a_wrong_wo
     told = capsys.readouterr()
     assert ended == code
     assert told.out == ""
-    whole = {
-        1: f"error/protocol: the adapter {said}",
-        2: f"the adapter did not start: it {said}; no broker was judged",
-    }
-    assert told.err == f"malachi-model: {whole[code]}\n"
+    assert told.err.count("\n") == 1
+    golden("conform run", told.err)
 
 
 def test_reports_say_that_an_adapter_did_not_start(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     names = ("junit", "markdown", "sarif", "html")
     options = [part for name in names for part in (f"--{name}", str(tmp_path / name))]
@@ -114,8 +112,10 @@ def test_reports_say_that_an_adapter_did_not_start(
 
     assert run(["conform", "run", *options, *events, "--", *program]) == Exit.USAGE
 
-    said = "the adapter did not start: it ended with exit code 3"
-    assert capsys.readouterr().out == ""
+    told = capsys.readouterr()
+    assert told.out == ""
+    golden("conform run", told.err)
+    said = re.match("malachi-model: (.* 3)", told.err)[1]
     for name in names:
         assert said in (tmp_path / name).read_text().replace("\\", ""), name
     assert 'errors="1"' in (tmp_path / "junit").read_text()
@@ -124,7 +124,7 @@ def test_reports_say_that_an_adapter_did_not_start(
 
 
 def test_what_a_program_behind_a_socket_prints_is_no_part_of_the_report(
-    capfd: pytest.CaptureFixture[str],
+    capfd: pytest.CaptureFixture[str], golden
 ) -> None:
     program = [sys.executable, "-c", "print('noise')"]
 
@@ -133,7 +133,7 @@ def test_what_a_program_behind_a_socket_prints_is_no_part_of_the_report(
     told = capfd.readouterr()
     assert code == Exit.USAGE
     assert told.out == ""
-    assert told.err.startswith("noise\nmalachi-model: the adapter did not start: it ended with")
+    golden("conform run", told.err)
 
 
 def greeted(behaviour: str, limits: Limits) -> None:
@@ -145,17 +145,17 @@ def greeted(behaviour: str, limits: Limits) -> None:
         channel.close()
 
 
-def test_nobody_at_an_address_is_no_adapter() -> None:
+def test_nobody_at_an_address_is_no_adapter(golden) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
 
     with pytest.raises(StartError) as raised:
         connect("127.0.0.1", port, LIMITS)
 
-    assert str(raised.value) == f"cannot connect to 127.0.0.1:{port}: Connection refused"
+    golden("conform run", raised.value, f"127.0.0.1:{port}")
 
 
-def test_an_adapter_in_this_process_that_raises_has_ended() -> None:
+def test_an_adapter_in_this_process_that_raises_has_ended(golden) -> None:
     class Broken:
         def handle(self, *_: object) -> None:
             raise KeyError("oops")
@@ -164,4 +164,4 @@ def test_an_adapter_in_this_process_that_raises_has_ended() -> None:
         greet(InProcess(Broken()), LIMITS)
 
     assert raised.value.outcome == "error/exit"
-    assert str(raised.value) == "the adapter raised KeyError: 'oops'"
+    golden("conform run", raised.value, "'oops'")

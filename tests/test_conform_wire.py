@@ -77,52 +77,52 @@ def test_a_value_stands_on_the_wire_as_the_page_says(
 
 
 @pytest.mark.parametrize(
-    ("codec", "term", "said"),
+    ("codec", "term"),
     [
-        (INTEGER, True, "it is true, not an integer below 2^53"),
-        (INTEGER, 2**53, "it is 9007199254740992, not an integer below 2^53"),
-        (INTEGER, {"#bigint": "1e9"}, 'it is "1e9", not an integer of at most'),
-        (blob, "YQ==", 'it is "YQ==", not bytes'),
-        (blob, {"#bytes": "Y"}, 'it is "Y", not base64'),
-        (set_of(INTEGER), {"#set": [1, 1]}, "it holds a value twice"),
-        (map_of(INTEGER, INTEGER), {"#map": [[1, 2], [1, 3]]}, "it names a key twice"),
-        (map_of(INTEGER, INTEGER), {"#map": [[1, "x"]]}, 'it[1] is "x", not an integer'),
-        (codec_of(RangeId), {"#tup": ["t"]}, "it is an object of 1, not a tuple of 2"),
-        (codec_of(RangeId), ["t", 0], 'not an object with the one key "#tup"'),
-        (codec_of(Roll), {}, "it.fence_sent_at is missing"),
-        (codec_of(Refusal), {"tag": "ok", "value": {"#tup": []}}, 'it.tag is "ok", not'),
-        (codec_of(Refusal), {"tag": "no_vnode", "value": 0}, "it.value is 0, not the empty tuple"),
-        (codec_of(Refusal), {"tag": "no_vnode"}, "it.value is missing"),
+        (INTEGER, True),
+        (INTEGER, 2**53),
+        (INTEGER, {"#bigint": "1e9"}),
+        (blob, "YQ=="),
+        (blob, {"#bytes": "Y"}),
+        (set_of(INTEGER), {"#set": [1, 1]}),
+        (map_of(INTEGER, INTEGER), {"#map": [[1, 2], [1, 3]]}),
+        (map_of(INTEGER, INTEGER), {"#map": [[1, "x"]]}),
+        (codec_of(RangeId), {"#tup": ["t"]}),
+        (codec_of(RangeId), ["t", 0]),
+        (codec_of(Roll), {}),
+        (codec_of(Refusal), {"tag": "ok", "value": {"#tup": []}}),
+        (codec_of(Refusal), {"tag": "no_vnode", "value": 0}),
+        (codec_of(Refusal), {"tag": "no_vnode"}),
     ],
 )
 def test_a_term_of_another_shape_is_refused_with_its_path(
-    codec: Codec[object], term: Term, said: str
+    codec: Codec[object], term: Term, golden
 ) -> None:
     with pytest.raises(MalformedError) as raised:
         codec.decode(term, "it")
 
-    assert said in str(raised.value)
+    golden("conform run", raised.value)
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    "line",
     [
-        (b'{"a": 1.0}', "1.0 is not an integer"),
-        (b'{"a": Infinity}', "Infinity is not an integer"),
-        (b'{"a": 1, "a": 1}', 'key "a" occurs twice in one object'),
-        (b"[" * 65 + b"]" * 65, "nested more than 64 deep"),
-        (b"\xef\xbb\xbf{}", "begins with a byte order mark"),
-        (b'{"a": ' + b"1" * 400 + b"}", "holds a number of more than 400 digits"),
-        (b"[1]", "the message is a list of 1, not an object"),
-        (b"{} {}", "not JSON: Extra data, column 4"),
-        (b"\n", "not JSON: Expecting value, column 1"),
+        b'{"a": 1.0}',
+        b'{"a": Infinity}',
+        b'{"a": 1, "a": 1}',
+        b"[" * 65 + b"]" * 65,
+        b"\xef\xbb\xbf{}",
+        b'{"a": ' + b"1" * 400 + b"}",
+        b"[1]",
+        b"{} {}",
+        b"\n",
     ],
 )
-def test_a_line_that_is_no_message_is_refused(line: bytes, said: str) -> None:
+def test_a_line_that_is_no_message_is_refused(line: bytes, golden) -> None:
     with pytest.raises(MalformedError) as raised:
         read_line(line)
 
-    assert said in str(raised.value)
+    golden("conform run", raised.value)
 
 
 def test_a_line_is_written_without_spaces_and_read_back() -> None:
@@ -135,23 +135,23 @@ def test_a_line_is_written_without_spaces_and_read_back() -> None:
 
 
 @pytest.mark.parametrize(
-    ("changed", "said"),
+    "changed",
     [
-        ({"protocol": 2}, "protocol is 2, not 1"),
-        ({"level": "L4"}, 'level is "L4", not L0 or L1'),
-        ({"ops": "open"}, 'ops is "open", not a list'),
-        ({"extra": 1}, "welcome: extra is unknown"),
-        ({"capabilities": {"clock": "sundial"}}, "clock is"),
-        ({"capabilities": {"opaque": ["colour"]}}, 'capabilities.opaque is "colour", not'),
-        ({"capabilities": {"wings": True}}, "capabilities.wings is unknown"),
-        ({"capabilities": {"load": 1}}, "capabilities.load is 1, not true or false"),
+        {"protocol": 2},
+        {"level": "L4"},
+        {"ops": "open"},
+        {"extra": 1},
+        {"capabilities": {"clock": "sundial"}},
+        {"capabilities": {"opaque": ["colour"]}},
+        {"capabilities": {"wings": True}},
+        {"capabilities": {"load": 1}},
     ],
 )
-def test_a_welcome_that_says_the_wrong_thing_is_refused(changed: Message, said: str) -> None:
+def test_a_welcome_that_says_the_wrong_thing_is_refused(changed: Message, golden) -> None:
     with pytest.raises(MalformedError) as raised:
         read_welcome({**WELCOME, **changed})
 
-    assert said in str(raised.value)
+    golden("conform run", raised.value)
 
 
 def test_capabilities_may_be_left_out() -> None:

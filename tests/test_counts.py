@@ -47,7 +47,7 @@ def test_the_counts_depend_on_neither_engine_nor_workers(name):
 
 
 def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(
-    record, monkeypatch, capsys
+    record, monkeypatch, capsys, golden
 ):
     weaker = replace(SCOPE, build=lambda: built_without(SCOPE.build, [LAW]))
     monkeypatch.setattr(checking, "scope_named", lambda _: weaker)
@@ -57,7 +57,7 @@ def test_an_invariant_that_is_dropped_fails_the_check_until_it_is_recorded(
     assert capsys.readouterr().out.startswith(f"{NAME}: changed, ")
     assert run(["check", NAME, "--format", "json"]) == Exit.BROKEN
     (scope,) = json.loads(capsys.readouterr().out)["scopes"]
-    assert scope["problem"].startswith(f"{LAW} is no longer judged (")
+    golden("check", scope["problem"], LAW)
 
     assert run(["check", NAME, "--record"]) == Exit.OK
     assert run(["check", NAME]) == Exit.OK
@@ -77,31 +77,33 @@ def test_recording_an_unchanged_or_partial_search_changes_no_byte(record, more):
 
 
 @pytest.mark.parametrize(
-    ("changes", "said", "is_lost"),
+    ("changes", "is_lost"),
     [
-        ({"cases": 99_999}, f"{LAW} has 99999 cases", False),
-        ({"met": 511}, "511 with the precondition (on record: ", False),
-        ({"but_for": ("F999",)}, "but for F999 (on record: ", False),
-        ({"cases": 0}, f"{LAW} is no longer judged", True),
-        ({"met": 0}, f"the precondition of {LAW} is no longer met", True),
-        ({"name": "another"}, f"{LAW} is no longer judged", True),
+        ({"cases": 99_999}, False),
+        ({"met": 511}, False),
+        ({"but_for": ("F999",)}, False),
+        ({"cases": 0}, True),
+        ({"met": 0}, True),
+        ({"name": "another"}, True),
     ],
 )
-def test_each_difference_is_named_and_a_loss_also_where_the_size_differs(changes, said, is_lost):
+def test_each_difference_is_named_and_a_loss_also_where_the_size_differs(changes, is_lost, golden):
     report = search(SCOPE.build())
     laws = tuple(replace(law, **changes) if law.name == LAW else law for law in report.laws)
     changed = replace(report, laws=laws)
 
     assert counts.count_problem(SCOPE, report, is_resized=False) is None
-    assert said in counts.count_problem(SCOPE, changed, is_resized=False)
-    assert (said in (counts.count_problem(SCOPE, changed, is_resized=True) or "")) == is_lost
+    problem = counts.count_problem(SCOPE, changed, is_resized=False)
+    resized = counts.count_problem(SCOPE, changed, is_resized=True) or ""
+    assert (LAW in resized) == is_lost
+    golden("check", [problem, resized], LAW)
 
 
-def test_a_missing_record_fails_the_check(record, capsys):
+def test_a_missing_record_fails_the_check(record, capsys, golden):
     record.unlink()
 
     assert run(["check", NAME]) == Exit.BROKEN
-    assert "has no counts on record" in capsys.readouterr().out
+    golden("check", capsys.readouterr().out)
 
 
 def test_a_merge_conflict_in_the_record_is_reported_with_its_line(record, capsys):

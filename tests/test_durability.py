@@ -64,17 +64,16 @@ def proved(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("proved")
-def test_the_repaired_protocol_is_proved_and_the_report_begins_with_the_theorem(capsys):
+def test_the_repaired_protocol_is_proved_and_the_report_begins_with_the_theorem(capsys, golden):
     """[ROL-32, ROL-35] With one listed segment, so that the test is short."""
     assert run(["prove", "--repaired", "--segments", "1"]) == Exit.OK
     short = capsys.readouterr().out
     run(["prove", "--repaired", "--segments", "1", "-v"])
     long = capsys.readouterr().out
 
-    assert short.startswith("proved: in the repaired protocol, in the mode raft, an acknowledged")
     assert len(short.splitlines()) <= 20
     assert "at most 1 segment at one time" in short
-    assert "only the search covers: splits and merges" in short
+    golden("prove", short)
     for name in ("append_with_quorum", "split_range", *(e.__name__ for e in invariant.PARTS)):
         assert name in long
         assert name not in short
@@ -162,7 +161,7 @@ def test_a_head_that_follows_its_sealed_segment_is_refuted():
 
 
 @pytest.mark.slow
-def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys):
+def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys, golden):
     steps = [*dict.fromkeys(need.steps[0] for need in NEEDED.values())]
     monkeypatch.setattr(command, "STEPS", steps)
     arguments = ["prove", "--mode", "raft", "--segments", "1", "--jobs", "1"]
@@ -170,14 +169,16 @@ def test_the_documented_protocol_fails_at_the_known_holes(monkeypatch, capsys):
     assert run(arguments) == Exit.BROKEN
 
     out, err = capsys.readouterr()
-    assert out.startswith("NOT PROVED: in the documented protocol, in the mode raft,")
+    golden("prove", out.splitlines()[0])
     assert all(f"HOLE {need.hole} (F" in out for need in NEEDED.values())
     assert "REFUTED" not in out
     assert "steps to prove" in err
     assert "not cached" not in err
 
 
-def test_a_failure_that_no_missing_repair_explains_is_shown_with_numbers(monkeypatch, capsys):
+def test_a_failure_that_no_missing_repair_explains_is_shown_with_numbers(
+    monkeypatch, capsys, golden
+):
     with seeded(DEFECTS[0]):
         result = prove_step("a batch arrives", REPAIRED, 1, stops_at_first=True)
     monkeypatch.setattr(command, "worked", lambda *_, **__: [result])
@@ -185,33 +186,32 @@ def test_a_failure_that_no_missing_repair_explains_is_shown_with_numbers(monkeyp
     assert run(["prove", "--repaired", "--without", "keep-latch"]) == Exit.BROKEN
 
     out = capsys.readouterr().out
-    assert "in the repaired protocol without keep-latch," in out
-    assert "REFUTED where a batch arrives: Acknowledged records stay on a majority" in out
     assert ": opened at " in out
+    golden("prove", out, "keep-latch,", "REFUTED")
     assert "HOLE" not in out
 
 
-def test_what_cannot_run_on_unknown_values_is_unknown_and_an_error_is_refuted():
+def test_what_cannot_run_on_unknown_values_is_unknown_and_an_error_is_refuted(golden):
     hashing = replace(REPAIRED, come_back=lambda log: {log.start: log}[log.start])
     raising = replace(REPAIRED, come_back=lambda log: log if log.start < 10**9 else {}[0])
 
-    assert "cannot run on unknown values" in prove_step("a broker restarts", hashing, 1)["unknown"]
+    golden("prove", prove_step("a broker restarts", hashing, 1)["unknown"])
     assert refuted_in("a broker restarts", raising) == {SHAPE}
 
 
 @pytest.mark.parametrize(
-    ("arguments", "message"),
+    "arguments",
     [
-        ("--repaired --mode authoritative", "repairs are for the mode raft"),
-        ("--repaired a_requested_roll_is_owed", "proved together"),
-        ("--repaired --without keep-lach", "did you mean keep-latch"),
-        ("--mode raft --without keep-latch", "leaves out nothing"),
-        ("--repaired --defect D999", "no defect"),
+        "--repaired --mode authoritative",
+        "--repaired a_requested_roll_is_owed",
+        "--repaired --without keep-lach",
+        "--mode raft --without keep-latch",
+        "--repaired --defect D999",
     ],
 )
-def test_what_cannot_be_asked_for_is_refused(arguments, message, capsys):
+def test_what_cannot_be_asked_for_is_refused(arguments, capsys, golden):
     assert run(["prove", *arguments.split()]) == Exit.USAGE
-    assert message in capsys.readouterr().err
+    golden("prove", capsys.readouterr().err)
 
 
 @pytest.mark.slow

@@ -1,6 +1,5 @@
 """Mistakes in the settings of `scopes.toml`. Those in scripts are in `test_scripts.py`."""
 
-import re
 from functools import cache
 
 import pytest
@@ -11,27 +10,27 @@ from malachi_model.checker.world.behaviours import worlds
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    "line",
     [
-        ("size = [1, 2]", "[states, transitions, depth]"),
-        ("beyond.faults = []", "[settings, states]"),
-        ("needs.faults = 1", "a string"),
-        ('world.faults = "1"', "a natural number"),
-        ("world.faults = -1", "a natural number"),
-        ('world.is_sure = "false"', "a boolean"),
-        ("world.batches = [1, 1]", "lists of natural numbers or strings"),
-        ("world.segments = 0", "1 or more"),
-        ("world.refreshes = [1, 1, 1]", "for each frontend"),
-        ('world.sweepers = ["f3"]', "no frontend 'f3'"),
-        ("world.restarts.f2 = true", "a natural number"),
-        ("world.future.roll = 1", "did you mean rolls"),
-        ('world.like = "rol"', "no world 'rol'"),
-        ('world.settles = "write"', "did you mean writes"),
-        ('[other]\nsentence = "none"', "means no world"),
-        ('["mine:fault=2"]\nsentence = "none"', "means no world"),
+        "size = [1, 2]",
+        "beyond.faults = []",
+        "needs.faults = 1",
+        'world.faults = "1"',
+        "world.faults = -1",
+        'world.is_sure = "false"',
+        "world.batches = [1, 1]",
+        "world.segments = 0",
+        "world.refreshes = [1, 1, 1]",
+        'world.sweepers = ["f3"]',
+        "world.restarts.f2 = true",
+        "world.future.roll = 1",
+        'world.like = "rol"',
+        'world.settles = "write"',
+        '[other]\nsentence = "none"',
+        '["mine:fault=2"]\nsentence = "none"',
     ],
 )
-def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, said):
+def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, golden):
     file = tmp_path / "scopes.toml"
     file.write_text(f'[mine]\nsentence = "first"\nworld.bits = 1\n{line}\n', "utf-8")
     monkeypatch.setattr(entries, "_file", lambda: file)
@@ -40,7 +39,7 @@ def test_a_mistake_is_one_line_with_its_place(tmp_path, monkeypatch, line, said)
     for module in (worlds, scopes):
         monkeypatch.setattr(module, "listed", entries.read_entries)
 
-    with pytest.raises(MistakeError, match=f"scopes.toml:4: .*{re.escape(said)}"):
+    with golden.raises("check", MistakeError, "scopes.toml:4"):
         [each.build() for each in scopes.listed_scopes()]
 
 

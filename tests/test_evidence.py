@@ -91,90 +91,91 @@ def folder(tmp_path_factory):
 
 
 COMMANDS = [
-    ("judge good.log", 0, "17 of 17 invariants judged whole"),
-    ("judge", 2, "name a file"),
-    ("judge empty", 2, "is empty"),
-    ("judge folder", 2, "in this folder"),
-    ("judge header.log", 5, "0 events"),
-    ("judge idle.log", 5, "0 events"),
-    ("judge cut.log", 3, "without a footer"),
-    ("judge untested.log", 3, "0 of 17 invariants judged whole"),
-    ("judge refused.log", 3, "nothing is acknowledged in 1 produce"),
-    ("judge refused.log --require produce", 0, "1 produce, 0 acknowledged"),
-    ("judge refused.log --require heal", 3, "No event puts these invariants to the test"),
-    ("judge good.log empty", 2, "empty holds no event"),
-    ("judge good.log header.log", 3, "without a footer"),
-    ("judge good.log idle.log", 3, "idle.log holds no event"),
-    ("judge --mapping otlp good.log", 2, "holds no event"),
-    ("judge good.log --history good.history", 0, "no anomaly"),
-    ("judge good.log --history empty", 2, "empty"),
-    ("judge good.log --history idle.history", 3, "idle.history: no "),
-    ("judge good.log --history refused.history", 3, "refused.history: no"),
-    ("judge long.log", 2, "characters) ..."),
-    ("run good.toml", 0, "1 case (3 steps, 0 expectations, 1 of 1 write succeeded)"),
-    ("run empty", 2, "format is missing"),
-    ("run header.toml", 2, "steps is missing"),
-    ("run folder", 5, "0 cases"),
-    ("run idle.toml", 3, "nothing was created"),
-    ("run refused.toml", 3, "no write succeeded"),
-    ("run expected.toml", 0, "1 expectation, 0 of 1 write succeeded"),
-    ("run good.toml refused.toml", 3, "undecided: 2 cases"),
-    ("run good.toml empty", 2, "unreadable: 1 file"),
-    ("run good.toml folder", 5, "nothing to run"),
-    ("run --story long.toml", 0, "characters) ..."),
-    ("replay good.jsonl", 0, "1 file, 6 calls, 6 agree"),
-    ("replay empty", 2, "the file is empty"),
-    ("replay folder", 5, "nothing to replay"),
-    ("replay header.jsonl", 5, "holds no call"),
-    ("replay cut.jsonl", 2, "cut off"),
-    ("replay good.jsonl empty", 2, "the file is empty"),
-    ("replay good.jsonl folder", 5, "nothing to replay"),
-    ("replay good.jsonl header.jsonl", 5, "header.jsonl: holds no call"),
-    ("replay good.jsonl idle.jsonl", 5, "idle.jsonl: holds no call"),
-    ("simulate roll --walks 2 --steps 3", 0, "2 walks, 6 steps"),
-    ("simulate roll --walks 0", 2, "--walks"),
-    ("simulate roll --steps 0", 2, "--steps"),
-    ("simulate roll --max-seconds 0.000001", 4, "stopped by max_seconds"),
-    ("compare folder folder", 2, "there is no version"),
-    ("compare D02 --skip scopes --skip findings --skip scenarios", 5, "nothing is left"),
-    ("compare D02 --scenario 'nothing-*'", 2, "there is no scenario"),
-    ("compare D02 --max-states 1 --skip findings --skip scenarios", 4, "Not compared"),
-    ("compare D02 --skip scopes --skip findings --scenario core-a-topic-needs-a-name", 3, "--skip"),
-    ("defects D02", 0, "1 defect, 0 survivors"),
-    ("defects ''", 2, "there is no defect"),
-    ("defects --only a_refresh_never_takes_the_view_back", 5, "0 invariants"),
-    ("defects --negated ''", 2, "there is no invariant"),
-    ("findings F14", 0, "1 finding, 0 gone"),
-    ("findings ''", 2, "there is no finding"),
-    ("assumptions A1", 0, "1 assumption, 1 that"),
-    ("assumptions ''", 2, "there is no assumption"),
-    ("mutants --sample 0", 2, "--sample"),
-    ("mutants ''", 2, "there is no mutant"),
-    ("spec --trace ROL-3", 0, "1 clause, "),
-    ("spec --trace ''", 2, "there is no name"),
-    ("spec --trace index", 5, "index leads to no clause"),
-    ("spec --trace ROL-3 index", 5, "index leads to no clause"),
+    ("judge good.log", 0),
+    ("judge", 2),
+    ("judge empty", 2),
+    ("judge folder", 2),
+    ("judge header.log", 5),
+    ("judge idle.log", 5),
+    ("judge cut.log", 3),
+    ("judge untested.log", 3),
+    ("judge refused.log", 3),
+    ("judge refused.log --require produce", 0),
+    ("judge refused.log --require heal", 3),
+    ("judge good.log empty", 2),
+    ("judge good.log header.log", 3),
+    ("judge good.log idle.log", 3),
+    ("judge --mapping otlp good.log", 2),
+    ("judge good.log --history good.history", 0),
+    ("judge good.log --history empty", 2),
+    ("judge good.log --history idle.history", 3),
+    ("judge good.log --history refused.history", 3),
+    ("judge long.log", 2),
+    ("run good.toml", 0),
+    ("run empty", 2),
+    ("run header.toml", 2),
+    ("run folder", 5),
+    ("run idle.toml", 3),
+    ("run refused.toml", 3),
+    ("run expected.toml", 0),
+    ("run good.toml refused.toml", 3),
+    ("run good.toml empty", 2),
+    ("run good.toml folder", 5),
+    ("run --story long.toml", 0),
+    ("replay good.jsonl", 0),
+    ("replay empty", 2),
+    ("replay folder", 5),
+    ("replay header.jsonl", 5),
+    ("replay cut.jsonl", 2),
+    ("replay good.jsonl empty", 2),
+    ("replay good.jsonl folder", 5),
+    ("replay good.jsonl header.jsonl", 5),
+    ("replay good.jsonl idle.jsonl", 5),
+    ("simulate roll --walks 2 --steps 3", 0),
+    ("simulate roll --walks 0", 2),
+    ("simulate roll --steps 0", 2),
+    ("simulate roll --max-seconds 0.000001", 4),
+    ("compare folder folder", 2),
+    ("compare D02 --skip scopes --skip findings --skip scenarios", 5),
+    ("compare D02 --scenario 'nothing-*'", 2),
+    ("compare D02 --max-states 1 --skip findings --skip scenarios", 4),
+    ("compare D02 --skip scopes --skip findings --scenario core-a-topic-needs-a-name", 3),
+    ("defects D02", 0),
+    ("defects ''", 2),
+    ("defects --only a_refresh_never_takes_the_view_back", 5),
+    ("defects --negated ''", 2),
+    ("findings F14", 0),
+    ("findings ''", 2),
+    ("assumptions A1", 0),
+    ("assumptions ''", 2),
+    ("mutants --sample 0", 2),
+    ("mutants ''", 2),
+    ("spec --trace ROL-3", 0),
+    ("spec --trace ''", 2),
+    ("spec --trace index", 5),
+    ("spec --trace ROL-3 index", 5),
 ]
 
 
-@pytest.mark.parametrize(("command", "code", "said"), COMMANDS, ids=[row[0] for row in COMMANDS])
-def test_a_command_passes_only_on_evidence(command, code, said, folder, monkeypatch, capsys):
+@pytest.mark.parametrize(("command", "code"), COMMANDS, ids=[row[0] for row in COMMANDS])
+def test_a_command_passes_only_on_evidence(command, code, folder, monkeypatch, capsys, golden):
     monkeypatch.chdir(folder)
 
     ended, printed = run(shlex.split(command)), "".join(capsys.readouterr())
 
-    assert (ended, said in printed) == (code, True), printed
+    assert ended == code, printed
     assert len(printed) < len(LONG) // 5
+    golden(command.split()[0], printed)
 
 
-def test_a_simulation_that_takes_no_step_is_undecided(monkeypatch, capsys):
+def test_a_simulation_that_takes_no_step_is_undecided(monkeypatch, capsys, golden):
     scope = scope_named("roll")
     still = replace(scope.build(), steps=(), accepting=None, limits=(), progress=(), symmetries=())
     still = replace(still, step_laws=(), expected_dead=frozenset(), fair=frozenset())
     monkeypatch.setattr(states, "scopes_named", lambda _: [replace(scope, build=lambda: still)])
 
     assert run(["simulate", "roll", "--walks", "2"]) == 3
-    assert "No walk took a step" in capsys.readouterr().out
+    golden("simulate", capsys.readouterr().out)
 
 
 def test_remedies_that_are_tried_nowhere_do_not_pass(monkeypatch, capsys):
@@ -215,21 +216,21 @@ def pytest_collection_modifyitems(items):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("arguments", "situation", "code", "said"),
+    ("arguments", "situation", "code"),
     [
-        (f". {CONFIG}", "", 0, "1 of 1 selected scenario passed"),
-        (f". {CONFIG} --collect-only", "", 0, "collected"),
-        (f"{CONFIG} -k nothing", "", 5, "0 of 0 selected scenarios passed"),
-        (f"--conform-config {CONFIG} -k mine", "", 5, "0 of 0 selected scenarios passed"),
-        ("-k mine", "ini", 0, "0 of 0 selected scenarios passed"),
-        ("", "ini skipped", 5, "0 of 1 selected scenario passed"),
-        (f"--conform-config {CONFIG}", "out of reach", 5, "0 of 1 selected scenario passed"),
-        (f"--conform-config {CONFIG}", "known", 5, "0 of 1 selected scenario passed"),
-        (CONFIG, "empty", 4, "name a program"),
+        (f". {CONFIG}", "", 0),
+        (f". {CONFIG} --collect-only", "", 0),
+        (f"{CONFIG} -k nothing", "", 5),
+        (f"--conform-config {CONFIG} -k mine", "", 5),
+        ("-k mine", "ini", 0),
+        ("", "ini skipped", 5),
+        (f"--conform-config {CONFIG}", "out of reach", 5),
+        (f"--conform-config {CONFIG}", "known", 5),
+        (CONFIG, "empty", 4),
     ],
 )
 def test_pytest_passes_only_if_a_scenario_did(
-    arguments, situation, code, said, pytester, monkeypatch
+    arguments, situation, code, pytester, monkeypatch, golden
 ):
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     pytester.makepyfile("def test_mine(): pass")
@@ -250,4 +251,7 @@ def test_pytest_passes_only_if_a_scenario_did(
 
     found = asked(pytester, *arguments.split())
 
-    assert (found.ret, said in found.stdout.str() + found.stderr.str()) == (code, True)
+    assert found.ret == code
+    golden("conform run", [line for line in found.outlines + found.errlines if "conform: " in line])
+    if "--collect-only" in arguments:
+        assert "collected" in found.stdout.str()

@@ -73,32 +73,32 @@ def test_a_defect_is_told_from_its_clause_to_its_diagram(
 
 def test_a_law_is_told_by_the_shortest_change_that_breaks_it(
     capsys: pytest.CaptureFixture[str],
+    golden,
 ) -> None:
     said = explained("no_sealed_head_survives_a_refresh", "text", capsys)
 
-    assert "searched in    roll, roll-raft, age" in said
-    assert "broken by      D04 STALE-HEAD-ONLY-ON-HEAL-NODE" in said
-    assert "D04 STALE-HEAD-ONLY-ON-HEAL-NODE, in the scope roll:" in said
+    golden("explain", said, "roll, roll-raft, age", "D04 STALE-HEAD-ONLY-ON-HEAL-NODE")
     assert "spec/laws/refreshing.py:" in said
 
 
-def test_a_finding_is_told_with_what_permits_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_finding_is_told_with_what_permits_it(capsys: pytest.CaptureFixture[str], golden) -> None:
     said = explained("F6", "text", capsys)
 
-    assert "in the mode raft a refused registration is applied" in said
-    assert "the code" in said
-    assert "See it again: malachi-model findings F6" in said
+    assert "malachi-model findings F6" in said
+    golden("explain", said)
 
 
 @pytest.mark.slow
-def test_a_law_that_no_named_change_breaks_says_so(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_law_that_no_named_change_breaks_says_so(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     unbroken = [
         name for name in laws() if (found := explanation_of(name)) and found.shown_by is None
     ]
 
     said = explained(unbroken[0], "text", capsys)
 
-    assert "No named defect or finding breaks it" in said
+    golden("explain", said)
 
 
 @pytest.mark.parametrize("name", ["D41", "F6", "no_sealed_head_survives_a_refresh"])
@@ -196,11 +196,11 @@ def test_every_name_can_be_explained_and_its_law_is_known() -> None:
     ],
 )
 def test_a_law_that_the_prover_alone_judges_is_explained_too(
-    name: str, file: str, capsys: pytest.CaptureFixture[str]
+    name: str, file: str, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     said = explained(name, "text", capsys)
 
-    assert "no scope: only `malachi-model prove` checks it" in said
+    golden("explain", said)
     assert f"malachi-model prove {name}" in said
     assert file in said
 
@@ -338,7 +338,7 @@ def test_nothing_in_a_text_means_anything_in_a_diagram() -> None:
     assert safe("end; #1\nEnd") == '"end"#59; #35;1 "End"'
 
 
-def test_a_story_that_goes_round_says_from_where() -> None:
+def test_a_story_that_goes_round_says_from_where(golden) -> None:
     found = explanation_of("D41")
     assert found is not None
     steps = (("one", (Row("x", "0", "1"),)), ("two", ()))
@@ -349,8 +349,7 @@ def test_a_story_that_goes_round_says_from_where() -> None:
     assert lines.index("And for ever:") == lines.index("2. two") - 1
     assert "     nothing changes" in lines
     page = markdown(found, told)
-    assert "And for ever:\n\n2. two" in page
-    assert "It may stay so." in page
+    golden("explain", page)
 
 
 def test_all_findings_have_a_law_that_is_known() -> None:

@@ -187,14 +187,14 @@ def test_a_case_that_expects_something_else_says_so_at_that_step():
 
 
 @pytest.mark.slow
-def test_a_failing_conformance_run_opens_with_what_the_broker_did(tmp_path):
+def test_a_failing_conformance_run_opens_with_what_the_broker_did(tmp_path, golden):
     wrong = [sys.executable, "-m", "malachi_model.checker", "conform", "serve", "--wrong", "D09"]
     only = ["--walks", "0", "--only", "roll-a-conflict-converges-raft"]
     main(["conform", "run", *only, "--save", str(tmp_path), "--", *wrong])
 
     screen = look(link_to(str(next(tmp_path.glob("*.toml")))), at=END)
 
-    assert screen.about.startswith("The broker failed in record_seal (ROL-6): state.offsets")
+    golden("explore", screen.about, "record_seal", "ROL-6")
     assert "calls record_seal" in screen.labels[-1]
 
 
@@ -258,24 +258,23 @@ def test_who_leaves_a_lesson_is_shown_the_way_back():
 
 
 @pytest.mark.parametrize(
-    ("changed", "said"),
+    "changed",
     [
-        ({}, "Its steps can all be taken, and lead to the same state."),
-        ({"state": "0"}, "no longer fits. The state here is not the one"),
-        ({"steps": ("f1-flies~0000",)}, "no longer fits. Step 1, “f1 flies”, cannot be taken"),
-        ({"steps": ("f1.1-opens-a-segment~0000",)}, "has another outcome here: f1 opens s0"),
-        ({"open": "D02", "scope": "old"}, "no longer fits. The scope was old"),
-        ({"scope": "old"}, "no longer fits: there is no scope"),
+        {},
+        {"state": "0"},
+        {"steps": ("f1-flies~0000",)},
+        {"steps": ("f1.1-opens-a-segment~0000",)},
+        {"open": "D02", "scope": "old"},
+        {"scope": "old"},
     ],
 )
-def test_a_link_of_another_version_is_explained(changed, said):
+def test_a_link_of_another_version_is_explained(changed, golden):
     link = replace(link_of(after("roll", "f1 opens").link), version="1234", **changed)
 
     reply = json.loads(answer(json.dumps({"link": str(link)})))
 
     text = reply.get("error") or " ".join(reply["screen"]["notices"])
-    assert f"version 1234 of the model, and this is {version()}" in text
-    assert said in text
+    golden("explore", text.replace(version(), "VERSION"), "VERSION", "1234")
 
 
 @pytest.mark.slow
@@ -323,19 +322,19 @@ def test_the_terminal_steps_searches_compares_and_saves(tmp_path, monkeypatch, c
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (["rol"], "did you mean roll"),
-        (["absent.toml"], "absent.toml: No such file"),
-        (["roll", "--beside", "D52"], "does not fit 'roll'"),
-        (["#case=abc"], "damaged or cut off"),
-        (["#scope=roll&steps=" + "a," * MOST_STEPS], "the explorer takes 2,000"),
+        ["rol"],
+        ["absent.toml"],
+        ["roll", "--beside", "D52"],
+        ["#case=abc"],
+        ["#scope=roll&steps=" + "a," * MOST_STEPS],
     ],
 )
-def test_what_cannot_be_opened_is_one_line(arguments, said, capsys):
+def test_what_cannot_be_opened_is_one_line(arguments, capsys, golden):
     assert main(["explore", "--terminal", *arguments]) == Exit.USAGE
     (line,) = capsys.readouterr().err.splitlines()
-    assert said in line
+    golden("explore", line)
 
 
 def test_an_open_search_shows_the_acts_and_faults_that_are_left(monkeypatch, capsys):

@@ -53,12 +53,12 @@ def opened(lines):
     return look(link_to_text("log", text_of(lines)))
 
 
-def test_a_refused_log_opens_with_clause_allowed_value_and_what_it_contradicts():
+def test_a_refused_log_opens_with_clause_allowed_value_and_what_it_contradicts(golden):
     screen = opened(night())
 
     (found,) = screen.sides[0].violations
     assert (screen.at, found.step, found.clause) == (3, 3, "ROL-3")
-    assert found.sentence.endswith("end at 2; allowed: 3")
+    golden("explore", found.sentence)
     assert found.contradicts == ((4, "b1 closes t.0.0 at 3 (log:5)"),)
     assert "[t.0.0 sealed 0 → 2 on b1]*" in picture(screen)
     assert "missing" not in picture(screen)
@@ -140,16 +140,16 @@ def test_a_link_to_a_log_says_when_it_is_old_or_damaged():
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (["empty"], "has no event"),
-        (["-"], "no pipe"),
-        (["night", "night"], "once"),
-        (["night", "absent"], "absent is not a file"),
-        (["night", "--beside", "D02"], "a log shows one run"),
+        ["empty"],
+        ["-"],
+        ["night", "night"],
+        ["night", "absent"],
+        ["night", "--beside", "D02"],
     ],
 )
-def test_a_log_that_cannot_be_opened_is_one_line(arguments, said, tmp_path, monkeypatch, capsys):
+def test_a_log_that_cannot_be_opened_is_one_line(arguments, tmp_path, monkeypatch, capsys, golden):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "stdin", io.StringIO())
     (tmp_path / "empty").write_text(text_of([HEADER]))
@@ -157,11 +157,11 @@ def test_a_log_that_cannot_be_opened_is_one_line(arguments, said, tmp_path, monk
 
     assert main(["explore", "--terminal", *arguments]) == Exit.USAGE
     (line,) = capsys.readouterr().err.splitlines()
-    assert said in line
+    golden("explore", line)
 
 
 @pytest.mark.slow
-def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_path):
+def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_path, golden):
     shape = ["--frontends", "D02,reference", "--actions", "12", "--faults", "none"]
     main(["cluster", *shape, "--out", str(tmp_path)])
 
@@ -169,7 +169,8 @@ def test_a_case_that_cluster_saved_opens_at_the_call_that_is_not_allowed(tmp_pat
 
     (found,) = screen.sides[0].violations
     assert "calls fences_to_send" in screen.labels[screen.at]
-    assert (found.verb, found.clause) == ("fails in the implementation", "ROL-3")
+    assert found.clause == "ROL-3"
+    golden("cluster", found.verb)
     assert "allowed: nothing" in found.sentence
     assert look(screen.link, at=screen.at - 1, take=("f1-refreshes",)).flags == {}
 

@@ -176,14 +176,14 @@ def test_the_site_answers_from_the_disk_what_the_command_answers(page, tmp_path)
 
 
 @pytest.mark.parametrize(
-    ("npm", "said"),
+    "npm",
     [
-        (None, "is not installed"),
-        ("exit 1", "failed"),
-        (f"echo other > pyodide-{bundle.VERSION}.tgz", "the wrong checksum"),
+        None,
+        "exit 1",
+        f"echo other > pyodide-{bundle.VERSION}.tgz",
     ],
 )
-def test_without_pyodide_the_site_says_what_it_left_out(npm, said, tmp_path, monkeypatch, capsys):
+def test_without_pyodide_the_site_says_what_it_left_out(npm, tmp_path, monkeypatch, capsys, golden):
     if npm is not None:
         (tmp_path / "npm").write_text(f"#!/bin/sh\n{npm}\n")
         (tmp_path / "npm").chmod(0o755)
@@ -194,8 +194,7 @@ def test_without_pyodide_the_site_says_what_it_left_out(npm, said, tmp_path, mon
 
     assert main(["site", str(tmp_path / "site")]) == Exit.OK
     (line,) = capsys.readouterr().err.splitlines()
-    assert "the explorer and its lessons are left out" in line
-    assert said in line
+    golden("site", line)
 
 
 @pytest.mark.parametrize(

@@ -125,29 +125,28 @@ def test_each_hole_that_was_run_on_malachi_has_a_file(checkout):
     assert all(each.is_reachable for each in TESTED)
 
 
-def test_a_comment_says_what_a_user_suffers_the_repair_and_what_is_imitated(checkout):
+def test_a_comment_says_what_a_user_suffers_the_repair_and_what_is_imitated(checkout, golden):
     text = (checkout / "test" / "holes" / "forgotten_fence_test.exs").read_text("utf-8")
     words = " ".join(text.replace("#", "").split())
 
-    assert "A user sees: a client is told that its records are safe" in words
     assert "Repair keep-latch (REP-18)" in words
-    assert f"lies in the stores, which {HELPER} imitates" in words
+    golden("findings", words, HELPER)
 
 
-def test_named_findings_get_their_tests_alone(tmp_path, capsys):
+def test_named_findings_get_their_tests_alone(tmp_path, capsys, golden):
     assert run(["findings", "F15", "F62", "--exunit", str(tmp_path)]) == 0
 
     assert {each.name for each in tmp_path.iterdir()} == {HELPER, "expired_range_test.exs"}
-    assert "F62 has no test. It is fixed" in capsys.readouterr().out
+    golden("findings", capsys.readouterr().out, "F62")
 
 
-def test_a_file_that_was_changed_is_kept_and_nothing_is_written(tmp_path, capsys):
+def test_a_file_that_was_changed_is_kept_and_nothing_is_written(tmp_path, capsys, golden):
     assert run(["findings", "F15", "--exunit", str(tmp_path)]) == 0
     assert run(["findings", "F15", "--exunit", str(tmp_path)]) == 0
     (tmp_path / HELPER).write_text("mine", "utf-8")
 
     assert run(["findings", "F50", "--exunit", str(tmp_path)]) == 2
-    assert f"{HELPER} exists and differs" in capsys.readouterr().err
+    golden("findings", capsys.readouterr().err, HELPER)
     assert (tmp_path / HELPER).read_text("utf-8") == "mine"
     assert not (tmp_path / "closed_head_test.exs").exists()
 

@@ -12,7 +12,6 @@ from hypothesis import strategies as st
 
 from malachi_model.checker.inputs import (
     CHUNK,
-    DEPTH,
     STRICT,
     WHOLE,
     UnreadableError,
@@ -120,42 +119,42 @@ def test_the_quick_decoder_says_what_the_patient_one_says(
 
 
 @pytest.mark.parametrize(
-    ("content", "line", "said"),
+    ("content", "line"),
     [
-        (b'{"a":1}\n\n{"a":\n', 3, "not JSON: Expecting value, column 1"),
-        (b'{"a":1}\n{"a":1', 2, "the file ends in this line"),
-        (b'{"a":1}\n{"a":"\xe4"}\n', 2, "not UTF-8 at byte 6: save the file as UTF-8"),
-        (b'{"a":1}\n' + b"[" * 99 + b"]" * 99, 2, f"nested more than {DEPTH} deep"),
-        (b'{"a":1}\n' + b" " * 200, 2, "longer than 0 MiB"),
-        ('{"a":1}\n'.encode("utf-16")[:-1], 1, "not UTF-16 at byte"),
+        (b'{"a":1}\n\n{"a":\n', 3),
+        (b'{"a":1}\n{"a":1', 2),
+        (b'{"a":1}\n{"a":"\xe4"}\n', 2),
+        (b'{"a":1}\n' + b"[" * 99 + b"]" * 99, 2),
+        (b'{"a":1}\n' + b" " * 200, 2),
+        ('{"a":1}\n'.encode("utf-16")[:-1], 1),
     ],
 )
 def test_what_is_no_json_is_named_with_its_line(
-    tmp_path: Path, content: bytes, line: int, said: str
+    tmp_path: Path, content: bytes, line: int, golden
 ) -> None:
     with pytest.raises(UnreadableError) as error:
         list(read_values(put(tmp_path, content), longest=198))
 
     assert error.value.line == line
-    assert said in str(error.value)
+    golden("run", error.value)
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    "content",
     [
-        (b"a = 1\nb = ]\n", ":2: not TOML: Invalid value, column 5"),
-        (b"a = [\n", " cannot be read: not TOML: Invalid value (at end of document)"),
-        (b'a = 1\r\nb = "\xe4"\r\n', ":2: not UTF-8 at byte 12: save the file as UTF-8"),
-        (b"a = " + b"9" * 5000, " cannot be read: a number has too many digits"),
+        b"a = 1\nb = ]\n",
+        b"a = [\n",
+        b'a = 1\r\nb = "\xe4"\r\n',
+        b"a = " + b"9" * 5000,
     ],
 )
-def test_what_is_no_toml_is_named_with_its_line(tmp_path: Path, content: bytes, said: str) -> None:
+def test_what_is_no_toml_is_named_with_its_line(tmp_path: Path, content: bytes, golden) -> None:
     path = put(tmp_path, content)
 
     with pytest.raises(UnreadableError) as error:
         read_toml(path)
 
-    assert error.value.located(path) == f"{path}{said}"
+    golden("run", error.value.located(path), path)
 
 
 @anywhere
@@ -174,19 +173,19 @@ def test_batches_hold_each_line_once_up_to_one_that_is_too_long(tmp_path, lines,
 
 
 @pytest.mark.parametrize("good", [0, 3, CHUNK // 5])
-def test_damaged_utf_16_is_read_up_to_its_line_and_byte(tmp_path, good):
+def test_damaged_utf_16_is_read_up_to_its_line_and_byte(tmp_path, good, golden):
     before = ("text\r\n" * good + "a").encode("utf-16")
     path, read = put(tmp_path, before + b"\0\xdc" + "b\r\n".encode("utf-16-le")), []
 
-    with pytest.raises(UnreadableError, match=f"not UTF-16 at byte {len(before)}:") as error:
+    with golden.raises("run", UnreadableError, "UTF-16") as error:
         read.extend(read_lines(path))
 
     assert (read, error.value.line) == (list(enumerate([b"text\n"] * good, 1)), good + 1)
 
 
-def test_what_is_not_there_is_named(tmp_path: Path) -> None:
+def test_what_is_not_there_is_named(tmp_path: Path, golden) -> None:
     for read in (read_text, lambda path: list(read_lines(path))):
-        with pytest.raises(UnreadableError, match="No such file or directory"):
+        with golden.raises("run", UnreadableError):
             read(tmp_path / "none")
 
 

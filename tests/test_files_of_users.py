@@ -9,6 +9,7 @@ import pytest
 
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.conform.configuration import read
+from malachi_model.checker.exits import Exit
 from tests.recordings import path_of
 
 DATA = Path(__file__).parent / "data"
@@ -58,7 +59,7 @@ def test_a_file_says_the_same_however_it_was_saved(
         told.append((run([*command, *paths]), capsys.readouterr()))
 
     assert told[0] == told[1]
-    assert "cannot be read" not in told[0][1].err
+    assert told[0][0] != Exit.USAGE
 
 
 @pytest.mark.parametrize("spelling", SPELLINGS)

@@ -1,6 +1,7 @@
 """What a finding says of itself: what permits it, what closes it, and where it was looked for."""
 
 import json
+import re
 from dataclasses import replace
 from functools import partial
 
@@ -104,24 +105,24 @@ def problems_of(finding: Finding) -> tuple[str, ...]:
     return closed.problems
 
 
-def test_a_law_that_is_declared_to_fall_and_holds_is_a_problem() -> None:
+def test_a_law_that_is_declared_to_fall_and_holds_is_a_problem(golden) -> None:
     finding = small("F29")
     held = Fallen("only_a_sealed_segment_is_removed", "a test")
 
     (given_up,) = problems_of(with_remedy(finding, gives_up=(held,)))
     left = problems_of(with_remedy(finding, leaves=(held,)))
 
-    assert given_up == f"{held.law} is declared to fall in positions, and holds there"
-    assert left == (given_up, f"{held.law} is declared to fall in positions anyway, and does not")
+    assert (len(left), left[0]) == (2, given_up)
+    golden("findings", left, held.law)
 
 
-def test_a_remedy_that_does_not_close_its_finding_is_a_problem() -> None:
+def test_a_remedy_that_does_not_close_its_finding_is_a_problem(golden) -> None:
     finding = small("F29")
     nothing = partial(whole, finding.law, "authoritative", {}, {})
 
     (problem,) = problems_of(with_remedy(finding, build=nothing))
 
-    assert problem == f"{finding.law} is broken in positions all the same, after 3 steps"
+    golden("findings", problem, finding.law)
 
 
 def test_a_remedy_that_breaks_another_law_is_a_problem() -> None:
@@ -136,10 +137,10 @@ def test_a_remedy_that_breaks_another_law_is_a_problem() -> None:
     assert any(each.startswith("it breaks a_refresh_empties_the_journal") for each in problems)
 
 
-def test_a_remedy_of_another_size_is_a_problem() -> None:
+def test_a_remedy_of_another_size_is_a_problem(golden) -> None:
     (problem,) = problems_of(with_remedy(small("F25"), states=35))
 
-    assert problem == "replayed is pinned to 35 states with it, and has 34"
+    golden("findings", problem)
 
 
 @pytest.mark.slow
@@ -186,15 +187,13 @@ def test_every_finding_belongs_to_a_place_or_to_none_that_was_named_before() -> 
     }
 
 
-def test_the_account_of_places_is_told(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_account_of_places_is_told(capsys: pytest.CaptureFixture[str], golden) -> None:
     code = run(["findings", "--places"])
 
     said = capsys.readouterr().out
     assert code == Exit.OK
-    assert "reads of what a failover then cuts: a record is read from a primary before" in said
-    assert "  found      F31 READ-THEN-CUT: a primary serves what it has stored" in said
-    assert "  sound      served, 808 states: primaries serve what a majority holds" in said
-    assert "               brokers: b1, b2, b3" in said
+    (place,) = [each for each in re.split(r"\n(?=\S)", said) if "F31 READ-THEN-CUT" in each]
+    golden("findings", place)
 
 
 def test_the_account_of_places_keeps_to_its_schema(capsys: pytest.CaptureFixture[str]) -> None:
@@ -207,21 +206,21 @@ def test_the_account_of_places_keeps_to_its_schema(capsys: pytest.CaptureFixture
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    "words",
     [
-        (["F2", "--places"], "--places tells all places, and takes no FINDING"),
-        (["--places", "--remedies"], "--places tells all places, and takes no FINDING"),
-        (["F26", "--remedies", "--out", "x"], "--remedies keeps no counterexamples"),
+        ["F2", "--places"],
+        ["--places", "--remedies"],
+        ["F26", "--remedies", "--out", "x"],
     ],
 )
 def test_options_that_do_not_go_together_are_refused(
-    words: list[str], said: str, capsys: pytest.CaptureFixture[str]
+    words: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["findings", *words])
 
     (line,) = capsys.readouterr().err.splitlines()
     assert code == Exit.USAGE
-    assert said in line
+    golden("findings", line)
 
 
 def only_what_took(_newest: View, held: View, request: Command, reply: CommandReply) -> View:

@@ -25,10 +25,8 @@ FILES = {
     "case.toml": "cases/calls/other-offset-is-adopted.toml",
     "D02.toml": "cases/defects/D02.toml",
     "recording.jsonl": "traces/random/random-001.jsonl",
-    "history.jsonl": "histories/reading-begins-at-offset-0.jsonl",
     "lost.jsonl": "histories/tail-lost-after-it-was-read.jsonl",
     "unfenced.jsonl": "logs/seal-without-fence.jsonl",
-    "events.jsonl": "logs/real-broker-names.jsonl",
 }
 """The files of `tests/data` that the command lines name. `notes.txt` has no known format."""
 
@@ -36,50 +34,70 @@ QUICK = """
 0 assumptions A1
 0 assumptions --checklist | head -8
 2 assumptions nothing
+0 check quiet
+2 check nothing
+2 check race --memory much
+4 check race --max-states 10
 0 cluster --runs 1 --actions 20
 2 cluster --faults fire
 2 cluster --frontends nobody
-3 compare D02 --scope quiet --skip scenarios --skip findings
 2 compare
 2 compare nowhere
-2 conform nothing
+3 compare D02 --scope quiet --skip scenarios --skip findings
 2 conform demo-server --wrong D999
 2 conform demo-server --generation G9
 2 conform diff notes.txt notes.txt
 2 conform diff missing.jsonl missing.jsonl
-0 conform run --reference --only core-a-keyspace-* --events a ; conform diff a a
+1 conform history lost.jsonl
+2 conform history notes.txt
 0 conform init --lang python adapter
 2 conform init --lang cobol adapter
-5 conform run --reference --only core-a-keyspace-* --write-known a ; conform known a
 2 conform known notes.txt
 2 conform known missing.toml
 0 conform list | head -5
 0 conform list --wrong | head -5
 2 conform list nothing
+2 conform live
+2 conform live 127.0.0.1 --user app
+2 conform nothing
 0 conform replay recording.jsonl
 2 conform replay notes.txt
+0 conform run --reference --only core-a-keyspace-* --events a ; conform diff a a
 0 conform run --reference --only core-a-keyspace-*
-5 conform run --reference --only nothing
 1 conform run --only roll-the-counter-is-set-back -- malachi-model conform serve --wrong D09
 2 conform run
 2 conform run --reference --profile nothing
 2 conform run -- ./missing
+5 conform run --reference --only core-a-keyspace-* --write-known a ; conform known a
+5 conform run --reference --only nothing
 2 conform serve --wrong D999
 0 conform smoke -- malachi-model conform serve
 2 conform smoke
 2 conform smoke -- ./missing
 2 conform trace
-2 conform live
-2 conform history notes.txt
 0 defects D02
 2 defects D999
 2 draw notes.txt
+0 explain keep-edge
+0 explain lost
+0 explain ROL-3
+2 explain nothing
+2 explain expired-rang
+0 explore --list | head -5
 2 explore nothing --terminal
+0 findings F14
+2 findings F999
 0 graph quiet --depth 1
 2 graph nothing
-4 graph race --max-states 5
 2 graph quiet --project nothing
+4 graph race --max-states 5
+1 judge unfenced.jsonl
+1 judge case.toml recording.jsonl lost.jsonl
+2 judge missing.jsonl
+2 judge notes.txt
+2 judge case.toml --all
 2 mutants --resume
+2 nothing
 2 prove nothing
 2 prove --defect D999
 0 replay recording.jsonl
@@ -97,20 +115,10 @@ QUICK = """
 2 simulate nothing
 2 simulate race --walks 0
 2 site
+2 site notes.txt
 0 spec | head -5
 0 spec ROL-3
 2 spec ROL-999
-2 check nothing
-2 explain nothing
-2 findings F999
-0 explain keep-edge
-0 explain lost
-2 explain expired-rang
-2 judge missing.jsonl
-2 judge notes.txt
-2 judge case.toml --all
-1 judge unfenced.jsonl
-1 judge case.toml recording.jsonl lost.jsonl
 """
 """Each line has an exit code and the arguments that give it; `;` and `| head` are as in a shell."""
 SLOW = """
@@ -144,14 +152,15 @@ def test_a_command_prints_its_transcript(line, code, golden, tmp_path, monkeypat
 
     assert ended == code, printed.getvalue()
     lines = printed.getvalue().splitlines()[: int(head) if head else None]
-    command = max((name for name in NAMES if f"{last} ".startswith(f"{name} ")), key=len)
+    names = [name for name in NAMES if f"{last} ".startswith(f"{name} ")]
+    command = max(names, key=len, default="malachi-model")
     golden(command, "\n".join([*lines, f"[exit code {code}]"]))
 
 
 def test_every_command_has_a_golden_file_with_a_transcript_and_there_is_no_other():
     files = stored()
 
-    assert set(FOLDER.iterdir()) == set(map(path_of, NAMES))
+    assert set(FOLDER.iterdir()) == set(map(path_of, [*NAMES, "malachi-model"]))
     assert [path.name for path in files if not min(files[path]).startswith("$ ")] == []
 
 

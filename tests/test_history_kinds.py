@@ -126,22 +126,23 @@ def test_another_spelling_has_the_same_verdict(judge, name):
     assert report["faults"] == 3
 
 
-def test_a_summary_counts_how_the_calls_ended(judge):
+def test_a_summary_counts_how_the_calls_ended(judge, golden):
     _, report = judge("cluster-all-refused.jsonl")
 
     assert report["calls"]["produce"] == {"acknowledged": 0, "refused": 10, "unknown": 14}
-    assert report["undecided"] == ["nothing was acknowledged"]
+    golden("conform history", report["undecided"])
     _, text = judge("dead.edn", form="text")
     assert "produce calls: 0 acknowledged, 0 refused, 1 unknown" in text
     assert "no anomaly" not in text
 
 
-def test_a_history_in_which_all_records_expired_unread_shows_nothing(judge):
+def test_a_history_in_which_all_records_expired_unread_shows_nothing(judge, golden):
     reading = [consume(8, final=True), page(8, 2, skipped=2)]
 
     code, report = judge(whole(*sent("1", "2"), *reading))
 
-    assert (code, report["undecided"]) == (3, ["no acknowledged record was delivered"])
+    assert code == 3
+    golden("conform history", report["undecided"])
 
 
 @pytest.mark.parametrize("order", list(permutations(["m1", "m2", "m3"])))
@@ -218,26 +219,26 @@ def test_a_kafka_consumer_that_stops_before_the_last_acknowledgement_is_no_final
         assert judge("--complete", acknowledged, *logs)[0] == 0
 
 
-def test_a_producer_log_that_ends_within_a_line_does_not_pass(judge):
+def test_a_producer_log_that_ends_within_a_line_does_not_pass(judge, golden):
     code, report = judge(SENT[: SENT.index('"value": "3"')], consumer_log(ALL[:3], [2], 0))
 
     assert code == 3
-    assert "ends in the middle of line 5" in report["undecided"][0]
+    golden("conform history", report["undecided"][0], "line 5")
 
 
-def test_a_log_without_events_beside_kafka_logs_is_not_called_a_history(judge):
+def test_a_log_without_events_beside_kafka_logs_is_not_called_a_history(judge, golden):
     code, error = judge(SENT, consumer_log(ALL, [2], 0), "[main] ERROR no broker\n")
 
     assert code == 2
-    assert "2.log is no log of Kafka's verifiable tools" in error
+    golden("conform history", error, "2.log")
 
 
-def test_judge_names_the_command_for_a_history_of_another_tool(tmp_path, capsys):
+def test_judge_names_the_command_for_a_history_of_another_tool(tmp_path, capsys, golden):
     (tmp_path / "history.edn").write_text(TEXTS["dead.edn"])
     log = Path(__file__).parent / "data" / "logs" / "real-broker-names.jsonl"
 
     assert run(["judge", str(log), "--history", str(tmp_path / "history.edn")]) == 2
-    assert "`malachi-model judge" in capsys.readouterr().err
+    golden("judge", capsys.readouterr().err)
 
 
 def test_final_readers_that_differ_in_an_unacknowledged_record_decide_nothing(judge):
@@ -378,13 +379,14 @@ def test_equal_values_of_an_earlier_run_change_no_verdict(judge, fault):
 
 
 @pytest.mark.parametrize(("name", "line"), [("p.log", 1), ("p.log", 6), ("c.log", 4)])
-def test_a_log_that_counts_more_than_it_shows_is_refused(judge, name, line):
+def test_a_log_that_counts_more_than_it_shows_is_refused(judge, name, line, golden):
     texts = {each: TEXTS[each].splitlines(keepends=True) for each in ("p.log", "c.log")}
     del texts[name][line]
 
     for given in (map("".join, texts.values()), ("hole-p.log", "hole-c.log")):
         code, error = judge("--complete", *given)
-        assert (code, error.endswith("lines are missing\n")) == (2, True)
+        assert code == 2
+        golden("conform history", error)
 
 
 @pytest.mark.parametrize(
@@ -444,19 +446,21 @@ def test_a_long_string_in_edn_takes_memory_near_its_size(judge):
     assert (code, peak < 10 * len(text)) == (3, True)
 
 
-def test_a_huge_form_in_edn_is_refused(judge):
+def test_a_huge_form_in_edn_is_refused(judge, golden):
     code, error = judge(THREE + "{:type :info, :process :nemesis, :value [" + "1 " * 600_000 + "]}")
 
-    assert (code, "line 7" in error, "longer than 1 MiB" in error) == (2, True, True)
+    assert (code, "line 7" in error) == (2, True)
+    golden("conform history", error)
 
 
-def test_a_judge_that_gives_up_does_not_pass(judge, monkeypatch):
+def test_a_judge_that_gives_up_does_not_pass(judge, monkeypatch, golden):
     monkeypatch.setattr(Effort, "FREE", 3)
     monkeypatch.setattr(Effort, "PER_RECORD", 0)
 
     for given in (["one-node-calm.jsonl"], ["p.log", "c.log"]):
         code, report = judge(*given)
-        assert (code, "not all of them were compared" in report["undecided"][0]) == (3, True)
+        assert code == 3
+        golden("conform history", report["undecided"][0])
 
 
 def drawn(random, depth=0):

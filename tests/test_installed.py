@@ -58,11 +58,10 @@ def test_what_reads_and_searches_needs_no_checkout(
 
 
 @pytest.mark.parametrize("words", [("spec", "--trace"), ("spec", "--break", "ROL-7"), ("draw",)])
-def test_what_needs_a_checkout_says_so_in_one_line(words: tuple[str, ...], installed: Path) -> None:
+def test_what_needs_a_checkout_says_so_in_one_line(
+    words: tuple[str, ...], installed: Path, golden
+) -> None:
     ended = told(installed, *words)
 
     assert (ended.returncode, ended.stdout) == (Exit.USAGE, "")
-    assert ended.stderr == (
-        f"malachi-model: {' '.join(words[: 1 + (words[0] == 'spec')])} needs a checkout: "
-        f"there are no tests in {installed / 'malachi_model'}\n"
-    )
+    golden(words, ended.stderr.replace(str(installed), "INSTALLED"), "INSTALLED/malachi_model")

@@ -228,11 +228,11 @@ def test_stores_and_the_control_plane_are_judged_as_far_as_the_log_tells(events,
     assert clauses(log(*events)) == broken
 
 
-def test_a_length_that_only_a_stranger_answered_is_undecided():
+def test_a_length_that_only_a_stranger_answered_is_undecided(golden):
     report = log(*OPENED, fence(3), fence(2, node="stranger"), SEALED)
 
     assert (report.impossible, report.exit(["lengths"])) == ([], Exit.UNDETERMINED)
-    assert "allowed: 3; undecided, as only a broker that no command names" in report.notes()[0]
+    golden("judge", report.notes()[0])
 
 
 def test_a_missing_answer_counts_only_once_the_store_is_logged_beyond_the_skew():

@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import re
 import subprocess
 import sys
 from functools import cache
@@ -66,51 +67,52 @@ def judge(tmp_path, capsys):
 
 
 @pytest.mark.parametrize(
-    ("change", "code", "said"),
+    ("change", "code"),
     [
-        (lambda log: log, 0, "17 of 17 invariants"),
-        (lambda log: log.decode().replace("\n", "\r\n\r\n").encode("utf-16"), 0, "17 of 17"),
-        (lambda log: log.replace(b'\n{"e', b'\n[info] got %{a: 1}\n12:00 {"e'), 0, "is no event"),
-        (lambda log: log[:-200], 2, "cut off in the middle"),
-        (lambda log: log[: log.rindex(b'{"footer')], 3, "without a footer"),
-        (lambda log: log.partition(b"\n")[2], 2, "no header"),
-        (lambda log: log.replace(b'"f1"', b'"f\xe9"', 1), 2, "not UTF-8"),
-        (lambda log: log.decode().encode("utf-32"), 2, "save it as UTF-8"),
-        (lambda log: log.replace(b'"counter"', b'"count"', 1), 2, "counter is missing"),
-        (lambda log: log.replace(b'"journal",', b'"journals",', 1), 2, "did you mean journal"),
-        (lambda log: log.replace(b'"seal"', b'"seals"', 1), 2, "did you mean seal"),
-        (lambda log: text_of(thinned(lines_of(log), ["command"])), 3, "kinds lack fence"),
-        (lambda log: text_of(thinned(lines_of(log), [])), 5, "0 events"),
-        (lambda log: log[: log.rindex(b'{"footer')] + log.partition(b"\n")[0], 3, "another"),
-        (lambda log: before_the_footer(log, LOST.encode("utf-16-le")), 2, "another encoding"),
-        (lambda log: before_the_footer(log, json.dumps({"log": LOST}).encode()), 2, "wrapped"),
-        (lambda log: log.decode().encode("utf-16") + log * 2, 2, "another encoding"),
-        (lambda log: log.decode().encode("utf-16-be") + log * 2, 2, "another encoding"),
-        (lambda log: joined(log, "utf-16-le", "utf-16-be"), 2, "another encoding"),
-        (lambda log: joined(log, "utf-16-be", "utf-16-le"), 2, "another encoding"),
-        (lambda log: joined(log, "utf-8", "cp500"), 2, "another encoding"),
-        (lambda log: log + LOST.replace('"', '""').join('""').encode(), 2, "wrapped"),
-        (lambda log: log + "le café est fermé\n".encode("latin-1"), 0, "is no event"),
-        (lambda log: before_the_footer(log, CHINESE.encode()), 0, "is no event"),
-        (lambda log: before_the_footer(log, f"╔{'═' * 30}╦{'═' * 30}╗".encode()), 0, "is no event"),
-        (lambda log: log.decode().encode("utf-16")[:-201], 2, "was cut off there"),
-        (lambda log: log.replace(b'{"footer', bytes(99) + b'{"footer'), 2, "damaged or in"),
-        (lambda log: log.replace(b'{"footer', b'{{"footer'), 2, "runs into this one"),
-        (lambda log: log.replace(b'{"footer', b'{"eve{"footer'), 2, "runs into this one"),
-        (lambda log: log.replace(b'{"footer', b'{"event"{"footer'), 2, "runs into this one"),
-        (lambda log: log.replace(b"\n", ' é meta={"a": {}} {x}\n'.encode()), 0, "17 of 17"),
-        (lambda log: log[:-1] + b" " + LOST.encode() + b"\n", 2, "not JSON"),
-        (lambda log: log[:-1] + b' 0}], "journal": {}}\n', 2, "not JSON"),
-        (lambda log: log[:3000] + log[3000:].replace(b"\n", b"\r"), 2, "carriage returns"),
-        (gzip.compress, 2, "unpack it first"),
-        (lambda _: b"", 2, "is empty"),
-        (lambda _: b'{"format": "malachi-history/1"}\n', 2, "judged as a client history"),
+        (lambda log: log, 0),
+        (lambda log: log.decode().replace("\n", "\r\n\r\n").encode("utf-16"), 0),
+        (lambda log: log.replace(b'\n{"e', b'\n[info] got %{a: 1}\n12:00 {"e'), 0),
+        (lambda log: log[:-200], 2),
+        (lambda log: log[: log.rindex(b'{"footer')], 3),
+        (lambda log: log.partition(b"\n")[2], 2),
+        (lambda log: log.replace(b'"f1"', b'"f\xe9"', 1), 2),
+        (lambda log: log.decode().encode("utf-32"), 2),
+        (lambda log: log.replace(b'"counter"', b'"count"', 1), 2),
+        (lambda log: log.replace(b'"journal",', b'"journals",', 1), 2),
+        (lambda log: log.replace(b'"seal"', b'"seals"', 1), 2),
+        (lambda log: text_of(thinned(lines_of(log), ["command"])), 3),
+        (lambda log: text_of(thinned(lines_of(log), [])), 5),
+        (lambda log: log[: log.rindex(b'{"footer')] + log.partition(b"\n")[0], 3),
+        (lambda log: before_the_footer(log, LOST.encode("utf-16-le")), 2),
+        (lambda log: before_the_footer(log, json.dumps({"log": LOST}).encode()), 2),
+        (lambda log: log.decode().encode("utf-16") + log * 2, 2),
+        (lambda log: log.decode().encode("utf-16-be") + log * 2, 2),
+        (lambda log: joined(log, "utf-16-le", "utf-16-be"), 2),
+        (lambda log: joined(log, "utf-16-be", "utf-16-le"), 2),
+        (lambda log: joined(log, "utf-8", "cp500"), 2),
+        (lambda log: log + LOST.replace('"', '""').join('""').encode(), 2),
+        (lambda log: log + "le café est fermé\n".encode("latin-1"), 0),
+        (lambda log: before_the_footer(log, CHINESE.encode()), 0),
+        (lambda log: before_the_footer(log, f"╔{'═' * 30}╦{'═' * 30}╗".encode()), 0),
+        (lambda log: log.decode().encode("utf-16")[:-201], 2),
+        (lambda log: log.replace(b'{"footer', bytes(99) + b'{"footer'), 2),
+        (lambda log: log.replace(b'{"footer', b'{{"footer'), 2),
+        (lambda log: log.replace(b'{"footer', b'{"eve{"footer'), 2),
+        (lambda log: log.replace(b'{"footer', b'{"event"{"footer'), 2),
+        (lambda log: log.replace(b"\n", ' é meta={"a": {}} {x}\n'.encode()), 0),
+        (lambda log: log[:-1] + b" " + LOST.encode() + b"\n", 2),
+        (lambda log: log[:-1] + b' 0}], "journal": {}}\n', 2),
+        (lambda log: log[:3000] + log[3000:].replace(b"\n", b"\r"), 2),
+        (gzip.compress, 2),
+        (lambda _: b"", 2),
+        (lambda _: b'{"format": "malachi-history/1"}\n', 2),
     ],
 )
-def test_what_is_wrong_with_a_file_is_told(judge, change, code, said):
+def test_what_is_wrong_with_a_file_is_told(judge, change, code, golden):
     ended, printed = judge(change(correct()))
 
-    assert (ended, said in printed) == (code, True), printed
+    assert ended == code, printed
+    golden("judge", printed)
 
 
 def test_only_the_required_laws_have_to_be_judged_whole(judge):
@@ -120,11 +122,12 @@ def test_only_the_required_laws_have_to_be_judged_whole(judge):
     assert judge(log, "--require", "replies")[0] == Exit.UNDETERMINED
 
 
-def test_a_log_that_is_given_twice_is_judged_once(judge):
+def test_a_log_that_is_given_twice_is_judged_once(judge, golden):
     code, printed = judge(correct() * 2)
 
     _kind, repeated, *others = printed.splitlines()
-    assert (code, "lines are repeated" in repeated) == (Exit.UNDETERMINED, True)
+    assert code == Exit.UNDETERMINED
+    golden("judge", repeated)
     assert others == judge(correct())[1].splitlines()[1:]
 
 
@@ -216,7 +219,9 @@ def test_damage_is_announced_once_while_the_pipe_is_open():
 
 
 @pytest.mark.parametrize("is_numbered", [True, False])
-def test_a_listed_kind_that_never_comes_is_named_where_no_number_would_show_it(judge, is_numbered):
+def test_a_listed_kind_that_never_comes_is_named_where_no_number_would_show_it(
+    judge, is_numbered, golden
+):
     header, *events, footer = thinned(lines_of(correct()), ["command", "append"])
     for each in () if is_numbered else events:
         del each["n"]
@@ -225,16 +230,17 @@ def test_a_listed_kind_that_never_comes_is_named_where_no_number_would_show_it(j
         text_of([header | {"kinds": ["command", "append", "heal"]}, *events, footer])
     )
 
-    assert ("no event of these kinds came: heal." in printed) != is_numbered
+    golden("judge", printed)
 
 
-def test_a_listed_kind_that_never_comes_is_named_where_a_broken_law_needs_it(judge):
+def test_a_listed_kind_that_never_comes_is_named_where_a_broken_law_needs_it(judge, golden):
     header, *events, _ = lines_of(correct())
     left = numbered(each for each in events if each["event"] != "append")
 
     code, printed = judge(text_of([header, *left, {"footer": {}}]))
 
-    assert (code, "no event of these kinds came: append." in printed) == (Exit.BROKEN, True)
+    assert code == Exit.BROKEN
+    golden("judge", printed)
 
 
 def test_what_a_cluster_writes_keeps_to_the_schema():
@@ -398,42 +404,44 @@ def test_text_that_fits_no_rule_may_be_a_damaged_event(judge, tmp_path, end, ski
 
 
 @pytest.mark.parametrize(("skip", "is_told"), [(".*", True), (r"\d.*", True), ("[{].*", False)])
-def test_a_skip_that_also_fits_events_is_told(judge, tmp_path, skip, is_told):
+def test_a_skip_that_also_fits_events_is_told(judge, tmp_path, skip, is_told, golden):
     (tmp_path / "map").write_text(f"skip = '{skip}'\n{APPENDS}", "utf-8")
 
     _, printed = judge(b'1 wrote up to 0\n{"footer": {}}\n', "--mapping", tmp_path / "map")
 
-    assert ("log:1: the mapping's `skip` also fits this event" in printed) == is_told, printed
+    assert bool(re.search("log:1: .*`skip`", printed)) == is_told, printed
+    golden("judge", printed)
 
 
 @pytest.mark.parametrize(
-    ("end", "code", "said"),
+    ("end", "code"),
     [
-        (b'2 wrote up to 91\n{"footer": {}}', 0, "2 events"),
-        (b"2 wrote up to %d\n3 wrote up to %d\n" % (2**70, 2**70 + 1), 1, "3 events: 1 imp"),
-        (b"2 wrote up to 9\n", 1, "impossible"),
-        (b"2 wrote up to 9", 3, "may be cut off"),
-        (b'2 wrote up to 91 3 wrote up to 7\n{"footer": {}}', 2, "two events"),
-        (b'2 wrote up to 9INFO gc\n{"footer": {"events": 2}}', 2, "touches the last field"),
-        (b'2 wrote up to 912:00 gc\n{"footer": {"events": 2}}', 2, "touches the last field"),
-        (b'2 wrote up to 91, in 3 ms\n{"footer": {"events": 2}}', 0, "2 events"),
-        (b'2 wrote up to 91.\n{"footer": {"events": 2}}', 0, "2 events"),
-        (b'2 wrote up to 91\x1b[0m\n{"footer": {"events": 2}}', 0, "2 events"),
-        (b'{"footer": {}}\n1 wrote up to 90\n{"footer": {}}', 3, "missing or repeated"),
-        (b'405000 wrote up to 91\n6000 wrote up to 92\n{"footer": {}}', 3, "399,000 ms older"),
-        (b'\x1b[32m2\x1b[0m wrote up to \x1b[1;33m91\n{"footer": {}}', 0, "2 events"),
-        (b'5000 wrote up to 91\n1 wrote up to 90\n{"footer": {}}', 3, "4,999 ms older"),
-        (b'{"footer": {"events": "1"}}', 2, "footer.events"),
+        (b'2 wrote up to 91\n{"footer": {}}', 0),
+        (b"2 wrote up to %d\n3 wrote up to %d\n" % (2**70, 2**70 + 1), 1),
+        (b"2 wrote up to 9\n", 1),
+        (b"2 wrote up to 9", 3),
+        (b'2 wrote up to 91 3 wrote up to 7\n{"footer": {}}', 2),
+        (b'2 wrote up to 9INFO gc\n{"footer": {"events": 2}}', 2),
+        (b'2 wrote up to 912:00 gc\n{"footer": {"events": 2}}', 2),
+        (b'2 wrote up to 91, in 3 ms\n{"footer": {"events": 2}}', 0),
+        (b'2 wrote up to 91.\n{"footer": {"events": 2}}', 0),
+        (b'2 wrote up to 91\x1b[0m\n{"footer": {"events": 2}}', 0),
+        (b'{"footer": {}}\n1 wrote up to 90\n{"footer": {}}', 3),
+        (b'405000 wrote up to 91\n6000 wrote up to 92\n{"footer": {}}', 3),
+        (b'\x1b[32m2\x1b[0m wrote up to \x1b[1;33m91\n{"footer": {}}', 0),
+        (b'5000 wrote up to 91\n1 wrote up to 90\n{"footer": {}}', 3),
+        (b'{"footer": {"events": "1"}}', 2),
     ],
 )
-def test_a_line_of_text_is_one_whole_event(judge, tmp_path, end, code, said):
+def test_a_line_of_text_is_one_whole_event(judge, tmp_path, end, code, golden):
     (tmp_path / "map").write_text(APPENDS, "utf-8")
 
     ended, printed = judge(
         b"1 wrote up to 90\n" + end, "--mapping", tmp_path / "map", "--require", "stores"
     )
 
-    assert (ended, said in printed) == (code, True), printed
+    assert ended == code, printed
+    golden("judge", printed)
 
 
 @pytest.mark.parametrize(("line", "code"), [(b"b\xe9 ok", Exit.USAGE), (b"b1 \xe9t\xe9", Exit.OK)])
@@ -448,21 +456,22 @@ def test_a_byte_of_another_encoding_is_damage_where_a_field_holds_it(judge, tmp_
 
 
 @pytest.mark.parametrize(
-    ("rule", "said"),
+    "rule",
     [
-        ('event = "fense"', "did you mean fence"),
-        ('event = "drop"\nmatch = "("', "not a regular expression"),
-        ('event = "drop"\nnode = "$a:number"', "no conversion"),
-        ('event = "drop"\nnode = "$b"', "which the line does not have"),
-        ('event = "drop"\ntime = "$a:int"', "which is 'x'"),
+        'event = "fense"',
+        'event = "drop"\nmatch = "("',
+        'event = "drop"\nnode = "$a:number"',
+        'event = "drop"\nnode = "$b"',
+        'event = "drop"\ntime = "$a:int"',
     ],
 )
-def test_a_mapping_that_does_not_fit_is_told(judge, tmp_path, rule, said):
+def test_a_mapping_that_does_not_fit_is_told(judge, tmp_path, rule, golden):
     (tmp_path / "map").write_text(f'format = "malachi-mapping/1"\n[[events]]\n{rule}\n', "utf-8")
 
     code, printed = judge(b'{"a": "x"}\n', "--mapping", tmp_path / "map")
 
-    assert (code, said in printed) == (Exit.USAGE, True), printed
+    assert code == Exit.USAGE, printed
+    golden("judge", printed)
 
 
 @pytest.mark.parametrize(
@@ -516,7 +525,7 @@ def test_a_wrong_dispatch_is_told_by_the_clause_that_describes_it():
 
 
 def test_a_reordering_without_another_cause_is_traced_to_where_the_record_was_stored(
-    judge, tmp_path
+    judge, tmp_path, golden
 ):
     swapped = whole(produce(0, "1", "2"), {"ok": 0}, consume(9), page(9, 2, "2", "1"))
     (tmp_path / "clients").write_bytes(text_of(swapped))
@@ -529,5 +538,4 @@ def test_a_reordering_without_another_cause_is_traced_to_where_the_record_was_st
 
     _kind, anomaly, cause, *_ = printed.splitlines()
     assert (code, "reordered" in anomaly) == (Exit.BROKEN, True)
-    assert "log:2 (append at b)" in cause
-    assert "the log shows no other cause" in cause
+    golden("judge", cause, "log:2")

@@ -76,52 +76,41 @@ def leaving(offset):
 
 
 @pytest.mark.parametrize(
-    ("events", "code", "said"),
+    ("events", "code"),
     [
-        ([*WRITTEN, append(1, {"ok": 0}, incarnation=2)], 1, "store goes back to offset 0"),
-        ([*WRITTEN, append(2, {"ok": 1}, node="c"), adopted(1) | {"node": "g"}], 1, "once more"),
-        ([*WRITTEN, DROP], 1, "have all dropped it"),
-        ([OPENED[0], entry(2, "register_segment", S0[0], S0, ["b"], 5), *WRITTEN[2:]], 1, "at 5"),
-        ([*CLOSED, append(1, {"ok": 0}, node="c"), adopted(0)], 1, "sealed before that batch"),
-        ([SNAPSHOT, adopted(2), SEALED, fence(2)], 1, "which is sealed at 2"),
-        ([*WRITTEN, EOF], 3, "primary answers eof"),
-        ([*WRITTEN, append(2, {"ok": 1}, node="c"), adopted(1)], 3, "two batches"),
-        ([*WRITTEN, entry(9, "delete_segment", S1)], 3, "commands are missing"),
-        ([*CLOSED, leaving(1)], 3, "leaves t.0 at offset 1"),
-        (
-            [*EXPIRED, entry(5, "register_segment", S0[0], S1, ["c"], 0), adopted(0) | IN_S1],
-            3,
-            "t.0 goes back to offset 0",
-        ),
-        ([*CLOSED, leaving(2), adopted(1)], 0, "none impossible"),
-        ([*EXPIRED, DROP, EOF, leaving(2)], 0, "none impossible"),
-        ([*EXPIRED, DROP, leaving(0)], 3, "leaves t.0 at offset 0 without a skip"),
-        ([*EXPIRED, DROP, append(2, {"ok": 1}), adopted(1)], 3, "two batches"),
-        ([*OPENED, fence(2), SEALED, EOF], 3, "primary answers eof"),
-        ([*WRITTEN, page(1, "v"), page(1, "v")], 0, "none impossible"),
-        ([*WRITTEN, page(1, "v"), page(1, "w")], 3, "holds another record"),
-        ([*WRITTEN, page(2, "v"), fence(2), SEALED], 3, "is read, and the seal is at 2"),
-        ([*EXPIRED, DROP, append(1, {"ok": 0}), page(0, "w")], 3, "batches behind the seal"),
-        ([*CLOSED, leaving(2), leaving(2) | {"node": "h", **OTHER_KEYS}], 3, "has other keys"),
-        ([OPENED[0], entry(2, "register_segment", S0[0], S0, ["b"], 1), *WRITTEN[2:]], 3, "from 0"),
-        (
-            [append(3, {"ok": 2}), OPENED[1], adopted(2), fence(2, node="c"), SEALED],
-            3,
-            "undecided, as commands are missing",
-        ),
-        ([*WRITTEN, append(1, {"ok": 2}), fence(2, node="c"), SEALED, DROP], 0, "none impossible"),
-        (
-            [*CLOSED, entry(4, "set_segment_replicas", S0, ["c"]), DROP, append(1, {"ok": 0})],
-            0,
-            "none impossible",
-        ),
+        ([*WRITTEN, append(1, {"ok": 0}, incarnation=2)], 1),
+        ([*WRITTEN, append(2, {"ok": 1}, node="c"), adopted(1) | {"node": "g"}], 1),
+        ([*WRITTEN, DROP], 1),
+        ([OPENED[0], entry(2, "register_segment", S0[0], S0, ["b"], 5), *WRITTEN[2:]], 1),
+        ([*CLOSED, append(1, {"ok": 0}, node="c"), adopted(0)], 1),
+        ([SNAPSHOT, adopted(2), SEALED, fence(2)], 1),
+        ([*WRITTEN, EOF], 3),
+        ([*WRITTEN, append(2, {"ok": 1}, node="c"), adopted(1)], 3),
+        ([*WRITTEN, entry(9, "delete_segment", S1)], 3),
+        ([*CLOSED, leaving(1)], 3),
+        ([*EXPIRED, entry(5, "register_segment", S0[0], S1, ["c"], 0), adopted(0) | IN_S1], 3),
+        ([*CLOSED, leaving(2), adopted(1)], 0),
+        ([*EXPIRED, DROP, EOF, leaving(2)], 0),
+        ([*EXPIRED, DROP, leaving(0)], 3),
+        ([*EXPIRED, DROP, append(2, {"ok": 1}), adopted(1)], 3),
+        ([*OPENED, fence(2), SEALED, EOF], 3),
+        ([*WRITTEN, page(1, "v"), page(1, "v")], 0),
+        ([*WRITTEN, page(1, "v"), page(1, "w")], 3),
+        ([*WRITTEN, page(2, "v"), fence(2), SEALED], 3),
+        ([*EXPIRED, DROP, append(1, {"ok": 0}), page(0, "w")], 3),
+        ([*CLOSED, leaving(2), leaving(2) | {"node": "h", **OTHER_KEYS}], 3),
+        ([OPENED[0], entry(2, "register_segment", S0[0], S0, ["b"], 1), *WRITTEN[2:]], 3),
+        ([append(3, {"ok": 2}), OPENED[1], adopted(2), fence(2, node="c"), SEALED], 3),
+        ([*WRITTEN, append(1, {"ok": 2}), fence(2, node="c"), SEALED, DROP], 0),
+        ([*CLOSED, entry(4, "set_segment_replicas", S0, ["c"]), DROP, append(1, {"ok": 0})], 0),
     ],
 )
-def test_acknowledged_records_are_followed_through_the_log(events, code, said):
+def test_acknowledged_records_are_followed_through_the_log(events, code, golden):
     report = log(*events, kinds=KINDS)
 
     printed = "\n".join(report.lines())
-    assert (report.exit(["durability"]), said in printed) == (code, True), printed
+    assert report.exit(["durability"]) == code, printed
+    golden("judge", printed)
     assert not report.impossible
 
 
@@ -140,11 +129,11 @@ def test_a_failed_request_or_a_snapshot_hides_nothing(events, broken):
     assert clauses(log(*events, kinds=KINDS)) == broken
 
 
-def test_a_store_that_forgets_its_fence_in_a_restart_is_no_pass():
+def test_a_store_that_forgets_its_fence_in_a_restart_is_no_pass(golden):
     report = log(fence(2), append(1, {"ok": 2}, incarnation=2))
 
     assert report.exit(["stores"]) == Exit.UNDETERMINED
-    assert "the store has lost data" in report.notes()[0]
+    golden("judge", report.notes()[0])
 
 
 def timed(events, **header):
@@ -179,7 +168,7 @@ def without(term, *names):
     return [without(each, *names) for each in term] if isinstance(term, list) else term
 
 
-def test_what_a_header_promises_and_the_log_lacks_is_no_pass():
+def test_what_a_header_promises_and_the_log_lacks_is_no_pass(golden):
     header, *events, _ = lines = lines_of(correct())
     unread = judged([header, *thinned(lines, KINDS.keys() - {"read"})[1:]])
     mute = [each | {"reply": "(absent)"} if "args" in each else each for each in lines]
@@ -188,7 +177,7 @@ def test_what_a_header_promises_and_the_log_lacks_is_no_pass():
     seam = without([header, *events[:20], FOOTER, header, *events[40:], FOOTER], "n")
 
     assert unread.exit(["read"]) == log(*OPENED, kinds=KINDS).exit() == Exit.UNDETERMINED
-    assert "No event puts these invariants to the test: read" in unread.lines()
+    golden("judge", list(unread.lines()), ": read")
     assert {judged(each).exit() for each in (mute, others + thin, seam)} == {Exit.UNDETERMINED}
 
 
@@ -231,13 +220,13 @@ def test_the_recommended_kinds_show_journals_counters_and_placements(name, law):
     assert report.impossible[0].law == law
 
 
-def test_a_segment_may_have_had_another_start_before_the_log_began():
+def test_a_segment_may_have_had_another_start_before_the_log_began(golden):
     begun = entry(8, "delete_segment", S1), adopted(7), OPENED[1] | {"index": 9}
 
     report = log(*begun, fence(8), SEALED | {"index": 10})
 
     assert (report.impossible, report.harm, report.exit(["lengths"])) == ([], [], Exit.UNDETERMINED)
-    assert "is said to end at 2; allowed: 8; undecided" in report.notes()[0]
+    golden("judge", report.notes()[0])
 
 
 def test_a_wrong_length_is_decided_in_a_range_that_began_behind_the_gap():
@@ -424,7 +413,7 @@ def test_the_search_over_cuts_finds_what_judging_each_prefix_finds(events):
     assert first_alarming_cut(lines) == first
 
 
-def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge():
+def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge(golden):
     again = [each | {"index": each["index"] + 4} if "index" in each else each for each in REFUSED]
     old = (*OPENED, fence(9), entry(3, "seal_segment", S0, 9, 9, 0), entry(4, "delete_topic", "t"))
     later = LATER | {"index": 8}
@@ -432,7 +421,7 @@ def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge():
     report = log(*old, *again, later, kinds=KINDS, is_whole=False)
 
     assert (report.impossible, report.harm) == ([], [])
-    assert "may still be registered" in "\n".join(report.lines())
+    golden("judge", "\n".join(report.lines()))
 
 
 def test_a_policy_that_comes_within_a_produce_counts_only_where_it_is_logged():
@@ -452,8 +441,8 @@ def test_a_policy_that_comes_within_a_produce_counts_only_where_it_is_logged():
 
 
 @pytest.mark.parametrize("seed", [114508, 405895], ids=["refused", "deleted"])
-def test_a_run_that_registers_an_unlisted_segment_behind_the_cut_raises_no_alarm(seed):
+def test_a_run_that_registers_an_unlisted_segment_behind_the_cut_raises_no_alarm(seed, golden):
     report = judged(stored(f"no-loss-{seed}")[0])
 
     assert (report.harm, report.impossible) == ([], [])
-    assert "may still be registered" in "\n".join(report.lines())
+    golden("judge", "\n".join(report.lines()))

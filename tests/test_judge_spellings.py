@@ -41,36 +41,41 @@ def sealing(factor, delay, **header):
     ("unit", "name"), [("s", "seconds"), ("us", "microseconds"), ("ns", "nanoseconds")]
 )
 @pytest.mark.parametrize(("delay", "due"), [(20, Exit.OK), (5_000, Exit.BROKEN)])
-def test_times_in_another_unit_are_refused_until_the_header_names_it(judge, unit, name, delay, due):
+def test_times_in_another_unit_are_refused_until_the_header_names_it(
+    judge, unit, name, delay, due, golden
+):
     factor, lengths = PER_MILLISECOND[unit], ("--require", "lengths")
 
     code, printed = judge(text_of(sealing(factor, delay)), *lengths)
 
     assert code == Exit.USAGE
-    assert f'looks like {name}: name the unit in the header, as in "time_unit": "{unit}"' in printed
+    assert name in printed
+    assert '"time_unit"' in printed
+    golden("judge", printed)
     assert judge(text_of(sealing(1, delay)), *lengths)[0] == due
     assert judge(text_of(sealing(factor, delay, time_unit=unit)), *lengths)[0] == due
 
 
 @pytest.mark.parametrize(
-    ("line", "change", "said"),
+    ("line", "change"),
     [
-        (0, {"since": NOW * 1_000}, "since 1772330400000000 looks like microseconds"),
-        (0, {"time_unit": "minutes"}, "not s or ms or us or ns"),
-        (0, {"time_unit": "s"}, "looks like milliseconds"),
-        (4, {"time": NOW * 10**6}, "looks like nanoseconds"),
-        (4, {"time": -576_460_751_000_000_000}, "looks like nanoseconds"),
-        (4, {"until": NOW * 1_000}, "until 1772330400000000 looks like microseconds"),
-        (4, {"time": 10**300}, "too large for a time in any unit"),
+        (0, {"since": NOW * 1_000}),
+        (0, {"time_unit": "minutes"}),
+        (0, {"time_unit": "s"}),
+        (4, {"time": NOW * 10**6}),
+        (4, {"time": -576_460_751_000_000_000}),
+        (4, {"until": NOW * 1_000}),
+        (4, {"time": 10**300}),
     ],
 )
-def test_one_time_in_another_unit_accuses_nobody(judge, line, change, said):
+def test_one_time_in_another_unit_accuses_nobody(judge, line, change, golden):
     lines = sealing(1, 20)
     lines[line] |= change
 
     code, printed = judge(text_of(lines))
 
-    assert (code, said in printed) == (Exit.USAGE, True), printed
+    assert code == Exit.USAGE, printed
+    golden("judge", printed)
 
 
 SHAPES = {
@@ -116,25 +121,26 @@ def test_brokers_may_have_any_term_for_a_name(shape, seed, faulty):
     assert bool(judged(lines).impossible) == bool(faulty)
 
 
-def test_a_store_may_be_named_by_its_node_unless_brokers_share_that():
+def test_a_store_may_be_named_by_its_node_unless_brokers_share_that(golden):
     lines = json.loads(simulated(2, "D02"))
     pairs = zip(renamed(lines, SHAPES["name and node"]), lines, strict=True)
     by_node = [new | {"node": old["node"]} if "node" in old else new for new, old in pairs]
     shared = json.loads(json.dumps(sealing(1, 20)).replace('["b"]', '[["x", "b"], ["y", "b"]]'))
 
     assert verdict(by_node) == verdict(lines)
-    assert "choice of replicas is not judged" in " ".join(judged(by_node).notes())
+    golden("judge", " ".join(judged(by_node).notes()))
     assert judged(shared).exit(["commands"]) == Exit.UNDETERMINED
-    assert "several brokers run on b" in " ".join(judged(shared).notes())
+    golden("judge", " ".join(judged(shared).notes()))
 
 
-def test_logs_of_running_nodes_are_read_and_a_seal_without_a_fence_is_named(judge):
+def test_logs_of_running_nodes_are_read_and_a_seal_without_a_fence_is_named(judge, golden):
     code, printed = judge((DATA / "real-broker-names.jsonl").read_bytes(), "--require", "produce")
     assert (code, "20 events: none impossible" in printed) == (Exit.OK, True)
 
     code, printed = judge((DATA / "seal-without-fence.jsonl").read_bytes())
     assert code == Exit.BROKEN
-    assert re.search(r"a seal without a fence: .*\n  ROL-3: ", printed)
+    assert "ROL-3" in printed
+    golden("judge", printed)
 
 
 def request(*records):
@@ -198,9 +204,9 @@ def test_a_cut_record_may_be_an_event_unless_the_footer_counts_them(judge):
     assert judge(uncounted, *OTLP)[0] == Exit.UNDETERMINED
 
 
-def test_the_unit_of_the_header_does_not_apply_to_converted_times():
+def test_the_unit_of_the_header_does_not_apply_to_converted_times(golden):
     assert time_of(converted(str(NOW * 10**6), "ns"), "time", "us") == pytest.approx(NOW, abs=0.01)
-    with pytest.raises(MalformedError, match="check the unit in the mapping"):
+    with golden.raises("judge", MalformedError):
         time_of(converted(NOW * 10**6, "us"), "time")
 
 

@@ -84,9 +84,9 @@ def test_an_older_value_names_the_last_offset_and_no_other():
 
 
 @pytest.mark.parametrize("name", ["lesson-1", "lesson-2", "lesson-3", "lesson-4"])
-def test_a_released_link_opens_in_the_new_wording_and_says_that_it_fits(name):
+def test_a_released_link_opens_in_the_new_wording_and_says_that_it_fits(name, golden):
     screen = screen_for(Request(released("9734c5a", "links")[name]["link"]))
 
     assert any("is stored at" in each for each in screen.labels)
     (notice,) = screen.notices
-    assert "lead to the same state" in notice
+    golden("check", notice)

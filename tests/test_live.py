@@ -96,14 +96,14 @@ def test_a_calm_run_detects_the_protocol_uses_every_node_and_can_be_judged_again
     assert json.loads(capsys.readouterr().out) == report["judged"]
 
 
-def test_calls_keep_within_the_rate_and_the_topic_that_is_left_is_named(against, tmp_path):
+def test_calls_keep_within_the_rate_and_the_topic_that_is_left_is_named(against, tmp_path, golden):
     with demo() as cluster:
         code, out, _ = against(cluster, times=("--seconds", "0.3", "--rate", "60"))
     calls = [each for each in history_in(tmp_path) if "invoke" in each]
 
     assert code == 0
     assert len(calls) <= 2 + 60 * calls[-1]["time"] / 1000
-    assert f"the topic {calls[0]['topic']} is left behind" in out
+    golden("conform live", out.replace(calls[0]["topic"], "TOPIC"), "TOPIC")
 
 
 def test_an_advertised_address_is_mapped_or_refused(capsys, tmp_path):
@@ -150,7 +150,7 @@ def test_a_wrong_password_is_sent_once(against, monkeypatch, tmp_path):
     assert not list(tmp_path.iterdir())
 
 
-def test_reconnecting_keeps_within_the_limit_of_logins(monkeypatch):
+def test_reconnecting_keeps_within_the_limit_of_logins(monkeypatch, golden):
     logins = spy(monkeypatch, Session, "_log_in")
     monkeypatch.setattr("malachi_model.checker.live.connections.RETRY_SECONDS", 0)
 
@@ -159,7 +159,7 @@ def test_reconnecting_keeps_within_the_limit_of_logins(monkeypatch):
         for _ in range(11):
             (await node.connection("reads")).close("lost")
 
-    with demo() as cluster, pytest.raises(CallError, match="10 logins a minute"):
+    with demo() as cluster, golden.raises("conform live", CallError):
         asyncio.run(reconnect(cluster.addresses[0]))
     assert len(logins) == 10
 
@@ -179,25 +179,26 @@ def says(*frames, is_endless=False):
 
 
 @pytest.mark.parametrize(
-    ("answer", "words"),
+    "answer",
     [
-        (says(), "does not answer the login"),
-        (says(b"\x15\x03\x03\0\2\2\n"), "wants TLS: add --tls"),
-        (says(b"HTTP/1.1 400 Bad Request\r\n\r\n"), "not of Malachi's protocol"),
-        (says(codec.framed(b"\0\0\0\1\0\0\7")), "not of Malachi's protocol"),
-        (says(codec.framed(b"\0\0\0\x09\0\0\0")), "answers no request"),
-        (says(b"\xff\xff\xff\xff", is_endless=True), "4,294,967,295 bytes"),
-        (says(b"\0\0\xff\xff", is_endless=True), "no answer in 1 s"),
-        (says(codec.error(1, "rate_limit_exceeded")), "wait a minute"),
-        (says(codec.error(0, "connection_limit_exceeded")), "connection_limit_exceeded"),
-        (says(codec.error(1, f"no\n\x1b[2J{SECRET}" + "x" * 9999)), "no\\n\\x1b[2J***"),
+        says(),
+        says(b"\x15\x03\x03\0\2\2\n"),
+        says(b"HTTP/1.1 400 Bad Request\r\n\r\n"),
+        says(codec.framed(b"\0\0\0\1\0\0\7")),
+        says(codec.framed(b"\0\0\0\x09\0\0\0")),
+        says(b"\xff\xff\xff\xff", is_endless=True),
+        says(b"\0\0\xff\xff", is_endless=True),
+        says(codec.error(1, "rate_limit_exceeded")),
+        says(codec.error(0, "connection_limit_exceeded")),
+        says(codec.error(1, f"no\n\x1b[2J{SECRET}" + "x" * 9999)),
     ],
 )
-def test_a_server_that_cannot_be_tested_gets_one_line(answer, words, capsys, tmp_path):
+def test_a_server_that_cannot_be_tested_gets_one_line(answer, capsys, tmp_path, golden):
     with answering(answer) as (address, heard):
         ended = live(capsys, tmp_path, address, "--user", "app", "--timeout", "1")
 
-    assert_refused(ended, address, words)
+    assert_refused(ended, address)
+    golden("conform live", ended[2])
     assert len(heard) == 1
 
 
@@ -207,27 +208,30 @@ def test_a_server_that_is_not_there_gets_one_line(capsys, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    "arguments",
     [
-        ("", "or --demo"),
-        ("HERE --demo", "or --demo"),
-        ("HERE", "a login is needed"),
-        ("HERE --user app --wrong D02", "--wrong needs --demo"),
-        ("HERE --user app --server-name x", "needs --tls"),
-        ("HERE --user app --map HERE", "--map has"),
-        ("HERE --user app --junit missing/x.xml", "no folder"),
-        (f"HERE --user app --tls --ca {__file__}", "not a certificate"),
-        (f"HERE --tls --cert {__file__}", "not a certificate"),
-        ("127.0.0.1 --user app", "write HOST:PORT"),
-        ("127.0.0.1:70000 --user app", "write HOST:PORT"),
-        (f"app:{SECRET}@HERE --user app", "write HOST:PORT"),
-        ("--demo --user app", "not for --demo"),
-        ("--demo --wrong D9999", "no defect"),
+        "",
+        "HERE --demo",
+        "HERE",
+        "HERE --user app --wrong D02",
+        "HERE --user app --server-name x",
+        "HERE --user app --map HERE",
+        "HERE --user app --junit missing/x.xml",
+        f"HERE --user app --tls --ca {__file__}",
+        f"HERE --tls --cert {__file__}",
+        "127.0.0.1 --user app",
+        "127.0.0.1:70000 --user app",
+        f"app:{SECRET}@HERE --user app",
+        "--demo --user app",
+        "--demo --wrong D9999",
     ],
 )
-def test_wrong_arguments_get_one_line(arguments, words, capsys, tmp_path):
+def test_wrong_arguments_get_one_line(arguments, capsys, tmp_path, golden):
     with closed_port() as address:
-        assert_refused(live(capsys, tmp_path, *arguments.replace("HERE", address).split()), words)
+        ended = live(capsys, tmp_path, *arguments.replace("HERE", address).split())
+
+    assert_refused(ended)
+    golden("conform live", ended[2])
 
 
 # Servers that misbehave during a run
@@ -323,17 +327,17 @@ def is_marker(records):
     return records[0].value.startswith(b"marker")
 
 
-def test_without_an_acknowledged_marker_no_run_passes(against, monkeypatch, tmp_path):
+def test_without_an_acknowledged_marker_no_run_passes(against, monkeypatch, tmp_path, golden):
     produce_with(monkeypatch, lambda records: "no_quorum" * is_marker(records))
     with demo() as cluster:
         code, out, _ = against(cluster, "--patience", "0.1")
 
     assert code == 3
-    assert "a marker was not acknowledged (no_quorum)" in out
+    golden("conform live", out, "no_quorum")
     assert not any(each.get("final") for each in history_in(tmp_path))
 
 
-def test_a_reader_that_is_refused_to_the_end_names_the_error(against, monkeypatch):
+def test_a_reader_that_is_refused_to_the_end_names_the_error(against, monkeypatch, golden):
     def unreadable(*_):
         raise RequestError("sealed_segment_unreadable")
 
@@ -342,7 +346,7 @@ def test_a_reader_that_is_refused_to_the_end_names_the_error(against, monkeypatc
         code, out, _ = against(cluster, "--patience", "0.1")
 
     assert code == 3
-    assert "auditor 1 could not read to the end (sealed_segment_unreadable)" in out
+    golden("conform live", out, "sealed_segment_unreadable")
 
 
 @pytest.mark.slow
@@ -361,7 +365,9 @@ def test_an_empty_page_before_the_markers_is_not_the_end(against, monkeypatch):
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("generation", ["G1", "G3"])
-def test_a_cluster_that_forgets_the_topic_has_lost_its_records(generation, against, monkeypatch):
+def test_a_cluster_that_forgets_the_topic_has_lost_its_records(
+    generation, against, monkeypatch, golden
+):
     produces, listed, known = [], RunningCluster.listed, RunningCluster.known_ranges
 
     def error_of(records):
@@ -386,10 +392,12 @@ def test_a_cluster_that_forgets_the_topic_has_lost_its_records(generation, again
         code, out, _ = against(cluster, "--patience", "0.3")
 
     assert (code, out.split()[-1]) == (1, "lost")
-    assert "has forgotten the topic" in out
+    golden("conform live", out, "no_such_topic")
 
 
-def test_nonsense_during_a_run_ends_it_and_the_history_is_whole(against, monkeypatch, tmp_path):
+def test_nonsense_during_a_run_ends_it_and_the_history_is_whole(
+    against, monkeypatch, tmp_path, golden
+):
     async def nonsense(self, _):
         await self.send(b"\xff" * 9)
 
@@ -398,7 +406,7 @@ def test_nonsense_during_a_run_ends_it_and_the_history_is_whole(against, monkeyp
         code, _, err = against(cluster, times=("--seconds", "600"))
 
     assert (code, err.count("\n")) == (2, 1)
-    assert "not of Malachi's protocol" in err
+    golden("conform live", err)
     assert "footer" in history_in(tmp_path)[-1]
 
 
@@ -453,39 +461,33 @@ def test_a_seed_gives_one_schedule_in_which_each_fault_has_its_turn():
     assert {each.fault.name for each in first[:3]} == set("abc")
 
 
-def test_a_fault_whose_turn_never_came_leaves_the_run_undecided(against, tmp_path):
+def test_a_fault_whose_turn_never_came_leaves_the_run_undecided(against, tmp_path, golden):
     tables = "".join(f"[{each}]\ndo = 'true'\nundo = 'true'\n" for each in "ab")
     with demo() as cluster:
         code, out, _ = against(cluster, "--faults", fault_file(tmp_path, tables, lasts=600))
 
     assert code == 3
-    assert "give more --seconds" in out
+    golden("conform live", out, "--seconds")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("tables", "words"),
+    "tables",
     [
-        (
-            "[kill]\ndo = 'echo why; exit 7'\nundo = 'touch undone'",
-            "failed each time (exit code 7)",
-        ),
-        (
-            "timeout = 0.2\n[kill]\ndo = 'sleep 600'\nundo = 'touch undone'",
-            "it did not finish within 0.2 s",
-        ),
-        ("[kill]\ndo = 'true'\nundo = 'touch undone; false'", "could not be undone"),
+        "[kill]\ndo = 'echo why; exit 7'\nundo = 'touch undone'",
+        "timeout = 0.2\n[kill]\ndo = 'sleep 600'\nundo = 'touch undone'",
+        "[kill]\ndo = 'true'\nundo = 'touch undone; false'",
     ],
 )
 def test_a_command_that_fails_is_still_undone_and_fails_the_run(
-    tables, words, against, tmp_path, monkeypatch
+    tables, against, tmp_path, monkeypatch, golden
 ):
     monkeypatch.chdir(tmp_path)
     with demo() as cluster:
         code, out, err = against(cluster, "--faults", fault_file(tmp_path, tables))
 
     assert code == 2
-    assert words in err.splitlines()[-1]
+    golden("conform live", err.splitlines()[-1])
     said = " ".join(out.split())
     listed = re.search(r"faults: (\d+) (kill|whose command did not succeed)", said)
     assert f"{listed[1]} fault" in said.partition("judged:")[2]
@@ -493,24 +495,25 @@ def test_a_command_that_fails_is_still_undone_and_fails_the_run(
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    "text",
     [
-        ("nodes = [", "not TOML"),
-        ("[split]\ndo = 'x'", "`nodes` has to list"),
-        ("nodes = ['a']", "there is no fault"),
-        ("nodes = ['a']\nevry = 1", "did you mean every?"),
-        ("nodes = ['a']\nevery = nan", "`every` has to be seconds"),
-        ("nodes = ['a']\n[kill]\ndo = 'x'", "[kill] needs `undo`"),
-        ("nodes = ['a']\n[slow]\ndo = ['x']", "[slow] needs `do`"),
-        ("nodes = ['a']\n[slow]\ndo = 'x'\nund = 'y'", "did you mean undo"),
+        "nodes = [",
+        "[split]\ndo = 'x'",
+        "nodes = ['a']",
+        "nodes = ['a']\nevry = 1",
+        "nodes = ['a']\nevery = nan",
+        "nodes = ['a']\n[kill]\ndo = 'x'",
+        "nodes = ['a']\n[slow]\ndo = ['x']",
+        "nodes = ['a']\n[slow]\ndo = 'x'\nund = 'y'",
     ],
 )
-def test_a_wrong_fault_file_gets_one_line(text, words, capsys, tmp_path):
+def test_a_wrong_fault_file_gets_one_line(text, capsys, tmp_path, golden):
     (tmp_path / "f.toml").write_text(text)
     with closed_port() as address:
         ended = live(capsys, tmp_path, address, "--user", "app", "--faults", tmp_path / "f.toml")
 
-    assert_refused(ended, "f.toml", words)
+    assert_refused(ended, "f.toml")
+    golden("conform live", ended[2])
 
 
 @pytest.mark.slow

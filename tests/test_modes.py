@@ -103,12 +103,12 @@ def test_another_breach_of_the_same_invariant_fails(fault, scope, law):
     assert search(model).trace.law.name == law
 
 
-def test_a_listed_finding_that_does_not_occur_fails():
+def test_a_listed_finding_that_does_not_occur_fails(golden):
     scope = replace(scope_named("overlap-raft"), findings=("F6",))
 
     problems = list(idle_problems(scope, search(scope.build())))
 
-    assert problems == ["F6 is listed for overlap-raft, and does not occur there"]
+    golden("check", problems, "F6")
 
 
 @pytest.mark.parametrize("name", ["D40", "D115"])

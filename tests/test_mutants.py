@@ -187,13 +187,13 @@ def test_what_the_type_checker_refuses_is_no_mutant(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_complaint_about_the_unchanged_reference_is_no_verdict(tmp_path: Path) -> None:
+def test_a_complaint_about_the_unchanged_reference_is_no_verdict(tmp_path: Path, golden) -> None:
     made = mutants_of(page(tmp_path, "def f(a: int) -> str:\n    return a + 1\n").path.parent)
     (tmp_path / "spec").mkdir()
     (tmp_path / "spec" / "nothing.py").touch()
     (tmp_path / "pyproject.toml").write_text("", "utf-8")
 
-    with pytest.raises(NoTypesError, match="in code that is not mutated"):
+    with golden.raises("mutants", NoTypesError):
         well_typed(made, tmp_path)
 
 
@@ -225,10 +225,10 @@ def test_a_journal_goes_on_behind_its_last_whole_line(tmp_path: Path) -> None:
     assert Journal(path, "these", resume=True).of("tried") == [{"name": "a"}, {"name": "c"}]
 
 
-def test_a_journal_of_other_sources_is_refused(tmp_path: Path) -> None:
+def test_a_journal_of_other_sources_is_refused(tmp_path: Path, golden) -> None:
     Journal(tmp_path / "journal", "these", resume=False)
 
-    with pytest.raises(JournalError, match="from other source code"):
+    with golden.raises("mutants", JournalError):
         Journal(tmp_path / "journal", "those", resume=True)
 
 
@@ -245,34 +245,34 @@ SITES = Sites((KILLED, SURVIVES, RAISES), frozenset(), (KILLED, SURVIVES, RAISES
 RESULT = Result(SITES, ENTRIES, (LISTED,), is_whole=True)
 
 
-def test_what_only_raises_counts_in_no_share() -> None:
+def test_what_only_raises_counts_in_no_share(golden) -> None:
     assert RESULT.share() == 0.5
-    assert RESULT.problems() == ["the share is 50.0%, less than 95%"]
+    golden("mutants", RESULT.problems())
 
 
 def test_the_share_of_mutants_that_somebody_named_is_not_judged() -> None:
     assert replace(RESULT, has_share=False).problems() == []
 
 
-def test_a_survivor_that_is_not_listed_fails_a_run() -> None:
+def test_a_survivor_that_is_not_listed_fails_a_run(golden) -> None:
     result = replace(RESULT, listed=())
 
-    assert f"survives and is not listed: {SURVIVES.name}" in result.problems()
+    golden("mutants", result.problems())
     assert exit_of(result) is Exit.BROKEN
 
 
-def test_a_listed_survivor_that_is_noticed_fails_a_run() -> None:
+def test_a_listed_survivor_that_is_noticed_fails_a_run(golden) -> None:
     listed = Survivor(KILLED.name, KILLED.change, "nobody sees it")
 
     problems = replace(RESULT, listed=(LISTED, listed)).problems()
 
-    assert f"listed and noticed by a test: {KILLED.name}" in problems
+    golden("mutants", problems)
 
 
-def test_a_listed_survivor_that_changed_fails_a_run() -> None:
+def test_a_listed_survivor_that_changed_fails_a_run(golden) -> None:
     problems = replace(RESULT, listed=(replace(LISTED, change="a => b"),)).problems()
 
-    assert f"listed and no mutant, or another by now: {SURVIVES.name}" in problems
+    golden("mutants", problems)
 
 
 def test_a_run_of_tests_alone_fails_for_no_survivor() -> None:
@@ -314,31 +314,31 @@ def test_the_json_of_a_run_keeps_to_its_schema() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (["rolling:record_seel"], "did you mean"),
-        (["--resume"], "give its file with --journal"),
-        (["--sample", "0"], "0 is not in the range"),
+        ["rolling:record_seel"],
+        ["--resume"],
+        ["--sample", "0"],
     ],
 )
 def test_a_wrong_call_is_one_line_and_exit_2(
-    arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["mutants", *arguments])
 
     assert code == Exit.USAGE
-    assert said in capsys.readouterr().err
+    golden("mutants", capsys.readouterr().err)
 
 
 def test_without_a_checkout_the_command_says_what_is_missing(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     monkeypatch.setattr("malachi_model.checker.commands.mutants.ROOT", tmp_path)
 
     code = run(["mutants"])
 
     assert code == Exit.USAGE
-    assert "mutants need the tests of a checkout" in capsys.readouterr().err
+    golden("mutants", capsys.readouterr().err)
 
 
 def test_a_mutant_is_judged_by_the_most_specific_tests_that_it_can_afford() -> None:

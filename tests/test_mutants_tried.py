@@ -174,8 +174,8 @@ def test_a_server_that_cannot_collect_says_so(tmp_path: Path) -> None:
         pass
 
 
-def test_what_a_server_cannot_do_ends_the_run(pool: Pool) -> None:
-    with pytest.raises(PoolError, match="a test server fails: KeyError: 'no such test'"):
+def test_what_a_server_cannot_do_ends_the_run(pool: Pool, golden) -> None:
+    with golden.raises("mutants", PoolError):
         list(pool.ask([{"probe": ["no such test"]}]))
 
 

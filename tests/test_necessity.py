@@ -54,15 +54,15 @@ def test_every_other_law_stands_apart_by_a_rule() -> None:
     assert {law for law, why in standing.items() if why == PROVED} <= set(law_names())
 
 
-def test_the_command_says_why_a_law_stands_apart(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_says_why_a_law_stands_apart(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     code = run(["defects", "--only", "a_refresh_never_takes_the_view_back"])
 
     said = capsys.readouterr().out
     assert code == Exit.NOTHING
     assert said.startswith(f"apart, for {TEMPTING}:\n  a_refresh_never_takes_the_view_back: ")
-    assert said.endswith(
-        "0 invariants: 0 notice a change alone, 0 stay for a reason, and 1 other apart\n"
-    )
+    golden("defects", said)
 
 
 def test_the_page_is_as_it_is_written() -> None:
@@ -92,7 +92,7 @@ def test_a_change_that_is_noticed_twice_shows_nothing() -> None:
     assert found(FAULTS["D50"], "split") is None
 
 
-def test_an_entry_that_is_wrong_is_told() -> None:
+def test_an_entry_that_is_wrong_is_told(golden) -> None:
     entry = Entry("a_restart_keeps_nothing", "D116", "recover", 1)
     good = Tried(entry, falls=True, others=None, states=1, is_whole=True)
     where = "a_restart_keeps_nothing: D116 in recover"
@@ -105,12 +105,9 @@ def test_an_entry_that_is_wrong_is_told() -> None:
     ]
 
     assert list(good.problems()) == []
-    assert [list(each.problems()) for each in wrong] == [
-        [f"{where} is not noticed any more"],
-        [f"{where} is noticed by a_law too"],
-        [f"{where} has more than 2,000,000 states"],
-        [f"{where} has 2 states, and 1 are listed"],
-    ]
+    for each in wrong:
+        (problem,) = each.problems()
+        golden("defects", problem, where)
 
 
 def test_a_defect_is_taken_before_what_has_no_number_and_a_small_world_first() -> None:
@@ -124,13 +121,13 @@ def test_a_defect_is_taken_before_what_has_no_number_and_a_small_world_first() -
 
 
 @pytest.mark.slow
-def test_the_command_tries_the_change_of_a_law(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_tries_the_change_of_a_law(capsys: pytest.CaptureFixture[str], golden) -> None:
     code = run(["defects", "--only", SAMPLE[0].law])
 
     said = capsys.readouterr().out
     assert code == Exit.OK
     assert f"{SAMPLE[0].change} in {SAMPLE[0].scope}: " in said
-    assert said.endswith("1 invariant: 1 notice a change alone, 0 stay for a reason\n")
+    golden("defects", said)
 
 
 def test_the_command_says_why_a_law_stays(capsys: pytest.CaptureFixture[str]) -> None:
@@ -144,20 +141,17 @@ def test_the_command_says_why_a_law_stays(capsys: pytest.CaptureFixture[str]) ->
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (["--only", "a_law_of_nobody"], "there is no invariant 'a_law_of_nobody'"),
-        (
-            ["--only", "--strength"],
-            "--only, --look and --negated cannot be combined with --strength or --out",
-        ),
-        (["--look", "D09"], "--look looks at every invariant: leave out D09"),
+        ["--only", "a_law_of_nobody"],
+        ["--only", "--strength"],
+        ["--look", "D09"],
     ],
 )
 def test_a_wrong_call_is_one_line(
-    arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["defects", *arguments])
 
     assert code == Exit.USAGE
-    assert said in capsys.readouterr().err
+    golden("defects", capsys.readouterr().err)

@@ -200,23 +200,23 @@ def test_the_report_counts_the_breaches_of_each_hole(capsys):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (["roll", "--repaired"], "name a scope that begins with open- or client-"),
-        (["open-pair", "--repairs", "keep-latsh"], "keep-latch"),
-        (["open-pair", "--repaired", "--repairs", "keep-latch"], "--repaired for all"),
-        (["open-pair:kinds=dance"], "kinds=all or some of kinds=produce+roll"),
-        (["open-pair:acts=2,kinds=produce+dance"], "'dance' is no kind of act"),
-        (["open-pair:repairs=keep-latsh"], "'keep-latsh' is no repair"),
-        (["open-pair:acts=0"], "needs at least one act"),
-        (["open-pair:faults=1,acts=x"], "open-pair does not take 'acts=x'"),
-        (["client-roll:acts=2"], "may come faults=N, "),
-        (["open-pair:without=keep-latch"], "without=NAME after -repaired"),
+        ["roll", "--repaired"],
+        ["open-pair", "--repairs", "keep-latsh"],
+        ["open-pair", "--repaired", "--repairs", "keep-latch"],
+        ["open-pair:kinds=dance"],
+        ["open-pair:acts=2,kinds=produce+dance"],
+        ["open-pair:repairs=keep-latsh"],
+        ["open-pair:acts=0"],
+        ["open-pair:faults=1,acts=x"],
+        ["client-roll:acts=2"],
+        ["open-pair:without=keep-latch"],
     ],
 )
-def test_a_wrong_request_gets_one_line(arguments, said, capsys):
+def test_a_wrong_request_gets_one_line(arguments, capsys, golden):
     assert run(["check", *arguments]) == Exit.USAGE
-    assert said in capsys.readouterr().err
+    golden("check", capsys.readouterr().err)
 
 
 def test_repairs_are_added_with_what_they_need(capsys):

@@ -117,8 +117,8 @@ def test_a_picture_has_the_colours_of_its_reader() -> None:
     assert 'width="100%"' in svg
 
 
-def test_without_a_renderer_it_is_said_what_is_missing() -> None:
-    with pytest.raises(NoRendererError, match="install the wheel graphviz-pure"):
+def test_without_a_renderer_it_is_said_what_is_missing(golden) -> None:
+    with golden.raises("draw", NoRendererError):
         rendered(drawn("few", "Few", {("a", "b"): "go"}), ("no-such-program",))
 
 
@@ -136,7 +136,7 @@ def test_a_merged_range_descends_from_both_halves() -> None:
     assert told.count("by merge_ranges") == 2
 
 
-def test_a_lost_message_is_drawn_as_lost_and_the_law_stands_at_the_end() -> None:
+def test_a_lost_message_is_drawn_as_lost_and_the_law_stands_at_the_end(golden) -> None:
     """The description says in words what the picture shows."""
     lost = Event("loses", "f1", "store", "a < b")
     scene = Scene(("f1", "store"), ((lost,),))
@@ -146,7 +146,7 @@ def test_a_lost_message_is_drawn_as_lost_and_the_law_stands_at_the_end() -> None
         sequence_svg(replace(scene, events=((replace(lost, kind="says"),),)), "Kept", [])
     )
 
-    assert root.findtext(f"{SVG}desc") == "f1 to store: a < b (lost). Breaks an invariant"
+    golden("draw", root.findtext(f"{SVG}desc"))
     assert [e.get("class") for e in root.iter(f"{SVG}line")].count("loses") == 1
-    assert "Breaks an invariant" in [text.text for text in root.iter(f"{SVG}text")]
+    golden("draw", [text.text for text in root.iter(f"{SVG}text")])
     assert [e.get("class") for e in kept.iter(f"{SVG}line")].count("loses") == 0

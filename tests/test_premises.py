@@ -67,18 +67,14 @@ def test_a_search_counts_the_cases_that_meet_a_premise() -> None:
     assert report.is_all
 
 
-def test_a_law_that_is_broken_where_it_does_not_speak_is_a_fault_of_its_premise() -> None:
+def test_a_law_that_is_broken_where_it_does_not_speak_is_a_fault_of_its_premise(golden) -> None:
     """A premise that is too narrow would let a law pass for idle."""
     law = Law("low", "T-1", "Low.", ("right",), lambda right: right < 1, lambda right: right > 5)
     step_law = StepLaw("s", "T-1", "S.", frozenset(), lambda *_: False, lambda *_: False)
 
-    with pytest.raises(
-        ModelError, match="the invariant low is broken where its precondition is not met"
-    ):
+    with golden.raises("check", ModelError):
         search(counters(laws=(law,)))
-    with pytest.raises(
-        ModelError, match="the invariant s is broken where its precondition is not met"
-    ):
+    with golden.raises("check", ModelError):
         search(counters(step_laws=(step_law,)))
 
 
@@ -107,7 +103,7 @@ def test_what_is_listed_as_idle_judges_that_world() -> None:
 @pytest.mark.parametrize(
     "name", ["quiet", "moves-raft", "split-again-raft", "overlap-raft", "read-overrun-raft"]
 )
-def test_the_laws_that_are_idle_in_a_world_are_those_listed(name: str) -> None:
+def test_the_laws_that_are_idle_in_a_world_are_those_listed(name: str, golden) -> None:
     """`malachi-model check` holds the larger default worlds to the same."""
     scope = scope_named(name)
     assert scope is not None
@@ -117,10 +113,10 @@ def test_the_laws_that_are_idle_in_a_world_are_those_listed(name: str) -> None:
     assert list(idle_problems(scope, report)) == []
     idle = [law.name for law in report.laws if law.met == 0 and not may_be_idle(law.name)]
     assert idle == [law.name for law in report.laws if why_idle(name, law.name)] != []
-    assert any("its precondition never holds here: " in line for line in law_lines(scope, report))
+    golden("check", list(law_lines(scope, report)), why_idle(name, idle[0]))
 
 
-def test_a_law_that_is_idle_without_a_reason_fails_the_check() -> None:
+def test_a_law_that_is_idle_without_a_reason_fails_the_check(golden) -> None:
     """So does one that is listed as idle and speaks."""
     scope = scope_named("overlap-raft")
     assert scope is not None
@@ -132,11 +128,11 @@ def test_a_law_that_is_idle_without_a_reason_fails_the_check() -> None:
     woken = replace(report, laws=(replace(idle, met=3),))
 
     assert problem_of(scope, report) is None
-    assert f"the precondition of {law.name} never holds" in (problem_of(scope, unlisted) or "")
-    assert f"the precondition of {idle.name} holds in overlap" in (problem_of(scope, woken) or "")
+    golden("check", problem_of(scope, unlisted) or "", law.name)
+    golden("check", problem_of(scope, woken) or "", idle.name)
 
 
-def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further() -> None:
+def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further(golden) -> None:
     """What is printed says that there are so many at least."""
     scope = SCOPES[0]
     law = Law("low", "T-1", "Low.", ("left", "right"), lambda *_: True, lambda *_: True)
@@ -144,9 +140,7 @@ def test_a_premise_that_is_met_often_is_counted_so_far_and_no_further() -> None:
     report = search(counters(30, laws=(law,)))
 
     assert (report.laws[0].cases, report.laws[0].met, report.laws[0].is_all) == (961, 512, False)
-    assert next(law_lines(scope, report)).endswith(
-        "low: 961 cases; its precondition holds in at least 512"
-    )
+    golden("check", next(law_lines(scope, report)), "961", "512")
 
 
 @pytest.mark.slow
@@ -170,11 +164,11 @@ def test_a_law_that_is_negated_falls_at_once(negated: Negated) -> None:
 
 @pytest.mark.slow
 def test_the_command_turns_the_laws_round_that_are_named(
-    capsys: pytest.CaptureFixture[str],
+    capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """In text and in JSON."""
     assert run(["defects", "--negated", "an_owed_roll_is_kept"]) == 0
-    assert "1 invariant negated, 0 of them not broken" in capsys.readouterr().out
+    golden("defects", capsys.readouterr().out)
 
     assert run(["defects", "--negated", "an_owed_roll_is_kept", "--format", "json"]) == 0
     (row,) = json.loads(capsys.readouterr().out)["negated"]
@@ -183,22 +177,19 @@ def test_the_command_turns_the_laws_round_that_are_named(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (["a_law_of_nobody"], "there is no invariant 'a_law_of_nobody'"),
-        (["--only"], "--only, --look and --negated cannot be combined: give one of them"),
-        (
-            ["--strength"],
-            "--only, --look and --negated cannot be combined with --strength or --out",
-        ),
+        ["a_law_of_nobody"],
+        ["--only"],
+        ["--strength"],
     ],
 )
 def test_the_command_turns_round_what_is_a_law_and_nothing_beside(
-    arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     """One clear line, and exit 2."""
     assert run(["defects", "--negated", *arguments]) == Exit.USAGE
-    assert said in capsys.readouterr().err
+    golden("defects", capsys.readouterr().err)
 
 
 def test_an_explanation_says_when_a_law_speaks_and_where_it_is_idle() -> None:

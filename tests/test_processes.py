@@ -77,8 +77,8 @@ def test_an_interrupt_ends_the_workers_and_keeps_what_came() -> None:
 
 
 @pytest.mark.usefixtures("_as_if_alone")
-def test_a_worker_that_is_killed_is_not_taken_for_one_that_is_done() -> None:
-    with pytest.raises(EndedError, match="ended from outside") as raised:
+def test_a_worker_that_is_killed_is_not_taken_for_one_that_is_done(golden) -> None:
+    with golden.raises("check", EndedError) as raised:
         list(side_by_side(lambda _: os.kill(os.getpid(), signal.SIGKILL), range(4), workers=2))
 
     assert explained(raised.value)[1] is Exit.UNFINISHED

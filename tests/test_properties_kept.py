@@ -29,13 +29,11 @@ def test_what_comes_about_in_the_end_is_judged_on_whole_runs(kept: tuple[Kept, .
     assert inevitable == ["P1", "P2", "P3", "P4", "P5", "P6", "P9", "P10"]
 
 
-def test_a_property_that_loses_its_checks_is_named(kept: tuple[Kept, ...]) -> None:
+def test_a_property_that_loses_its_checks_is_named(kept: tuple[Kept, ...], golden) -> None:
     first, progress = kept[0], kept[-1]
 
-    assert list(replace(first, by={}).holes()) == ["S1: nothing checks it"]
-    assert list(replace(progress, by={"pinned": ("a test",)}).holes()) == [
-        "P10: no invariant and no goal looks at a run, and only tests pin it"
-    ]
+    golden("spec", list(replace(first, by={}).holes()), "S1")
+    golden("spec", list(replace(progress, by={"pinned": ("a test",)}).holes()), "P10")
 
 
 def test_the_table_names_each_check(kept: tuple[Kept, ...]) -> None:
@@ -54,11 +52,11 @@ def test_the_command_shows_what_keeps_a_property(capsys: pytest.CaptureFixture[s
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("arguments", "said"),
-    [(["S99"], "S99 is not a property"), (["--format", "json"], "only the format text")],
+    "arguments",
+    [["S99"], ["--format", "json"]],
 )
 def test_a_wrong_call_is_one_line(
-    arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     assert run(["spec", "--properties", *arguments]) == Exit.USAGE
-    assert said in capsys.readouterr().err
+    golden("spec", capsys.readouterr().err)

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -59,7 +60,7 @@ def report_of(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> tuple
 
 
 @pytest.mark.slow
-def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str], golden) -> None:
     """[ROL-4, PRD-27, ROL-35] For a range of one segment, so that the test is short."""
     code, report = report_of(["--segments", "1"], capsys)
     # Not in this process: pytest has rewritten its code, so that it has another key.
@@ -74,9 +75,9 @@ def test_every_law_is_proved_and_again_at_once(capsys: pytest.CaptureFixture[str
     assert "a_requested_roll_is_owed  ROL-15 proved" in table
     drawing = sum(step["drawing"] for step in report["steps"])
     assert 0 < drawing < sum(step["seconds"] for step in report["steps"])
-    assert (
-        f"time: {drawing:,.1f} s to draw shapes and take steps, once for all invariants; " in table
-    )
+    (timing,) = [line for line in table.splitlines() if line.startswith("time")]
+    assert f" {drawing:,.1f} s " in timing
+    golden("prove", re.sub(r"\d[\d,.]*", "N", timing))
     assert "f1 sweeps" in table
     assert "bound: at most 1 segment;" in table
     assert all(f"CUT: {what}" in table for what in CUT)
@@ -104,23 +105,23 @@ def test_every_law_is_listed_with_who_judges_it(capsys: pytest.CaptureFixture[st
 
 
 @pytest.mark.parametrize(
-    ("arguments", "message"),
+    "arguments",
     [
-        (["--list", "a_requested_roll_is_owned"], "did you mean a_requested_roll_is_owed"),
-        (["a_requested_roll_is_owned"], "did you mean a_requested_roll_is_owed"),
-        (["--segments", "0"], "0"),
-        (["--timeout", "0"], "more than 0"),
-        (["--defect", "D999"], "no defect"),
-        (["--defect", "D61"], "changes nothing that is proved"),
+        ["--list", "a_requested_roll_is_owned"],
+        ["a_requested_roll_is_owned"],
+        ["--segments", "0"],
+        ["--timeout", "0"],
+        ["--defect", "D999"],
+        ["--defect", "D61"],
     ],
 )
 def test_what_cannot_be_asked_for_is_told(
-    arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["prove", *arguments])
 
     assert code == Exit.USAGE
-    assert message in capsys.readouterr().err
+    golden("prove", capsys.readouterr().err)
 
 
 def test_every_rule_of_the_world_is_proved_or_idle_for_a_reason() -> None:
@@ -182,7 +183,7 @@ def test_a_law_that_holds_on_small_numbers_only_is_refuted(bound: int) -> None:
     assert again(stage, judged.refuted, "the_counter_is_small").label
 
 
-def test_a_process_that_is_killed_leaves_its_step_unknown() -> None:
+def test_a_process_that_is_killed_leaves_its_step_unknown(golden) -> None:
     results: SimpleQueue[Plain] = SimpleQueue()
     worker = Worker(deque(["f1.1 is planned"]), Asked(3), None, results)
 
@@ -191,11 +192,11 @@ def test_a_process_that_is_killed_leaves_its_step_unknown() -> None:
         time.sleep(0.01)
     os.kill(worker.process.pid, signal.SIGKILL)
 
-    assert results.get(timeout=60)["unknown"] == "the process that worked on it ended"
+    golden("prove", results.get(timeout=60)["unknown"])
 
 
 @pytest.mark.slow
-def test_an_interrupt_ends_all_processes_and_is_told_in_one_line() -> None:
+def test_an_interrupt_ends_all_processes_and_is_told_in_one_line(golden) -> None:
     command = [sys.executable, "-m", "malachi_model.checker", "prove", "--fresh"]
     with subprocess.Popen(
         command, stdout=PIPE, stderr=PIPE, text=True, start_new_session=True
@@ -211,16 +212,18 @@ def test_an_interrupt_ends_all_processes_and_is_told_in_one_line() -> None:
     assert out == ""
     begun, end = err.splitlines()
     assert " steps to prove, " in begun
-    assert end == "malachi-model: interrupted before there was anything to report"
+    golden("prove", end)
 
 
 @pytest.mark.slow
-def test_what_is_not_decided_in_time_is_no_proof(capsys: pytest.CaptureFixture[str]) -> None:
+def test_what_is_not_decided_in_time_is_no_proof(
+    capsys: pytest.CaptureFixture[str], golden
+) -> None:
     code, report = report_of(["--segments", "1", "--timeout", "0.001"], capsys)
 
     assert code == Exit.UNDETERMINED
     assert report["verdict"] == "unknown"
-    assert {"the time is used up"} <= {step["unknown"] for step in report["steps"]}
+    golden("prove", sorted({step["unknown"] for step in report["steps"]} - {None}))
 
 
 @pytest.mark.slow
@@ -252,13 +255,14 @@ def test_a_worker_is_not_taken_from_the_folder_it_is_started_in(
 
 def test_a_worker_that_cannot_be_started_leaves_its_step_unknown(
     monkeypatch: pytest.MonkeyPatch,
+    golden,
 ) -> None:
     monkeypatch.setattr(Worker, "command", lambda _worker: ["/no/such/program"])
     found: list[Plain] = []
 
     run_all(["a", "b"], Asked(1), None, 1, found.append)
 
-    assert all("no process could be started for it" in str(each["unknown"]) for each in found)
+    golden("prove", [each["unknown"] for each in found])
     assert len(found) == 2
 
 

@@ -161,7 +161,7 @@ def test_a_solver_that_gives_up_decides_nothing() -> None:
         list(explorer.paths(run))
 
 
-def test_the_time_ends_the_drawing_of_shapes_of_which_none_is_any_good() -> None:
+def test_the_time_ends_the_drawing_of_shapes_of_which_none_is_any_good(golden) -> None:
     explorer = Explorer(Solver(timeout=0.05))
     drawn = []
 
@@ -169,7 +169,7 @@ def test_the_time_ends_the_drawing_of_shapes_of_which_none_is_any_good() -> None
         drawn.append([explorer.pick(f"p{number}", range(9)) for number in range(9)])
         raise ExcludedError("no such shape is spoken of")
 
-    with pytest.raises(UndecidedError, match="the time is used up"):
+    with golden.raises("prove", UndecidedError):
         list(explorer.paths(run))
     assert drawn
 
@@ -198,8 +198,8 @@ def test_what_needs_the_value_is_refused_by_name(what: str, asked: object) -> No
         asked(unknown("n") + 1)
 
 
-def test_a_comparison_outside_of_any_exploration_is_refused() -> None:
-    with pytest.raises(NotSymbolicError, match="outside symbolic execution"):
+def test_a_comparison_outside_of_any_exploration_is_refused(golden) -> None:
+    with golden.raises("prove", NotSymbolicError):
         bool(unknown("n") < 3)
 
 

@@ -144,7 +144,7 @@ def test_what_rests_on_a_law_is_refuted_without_it_and_the_law_is_named(law: str
 
 @pytest.mark.slow
 def test_a_law_left_out_is_told_with_two_states_and_no_run(
-    only: Callable[..., None], capsys: pytest.CaptureFixture[str]
+    only: Callable[..., None], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     only("f1/s0 closes")
 
@@ -157,12 +157,10 @@ def test_a_law_left_out_is_told_with_two_states_and_no_run(
     out = capsys.readouterr().out
 
     assert code == Exit.BROKEN
-    assert "REFUTED a_fence_answers_where_the_log_ends [ROL-43] at f1/s0 closes" in out
     assert "s0 at its primary: no record from 0, fenced" in out
     assert "fence f1/s0: asked -> answered: ends at 1" in out
-    assert re.search(r"not reached: .*\(\d+ of faults, .* \d+ of prove, \d+ of faults with", out)
-    assert "invariants that exclude the state before: a_latch_names_the_end_of_its_log" in out
-    assert "neither assumed nor proved: a_latch_names_the_end_of_its_log" in out
+    assert re.search(r"\(\d+ of faults, .* \d+ of prove, \d+ of faults with", out)
+    golden("prove", out, "REFUTED", " of faults, ", ": a_latch_names_the_end_of_its_log")
 
 
 def test_a_law_that_cannot_be_left_out_is_answered_with_those_that_can(
@@ -177,37 +175,38 @@ def test_a_law_that_cannot_be_left_out_is_answered_with_those_that_can(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        (["--without", "a_latch_names_the_end"], "did you mean a_latch_names_the_end_of_its_log?"),
-        (["a_recorded_seal_sets"], "did you mean a_recorded_seal_sets_the_counter_to_the_edge"),
-        (["what_the_membership_says_is_taken_over"], "the search alone judges it, in policy"),
-        (["nosuch"], "`malachi-model prove --list` lists them"),
+        ["--without", "a_latch_names_the_end"],
+        ["a_recorded_seal_sets"],
+        ["what_the_membership_says_is_taken_over"],
+        ["nosuch"],
     ],
 )
 def test_an_unknown_law_is_answered_with_those_that_are_near(
-    arguments: list[str], said: str, capsys: pytest.CaptureFixture[str]
+    arguments: list[str], capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     code = run(["prove", *arguments])
 
     assert code == Exit.USAGE
-    assert said in capsys.readouterr().err
+    golden("prove", capsys.readouterr().err)
 
 
 def test_questions_are_written_into_no_folder_of_others(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     (tmp_path / "file").touch()
 
     code = run(["prove", "--smtlib", str(tmp_path)])
 
     assert code == Exit.USAGE
-    assert "holds other files" in capsys.readouterr().err
+    golden("prove", capsys.readouterr().err)
 
 
 @pytest.mark.slow
 def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
     capsys: pytest.CaptureFixture[str],
+    golden,
 ) -> None:
     """[ROL-6] The rules of D09, without its name: the search finds the run by itself."""
     law = "a_recorded_seal_sets_the_counter_to_the_edge"
@@ -220,9 +219,7 @@ def test_a_refuted_step_that_a_run_comes_to_is_told_with_the_run(
     out = capsys.readouterr().out
 
     assert outcome.exit == Exit.BROKEN
-    assert f"REFUTED {law} [ROL-6] at f1/s0 is recorded" in out
-    assert "reached: a run of 4 steps from the start breaks this invariant" in out
-    assert f"a run that breaks {law}:\n  1. f1 opens s0" in out
+    golden("prove", out, law, "4 steps", "1. f1 opens s0")
     assert len(outcome.reach.traces[law].moves) == 4
 
 
@@ -368,11 +365,11 @@ def second(script: str) -> str:
 
 
 def test_a_folder_that_cannot_be_made_is_told(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     (tmp_path / "file").touch()
 
     code = run(["prove", "--smtlib", str(tmp_path / "file" / "folder")])
 
     assert code == Exit.USAGE
-    assert "cannot be created as a folder" in capsys.readouterr().err
+    golden("prove", capsys.readouterr().err)

@@ -43,7 +43,7 @@ def test_a_whole_recording_agrees_without_a_warning(
 
 
 def test_a_recording_that_was_cut_off_anywhere_never_passes(
-    tmp_path: Path, recording: bytes
+    tmp_path: Path, recording: bytes, golden
 ) -> None:
     ends = [at + 1 for at, byte in enumerate(recording[:-1]) if byte == ord("\n")]
     anywhere = Random(1).sample(range(len(recording) - 1), 60)
@@ -52,11 +52,12 @@ def test_a_recording_that_was_cut_off_anywhere_never_passes(
 
     assert {result.verdict for result in results.values()} == {"malformed"}
     reasons = {results[end].malformed[0].reason for end in ends}
-    assert reasons == {"the recording was cut off: it has no footer"}
+    (reason,) = reasons
+    golden("replay", reason)
 
 
 def test_a_recording_without_a_footer_agrees_with_a_warning(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     path = written(tmp_path, lines_of(NUMBER)[:4])
 
@@ -64,11 +65,11 @@ def test_a_recording_without_a_footer_agrees_with_a_warning(
 
     told = capsys.readouterr()
     assert "agrees: 1 file, 3 calls" in told.out
-    assert told.err.startswith(f"malachi-model: warning: {path}: nothing shows that")
+    golden("replay", told.err, path)
 
 
 def test_of_many_recordings_without_a_footer_some_are_named(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     for number in range(9):
         written(tmp_path, lines_of(NUMBER)[:2], f"r{number}")
@@ -77,22 +78,23 @@ def test_of_many_recordings_without_a_footer_some_are_named(
 
     *_, last = warnings = capsys.readouterr().err.splitlines()
     assert len(warnings) == 6
-    assert last == "malachi-model: warning: 4 more recordings have no footer"
+    golden("replay", last)
 
 
 @pytest.mark.parametrize(
-    ("last", "said"),
+    "last",
     [
-        ([{"footer": {"calls": 2}}], "the footer counts 2 calls, but the file has 3"),
-        ([{"footer": {"calls": 3}}, {"n": 4}], "something follows the footer"),
-        ([{"footer": 3}], "footer is 3, not an object"),
-        ([{"footer": {}}], "footer.calls is missing"),
+        [{"footer": {"calls": 2}}],
+        [{"footer": {"calls": 3}}, {"n": 4}],
+        [{"footer": 3}],
+        [{"footer": {}}],
     ],
 )
-def test_a_footer_that_is_wrong_is_named(tmp_path: Path, last: list[Line], said: str) -> None:
+def test_a_footer_that_is_wrong_is_named(tmp_path: Path, last: list[Line], golden) -> None:
     result = replay_paths(written(tmp_path, [*lines_of(NUMBER)[:4], *last]))
 
-    assert [each.reason for each in result.malformed] == [said]
+    (complaint,) = result.malformed
+    golden("replay", complaint.reason)
 
 
 @pytest.mark.parametrize(

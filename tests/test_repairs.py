@@ -78,7 +78,7 @@ def test_a_refusal_that_brings_the_winner_is_not_enough(start):
 
 
 @pytest.mark.slow
-def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys):
+def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys, golden):
     scopes = with_repairs(tuple(REPAIRS), scopes_named([]), are_named=False)
     scripts = [each for each in scopes if not world_named(each.name).script.acts]
     refused = {name: each["refused_by"] for name, each in listed().items() if "refused_by" in each}
@@ -93,7 +93,7 @@ def test_every_script_passes_with_the_repairs_that_do_not_refuse_it(capsys):
     for name in refused:
         trace = search(scope_named(f"{name}-repaired").build()).trace
         assert trace.law.name == "no_request_fails_without_a_cause"
-    assert capsys.readouterr().err.count("searched without it") == len(refused)
+    golden("check", capsys.readouterr().err, *refused)
 
 
 def test_the_chapter_the_holes_and_the_code_name_the_same_repairs():

@@ -1,7 +1,6 @@
 """A known deviation explains what the broker does by its rule, in any recording, and no more."""
 
 import json
-import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -114,16 +113,15 @@ def test_an_entry_of_another_clause_or_path_explains_nothing() -> None:
         assert replayed(with_kinds(entry), RAISES).unexplained == 1
 
 
-def test_a_deviation_that_no_recording_shows_is_stale_once_all_are_judged() -> None:
+def test_a_deviation_that_no_recording_shows_is_stale_once_all_are_judged(golden) -> None:
     stem = path_of("188").stem
     table = replace(known_deviations(), recordings={stem: known_deviations().recordings[stem]})
 
     result = replayed(table, "188")
 
     assert (result.verdict, result.unexplained) == ("differs", 0)
-    assert [(one.file, one.reason) for one in result.stale] == [
-        (kind.name, "no recording shows this deviation") for kind in KINDS
-    ]
+    assert [one.file for one in result.stale] == [kind.name for kind in KINDS]
+    golden("replay", sorted({one.reason for one in result.stale}))
 
 
 def test_an_entry_for_a_recording_that_was_not_replayed_is_not_stale() -> None:
@@ -134,7 +132,7 @@ def test_an_entry_for_a_recording_that_was_not_replayed_is_not_stale() -> None:
 
 @pytest.mark.parametrize("left", [0, 1, 5])
 def test_a_known_recording_that_ends_at_an_earlier_line_is_malformed(
-    tmp_path: Path, left: int
+    tmp_path: Path, left: int, golden
 ) -> None:
     lines = lines_of("066")
 
@@ -142,10 +140,10 @@ def test_a_known_recording_that_ends_at_an_earlier_line_is_malformed(
 
     assert (result.verdict, result.exit_code, result.stale) == ("malformed", 2, ())
     [complaint] = result.malformed
-    assert complaint.reason == f"ends after {left} of {len(lines) - 1} calls"
+    golden("replay", complaint.reason, left, len(lines) - 1)
 
 
-def test_a_known_recording_that_is_longer_than_known_is_malformed(tmp_path: Path) -> None:
+def test_a_known_recording_that_is_longer_than_known_is_malformed(tmp_path: Path, golden) -> None:
     lines = lines_of("066")
     calls = len(lines) - 1
     again = {**lines[-1], "n": calls, "call": "metadata", "args": {}, "effects": []}
@@ -154,7 +152,7 @@ def test_a_known_recording_that_is_longer_than_known_is_malformed(tmp_path: Path
     result = replay_paths([written(tmp_path, [*lines, again], path_of("066").stem)])
 
     [complaint] = result.malformed
-    assert complaint.reason.startswith(f"has {calls + 1} calls, and the table")
+    golden("replay", complaint.reason, calls + 1)
 
 
 def test_the_table_is_not_about_another_implementation(tmp_path: Path) -> None:
@@ -167,35 +165,32 @@ def test_the_table_is_not_about_another_implementation(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("document", "reason"),
+    "document",
     [
-        ("", "the table of known deviations is empty"),
-        ("no", "not JSON: Expecting value"),
-        ("[]", "the table is a list of 0, not an object"),
-        ("{}", "implementation is missing"),
-        ('{"implementation": 1, "recordings": {}, "deviations": []}', "implementation is 1"),
-        (table_of('"recordings": {"a": -1}'), "recordings.a is -1, not an integer of 0 or more"),
-        (table_of('"recordings": {"a": 1.5}'), "1.5 is not an integer"),
-        (table_of('"recordings": {"a": 1, "a": 1}'), 'key "a" occurs twice'),
-        (table_of('"deviations": [{}]'), "deviations[0].name is missing"),
-        (table_of('"more": 1'), 'the table has the unknown field "more"'),
-        (table_of(kinds_of(name="")), "deviations[0].name is blank"),
-        (table_of(kinds_of(reason=" ")), "deviations[0].reason is blank"),
-        (
-            table_of(kinds_of(clause="ROL-nought")),
-            'deviations[0].clause is "ROL-nought", not a clause',
-        ),
-        (table_of(kinds_of({}, {})), f'deviations[1] repeats the name "{KINDS[0].name}"'),
-        (table_of(kinds_of(rule="so")), 'deviations[0].rule is "so", not a rule of read_consume'),
+        "",
+        "no",
+        "[]",
+        "{}",
+        '{"implementation": 1, "recordings": {}, "deviations": []}',
+        table_of('"recordings": {"a": -1}'),
+        table_of('"recordings": {"a": 1.5}'),
+        table_of('"recordings": {"a": 1, "a": 1}'),
+        table_of('"deviations": [{}]'),
+        table_of('"more": 1'),
+        table_of(kinds_of(name="")),
+        table_of(kinds_of(reason=" ")),
+        table_of(kinds_of(clause="ROL-nought")),
+        table_of(kinds_of({}, {})),
+        table_of(kinds_of(rule="so")),
     ],
 )
-def test_a_table_of_another_shape_is_refused(document: str, reason: str) -> None:
-    with pytest.raises(MalformedError, match=f"^{re.escape(reason)}"):
+def test_a_table_of_another_shape_is_refused(document: str, golden) -> None:
+    with golden.raises("replay", MalformedError):
         load(document.encode())
 
 
 def test_a_damaged_table_is_one_line_that_names_its_file(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     known_deviations.cache_clear()
     monkeypatch.setattr(deviations, "files", lambda _: tmp_path)
@@ -206,7 +201,7 @@ def test_a_damaged_table_is_one_line_that_names_its_file(
 
     missing, damaged = capsys.readouterr().err.splitlines()
     assert codes == [2, 2]
-    assert f"{tmp_path / 'deviations.json'}: No such file" in missing
+    golden("replay", missing, tmp_path / "deviations.json")
     assert f"{tmp_path / 'deviations.json'}: not JSON: " in damaged
 
 

@@ -13,7 +13,6 @@ import pytest
 from malachi_model.checker.cases.places import MISSING, Difference, differences
 from malachi_model.checker.cases.replaying import replay_paths
 from malachi_model.checker.protocol.terms import Term
-from malachi_model.spec.clauses import sentence_of
 from tests.recordings import Line, changed, lines_of, put, written
 
 ROLL = "189"
@@ -222,23 +221,18 @@ def test_a_recorded_answer_leads_the_call_even_where_it_is_another_one(tmp_path:
     assert (reply.path, reply.expected, reply.observed) == ("reply.error", "timeout", MISSING)
 
 
-def test_a_flag_does_not_pass_for_a_number(tmp_path: Path) -> None:
+def test_a_flag_does_not_pass_for_a_number(tmp_path: Path, golden) -> None:
     result = replay_paths([changed(tmp_path, ROLL, 3, put("state.segment_seq.0.1", True))])
 
-    assert result.malformed[0].reason == "state.segment_seq is true, not an integer"
+    golden("replay", result.malformed[0].reason, "state.segment_seq")
 
 
-def test_a_difference_reads_as_place_values_and_clause(tmp_path: Path) -> None:
+def test_a_difference_reads_as_place_values_and_clause(tmp_path: Path, golden) -> None:
     path = changed(tmp_path, ROLL, 3, put("state.offsets.0.1", 7))
 
     text = replay_paths([path]).differences[0].text()
 
-    assert text.splitlines() == [
-        f"{path}:5: produce of a (call 3) differs at state.offsets[t.0]",
-        "  expected 2",
-        "  observed 7",
-        f"  PRD-19: {sentence_of('PRD-19')}",
-    ]
+    golden("replay", text.splitlines())
 
 
 def test_a_state_that_is_not_shown_hides_no_call_after_it(tmp_path: Path) -> None:
@@ -249,7 +243,7 @@ def test_a_state_that_is_not_shown_hides_no_call_after_it(tmp_path: Path) -> Non
 
 
 def test_what_moves_a_terminal_is_escaped_in_a_difference_and_in_a_complaint(
-    tmp_path: Path,
+    tmp_path: Path, golden
 ) -> None:
     lines = lines_of(ROLL)
     lines[2] |= {"frontend": "a\n\x1b[2J", "call": "fly\x1b"}
@@ -261,9 +255,7 @@ def test_what_moves_a_terminal_is_escaped_in_a_difference_and_in_a_complaint(
     differs = replay_paths([written(tmp_path, lines, "d\ne")]).differences[0]
 
     assert complaint.text().isprintable()
-    assert complaint.text().endswith(
-        r'c\x1b.jsonl:3: call is "fly\x1b", which the format does not have'
-    )
+    golden("replay", complaint.text(), "\\x1b.jsonl:3")
     assert len(differs.text().splitlines()) == len(differs.text().split("\n")) == 5
     assert all(line.isprintable() for line in differs.text().split("\n"))
 

@@ -87,37 +87,38 @@ def test_one_path_is_no_list_of_letters() -> None:
 
 
 @pytest.mark.parametrize("what", [b"a.jsonl", None, 7, [None], [b"a.jsonl"], ["a", 7]])
-def test_what_is_no_path_is_a_type_error(what: object) -> None:
-    with pytest.raises(TypeError, match=r"^a recording is given as str or Path, not as "):
+def test_what_is_no_path_is_a_type_error(what: object, golden) -> None:
+    with golden.raises("replay", TypeError):
         replay_paths(what)  # type: ignore[arg-type] # that is the point
 
 
 @pytest.mark.parametrize(
-    ("path", "said"),
+    "path",
     [
-        ("", '"": an empty path names no file'),
-        ("a\0b", "a\\x00b: a path holds no NUL character"),
-        ("\ud800", "\\ud800: a path with half a surrogate pair names no file"),
-        ("a" * 5000, f"{'a' * 5000}: File name too long"),
+        "",
+        "a\0b",
+        "\ud800",
+        "a" * 5000,
     ],
 )
-def test_a_path_that_no_file_can_have_is_named(path: str, said: str) -> None:
+def test_a_path_that_no_file_can_have_is_named(path: str, golden) -> None:
     result = replay_paths([path, GOOD])
 
-    assert [one.text() for one in result.malformed] == [said]
+    (complaint,) = result.malformed
+    golden("replay", complaint.text())
     assert (result.exit_code, result.agree) == (2, len(lines_of("188")) - 1)
 
 
 def test_a_folder_without_recordings_is_named_and_nothing_is_selected(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], golden
 ) -> None:
     for paths in ([tmp_path], [GOOD, tmp_path]):
         assert replay_paths(paths).verdict == "empty"
 
     code = run(["replay", str(tmp_path)])
 
-    said = f"malachi-model: {tmp_path}: no .jsonl file in this folder: nothing to replay\n"
-    assert (code, capsys.readouterr().err) == (5, said)
+    assert code == 5
+    golden("replay", capsys.readouterr().err, tmp_path)
 
 
 def test_an_interrupt_between_files_keeps_what_was_judged() -> None:

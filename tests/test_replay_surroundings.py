@@ -46,12 +46,12 @@ def test_a_log_that_should_be_gone_is_a_difference(tmp_path: Path) -> None:
     assert call.first.path == "store[t.0.0]"
 
 
-def test_a_snapshot_that_nobody_took_is_named(tmp_path: Path) -> None:
+def test_a_snapshot_that_nobody_took_is_named(tmp_path: Path, golden) -> None:
     lines = appended(lines_of(NUMBER), "refresh", {"snapshot": "s9"})
 
     [complaint] = replay_paths([written(tmp_path, lines)]).malformed
 
-    assert complaint.reason == 'no snapshot is named "s9"'
+    golden("replay", complaint.reason, '"s9"')
 
 
 LOG = [["t", 0], 0]
@@ -65,34 +65,22 @@ LISTED = {
 
 
 @pytest.mark.parametrize(
-    ("call", "args", "reason"),
+    ("call", "args"),
     [
-        ("store_fence", {"segment": LOG, "start_offset": None}, "args.start_offset is null"),
-        (
-            "store_append",
-            {"segment": LOG, "records": [], "base_offset": "x"},
-            'args.base_offset is "x"',
-        ),
-        (
-            "store_force",
-            {"segment": LOG, "records": [], "base_offset": -1},
-            "args.base_offset is -1",
-        ),
-        (
-            "request_rolls",
-            {"segments": [{**LISTED, "wings": 2}]},
-            'args.segments has the unknown field "wings"',
-        ),
+        ("store_fence", {"segment": LOG, "start_offset": None}),
+        ("store_append", {"segment": LOG, "records": [], "base_offset": "x"}),
+        ("store_force", {"segment": LOG, "records": [], "base_offset": -1}),
+        ("request_rolls", {"segments": [{**LISTED, "wings": 2}]}),
     ],
 )
 def test_an_argument_of_another_shape_is_refused_though_nothing_hangs_on_it(
-    tmp_path: Path, call: str, args: dict[str, Any], reason: str
+    tmp_path: Path, call: str, args: dict[str, Any], golden
 ) -> None:
     lines = appended(lines_of(NUMBER), call, args)
 
     [complaint] = replay_paths([written(tmp_path, lines)]).malformed
 
-    assert complaint.reason.startswith(reason)
+    golden("replay", complaint.reason)
 
 
 def test_a_command_to_an_authority_without_vnodes_answers_no_vnode(tmp_path: Path) -> None:
@@ -130,7 +118,7 @@ def test_a_policy_that_is_no_policy_is_refused(tmp_path: Path) -> None:
     assert replay_paths([written(tmp_path, lines)]).verdict == "agrees"
 
 
-def test_an_exception_of_the_reference_is_a_reply_that_no_recording_has() -> None:
+def test_an_exception_of_the_reference_is_a_reply_that_no_recording_has(golden) -> None:
     def broken(_turn: Turn, _args: object) -> object:
         raise ZeroDivisionError("by nought")
 
@@ -138,4 +126,5 @@ def test_an_exception_of_the_reference_is_a_reply_that_no_recording_has() -> Non
 
     reply = make(Turn(running, "a", Environment(running.world)), entry_of("restart"), {}, broken)
 
-    assert reply == {"raise": "ZeroDivisionError in the reference: by nought"}
+    assert list(reply) == ["raise"]
+    golden("replay", reply["raise"], "ZeroDivisionError", "by nought")

@@ -148,12 +148,12 @@ def test_workers_play_the_seeds_that_the_caller_would(dask, copy):
     assert report["holes"] or report["departures"]  # without faults, only the edit does harm
 
 
-def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(dask, copy):
+def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(dask, copy, golden):
     with dask.with_accident("process") as option:
         done = copy.run("check", BROKEN, *option)
 
     assert done.returncode == Exit.UNFINISHED
-    assert f"work is missing: {BROKEN}: signal 9" in done.stderr
+    golden("check", done.stderr, BROKEN)
     assert done.stdout.splitlines()[0] == f"{BROKEN}: not searched"
     assert "holds" not in done.stdout
 
@@ -183,7 +183,7 @@ def test_workers_find_an_edited_rule_broken_as_the_caller_does_though_one_is_kil
     assert report["scopes"][2]["trace"] == local["scopes"][2]["trace"]
 
 
-def test_an_address_without_a_scheduler_gets_one_line(copy, monkeypatch):
+def test_an_address_without_a_scheduler_gets_one_line(copy, monkeypatch, golden):
     monkeypatch.setitem(copy.variables, "DASK_DISTRIBUTED__COMM__TIMEOUTS__CONNECT", "0.2s")
     with socket.socket() as ours:
         ours.bind(("127.0.0.1", 0))
@@ -191,30 +191,30 @@ def test_an_address_without_a_scheduler_gets_one_line(copy, monkeypatch):
 
     (line,) = done.stderr.splitlines()
     assert done.returncode == Exit.USAGE
-    assert "no Dask scheduler answers at 127.0.0.1" in line
+    golden("check", line, "127.0.0.1")
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    "arguments",
     [
-        ("check roll", "pip install 'malachi-model[dask]'"),
-        ("check roll --checkpoint kept", "--checkpoint is for this machine"),
-        ("check roll --data symbolic", "--scheduler and --data symbolic"),
-        ("cluster --events log", "hold one run"),
-        ("cluster true", "cannot send an adapter"),
+        "check roll",
+        "check roll --checkpoint kept",
+        "check roll --data symbolic",
+        "cluster --events log",
+        "cluster true",
     ],
 )
-def test_what_workers_cannot_do_is_refused_in_one_line(arguments, said, capsys, monkeypatch):
+def test_what_workers_cannot_do_is_refused_in_one_line(arguments, capsys, monkeypatch, golden):
     monkeypatch.setitem(sys.modules, "dask", None)
 
     assert run([*arguments.split(), "--scheduler", "unused"]) == Exit.USAGE
     (line,) = capsys.readouterr().err.splitlines()
-    assert said in line
+    golden(arguments.split(), line)
 
 
-def test_an_edit_that_the_workers_would_not_get_is_refused(copy, capsys, monkeypatch):
+def test_an_edit_that_the_workers_would_not_get_is_refused(copy, capsys, monkeypatch, golden):
     monkeypatch.setitem(sys.modules, "dask", None)
     monkeypatch.chdir(copy.root)
 
     assert run(["cluster", "--scheduler", "unused"]) == Exit.USAGE
-    assert f"the workers would not get {copy.root / ROLLING}" in capsys.readouterr().err
+    golden("cluster", capsys.readouterr().err, copy.root / ROLLING)

@@ -210,15 +210,15 @@ def test_a_small_step_beyond_a_bound_is_counted_again(beyond: Beyond) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "said"),
+    "name",
     [
-        ("rol:faults=2", "there is no scope 'rol': did you mean roll"),
-        ("roll:tries=2", "batches=N+N, segments=N, refreshes=N+N, rollat=N, faults=N; N is one"),
-        ("crowd:faults=12", "segments=N, refreshes=N+N+N, rollat=N, faults=N; N is one digit"),
-        ("healing:late=2", "reads=N, faults=N, stops=1, misses=1, turns=1, breaks=1, late=1"),
-        ("settling:faults=1", "settling has one size, and takes no settings"),
+        "rol:faults=2",
+        "roll:tries=2",
+        "crowd:faults=12",
+        "healing:late=2",
+        "settling:faults=1",
     ],
 )
-def test_a_name_of_another_size_is_told_the_settings_that_there_are(name: str, said: str) -> None:
+def test_a_name_of_another_size_is_told_the_settings_that_there_are(name: str, golden) -> None:
     assert scope_named(name) is None
-    assert said in no_such_scope(name)
+    golden("scopes", no_such_scope(name))

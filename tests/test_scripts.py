@@ -36,32 +36,32 @@ def built(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    "line",
     [
-        ('first = ["f1 produce a0"]', "did you mean 'produces'"),
-        ('first = ["f1 produces a0b1"]', "is no act"),
-        ('first = ["f1 merges r0"]', "is no act"),
-        ('first = ["f1 commits r1 for g"]', "is no act"),
-        ('first = ["f1 commits r0 at start, r0 of u at start for g"]', "is no act"),
-        ('first = ["f3 rolls"]', "set more `frontends`"),
-        ('first = ["b2 stops"]', "there is only b1"),
-        ('last = ["f1 produces x0", "the audit"]', "both produce x0"),
-        ('first = ["f1 produces a0, but the fence fails"]', "'the batch is lost'"),
-        ('first = ["f1 fences, but the fence fails"]', "can meet no fault"),
-        ('first = "f1 rolls"', "a list of strings"),
-        ('together = ["f1 rolls"]', "a list of lists of strings"),
-        ('unreliable = ["fence"]', "did you mean fences"),
-        ('unreliable = ["fences"]', "world.faults"),
-        ("broker = 2", "did you mean brokers"),
-        ("roll_at = -1", "natural number"),
-        ("vnodes = 3", "from 1 to 2"),
-        ("replicas = 3", "majority"),
-        ("last = []", "nothing happens"),
-        ("first = [f1 rolls]", "not TOML"),
+        'first = ["f1 produce a0"]',
+        'first = ["f1 produces a0b1"]',
+        'first = ["f1 merges r0"]',
+        'first = ["f1 commits r1 for g"]',
+        'first = ["f1 commits r0 at start, r0 of u at start for g"]',
+        'first = ["f3 rolls"]',
+        'first = ["b2 stops"]',
+        'last = ["f1 produces x0", "the audit"]',
+        'first = ["f1 produces a0, but the fence fails"]',
+        'first = ["f1 fences, but the fence fails"]',
+        'first = "f1 rolls"',
+        'together = ["f1 rolls"]',
+        'unreliable = ["fence"]',
+        'unreliable = ["fences"]',
+        "broker = 2",
+        "roll_at = -1",
+        "vnodes = 3",
+        "replicas = 3",
+        "last = []",
+        "first = [f1 rolls]",
     ],
 )
-def test_a_mistake_is_one_line_with_its_place(built, line, said):
-    with pytest.raises(MistakeError, match=f"scopes.toml:4: .*{re.escape(said)}") as raised:
+def test_a_mistake_is_one_line_with_its_place(built, line, golden):
+    with golden.raises("check", MistakeError, "scopes.toml:4") as raised:
         built(f"{HEAD}{line}\n")
 
     assert explained(raised.value) == (str(raised.value), Exit.USAGE)
@@ -97,9 +97,9 @@ def test_check_refuses_a_script_whose_fault_never_happens(monkeypatch, capsys):
     assert "broken" not in out
 
 
-def test_a_script_is_not_searched_with_unknown_sizes(capsys):
+def test_a_script_is_not_searched_with_unknown_sizes(capsys, golden):
     assert run(["check", "client-roll", "--data=symbolic"]) == Exit.USAGE
-    assert "its script names each record" in capsys.readouterr().err
+    golden("check", capsys.readouterr().err)
 
 
 @pytest.mark.slow_except(every=2)

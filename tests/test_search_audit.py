@@ -97,20 +97,20 @@ def spying() -> Model:
     return replace(with_rule(read), steps=(*with_rule(read).steps, leaving))
 
 
-def test_a_rule_that_reads_what_it_does_not_declare_is_named() -> None:
+def test_a_rule_that_reads_what_it_does_not_declare_is_named(golden) -> None:
     found = complaints(spying())
 
     assert ("undeclared read", "step s") in found
     assert "step s answers 'it sees " in texts(spying())
-    assert "step leave can reach last, which changes while rules run" in texts(spying())
+    golden("check", texts(spying()))
 
 
-def test_a_search_refuses_an_undeclared_read_without_any_audit() -> None:
-    with pytest.raises(ModelError, match="step s answers differently for the same values"):
+def test_a_search_refuses_an_undeclared_read_without_any_audit(golden) -> None:
+    with golden.raises("check", ModelError):
         search(spying())
 
 
-def test_a_rule_that_assigns_outside_of_itself_is_named() -> None:
+def test_a_rule_that_assigns_outside_of_itself_is_named(golden) -> None:
     calls = 0
 
     def rule(left: int) -> list[Outcome]:
@@ -119,7 +119,7 @@ def test_a_rule_that_assigns_outside_of_itself_is_named() -> None:
         return [Outcome("as before", (left,))]
 
     assert ("undeclared write", "step s") in complaints(with_rule(rule))
-    assert "step s assigns to calls, which lies outside of it" in texts(with_rule(rule))
+    golden("check", texts(with_rule(rule)))
 
 
 CALLS = 0
@@ -137,11 +137,11 @@ def counting() -> None:
     CALLS += 1
 
 
-def test_an_assignment_by_a_function_that_the_rule_calls_is_found_too() -> None:
-    assert "step s assigns to CALLS, which lies outside of it" in texts(with_rule(calling))
+def test_an_assignment_by_a_function_that_the_rule_calls_is_found_too(golden) -> None:
+    golden("check", texts(with_rule(calling)))
 
 
-def test_a_rule_that_changes_a_value_it_is_given_is_named() -> None:
+def test_a_rule_that_changes_a_value_it_is_given_is_named(golden) -> None:
     def rule(box: Loose) -> list[Outcome]:
         box.inside += 1
         return []
@@ -152,7 +152,7 @@ def test_a_rule_that_changes_a_value_it_is_given_is_named() -> None:
     )
 
     assert ("undeclared write", "step s") in complaints(model)
-    assert "step s changes the value of box that it is given" in texts(model)
+    golden("check", texts(model))
 
 
 def test_a_rule_that_draws_or_counts_answers_differently() -> None:
@@ -195,22 +195,22 @@ def test_a_rule_that_answers_in_the_order_of_a_set_answers_differently() -> None
 
 
 @pytest.mark.parametrize(
-    ("value", "why"),
+    "value",
     [
-        ([1], "a list can change"),
-        ((1, {2}), "a set can change"),
-        (Fixed(bytearray()), "a bytearray can change"),
-        (Loose(1), "Loose is a dataclass that is not frozen"),
-        (Fixed(object()), "a object is equal only to itself"),
-        ((float("nan"),), "nan is not equal to itself"),
-        (lambda: 0, "a function is equal only to itself"),
-        (Map({1: Loose(1)}), "Loose is a dataclass that is not frozen"),
-        (Map({Loose(1): 1}), "Loose is a dataclass that is not frozen"),
+        [1],
+        (1, {2}),
+        Fixed(bytearray()),
+        Loose(1),
+        Fixed(object()),
+        (float("nan"),),
+        lambda: 0,
+        Map({1: Loose(1)}),
+        Map({Loose(1): 1}),
     ],
     ids=type_name,
 )
-def test_a_value_that_can_change_is_told_from_one_that_cannot(value: object, why: str) -> None:
-    assert why_mutable(value) == why
+def test_a_value_that_can_change_is_told_from_one_that_cannot(value: object, golden) -> None:
+    golden("check", why_mutable(value))
 
 
 @pytest.mark.parametrize(
@@ -237,38 +237,38 @@ def test_a_constant_value_is_equal_to_a_fresh_one(value: object) -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "why"),
+    "value",
     [
-        ([1], "a list can change"),
-        (Loose(1), "Loose is a dataclass that is not frozen"),
-        (object(), "a object is equal only to itself"),
+        [1],
+        Loose(1),
+        object(),
     ],
     ids=["unhashable", "loose", "single"],
 )
-def test_a_part_value_that_can_change_is_named_with_its_step(value: object, why: str) -> None:
+def test_a_part_value_that_can_change_is_named_with_its_step(value: object, golden) -> None:
     def rule(left: int) -> list[Outcome]:
         return [Outcome("changeable", (value,))] if left == 0 else []
 
     assert ("not constant", "step s") in complaints(with_rule(rule))
-    assert why in texts(with_rule(rule))
-    with pytest.raises(ModelError, match="s: the value of left"):
+    golden("check", texts(with_rule(rule)))
+    with golden.raises("check", ModelError):
         search(with_rule(rule))
 
 
-def test_an_initial_value_that_can_change_is_named() -> None:
+def test_an_initial_value_that_can_change_is_named(golden) -> None:
     model = counters(initial={"left": 0, "right": Loose(0)}, steps=counters().steps[:1])
 
     assert complaints(model) == {("not constant", "the initial state")}
-    with pytest.raises(ModelError, match="the initial state: the value of right is not constant"):
+    with golden.raises("check", ModelError):
         search(model)
 
 
-def test_equal_values_of_two_kinds_are_told() -> None:
+def test_equal_values_of_two_kinds_are_told(golden) -> None:
     def rule(left: int) -> list[Outcome]:
         return [Outcome("truth", (left == left,))] if left > 0 else []  # noqa: PLR0124 - any truth
 
     assert ("two kinds of equal", "step s") in complaints(with_rule(rule))
-    assert "left takes True, equal to a value of another kind" in texts(with_rule(rule))
+    golden("check", texts(with_rule(rule)))
 
 
 def answering(answer: object, left: int) -> object:
@@ -277,31 +277,28 @@ def answering(answer: object, left: int) -> object:
 
 
 @pytest.mark.parametrize(
-    ("answer", "text"),
+    "answer",
     [
-        (
-            [Outcome("two", (1, 2))],
-            "step s returns 2 values for the 1 state variables that it writes",
-        ),
-        (None, "step s returns a NoneType, not a list or a tuple"),
-        (iter(()), "step s returns a tuple_iterator, not a list or a tuple"),
-        ([("bare", (1,))], r"step s returns \('bare', \(1,\)\), which is not an Outcome"),
+        [Outcome("two", (1, 2))],
+        None,
+        iter(()),
+        [("bare", (1,))],
     ],
     ids=["values", "none", "iterator", "tuple"],
 )
-def test_an_answer_of_the_wrong_shape_is_told(answer: object, text: str) -> None:
+def test_an_answer_of_the_wrong_shape_is_told(answer: object, golden) -> None:
     model = with_rule(partial(answering, answer))  # type: ignore[arg-type] # on purpose
 
     assert ("wrong shape", "step s") in complaints(model)
-    assert text.replace("\\", "") in texts(model)
-    with pytest.raises(ModelError, match=text):
+    golden("check", texts(model))
+    with golden.raises("check", ModelError):
         search(model)
 
 
-def test_a_label_that_is_no_text_is_told() -> None:
+def test_a_label_that_is_no_text_is_told(golden) -> None:
     model = with_rule(lambda left: [Outcome(left, (left,))])
 
-    assert "step s labels an outcome 0, which is no text" in texts(model)
+    golden("check", texts(model))
 
 
 def failing(*_values: object) -> bool:
@@ -341,11 +338,11 @@ def test_a_judge_that_raises_is_told_by_name(who: str) -> None:
 
 
 @pytest.mark.parametrize("who", list(judged(silent)))
-def test_a_judge_that_says_neither_yes_nor_no_is_told_by_name(who: str) -> None:
+def test_a_judge_that_says_neither_yes_nor_no_is_told_by_name(who: str, golden) -> None:
     model = replace(counters(), **judged(silent)[who])
 
     assert ("wrong shape", who) in complaints(model)
-    with pytest.raises(ModelError, match="returns None, not True or False"):
+    with golden.raises("check", ModelError):
         search(model)
 
 
@@ -365,15 +362,15 @@ def test_a_rule_that_raises_is_told_by_the_name_of_its_step() -> None:
     assert ("fails", "step s") in complaints(with_rule(failing_rule))
 
 
-def test_a_step_law_that_looks_at_an_undeclared_part_is_told() -> None:
+def test_a_step_law_that_looks_at_an_undeclared_part_is_told(golden) -> None:
     def holds(_step: Step, before: Parts, _after: Parts) -> bool:
         return before["right"] is not None
 
     found = audit(counters(step_laws=(StepLaw("k", "T-1", "It holds.", frozenset(), holds),)))
 
     assert [each.kind for each in found] == ["undeclared read"]
-    assert found[0].who == "the step invariant k, asked of left up,"
-    assert found[0].text == "the step invariant k, asked of left up, reads right, undeclared"
+    assert found[0].text.startswith(found[0].who)
+    golden("check", found[0].text)
 
 
 def test_a_name_that_the_model_does_not_have_ends_the_audit() -> None:

@@ -3,6 +3,7 @@
 import errno
 import os
 import random
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -71,7 +72,7 @@ def test_rows_go_to_files_before_the_next_growth_would_pass_the_budget(
 
 
 def test_a_search_stops_where_even_what_is_no_row_does_not_fit(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     budget = Budget(100 << 20, tmp_path)
     monkeypatch.setattr(budgets, "resident", lambda: 150 << 20)
@@ -80,7 +81,7 @@ def test_a_search_stops_where_even_what_is_no_row_does_not_fit(
 
     assert stop is not None
     assert stop.reason == "memory"
-    assert stop.sentence == "what cannot be kept in files takes 150 MB, and 100 MB are allowed"
+    golden("check", stop.sentence, "150", "100")
 
 
 @pytest.mark.slow
@@ -137,7 +138,7 @@ def test_rows_of_a_log_that_had_to_move_are_the_same_rows(tmp_path: Path) -> Non
 
 
 def test_without_a_budget_a_search_ends_before_the_system_would_end_it(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     budget, owners = budget_for(None, None), [Partition(1), Partition(1)]
     held = [budget.most - owners[0].growth, budget.most + 1]
@@ -151,7 +152,7 @@ def test_without_a_budget_a_search_ends_before_the_system_would_end_it(
     for stop in stops:
         assert stop is not None
         assert stop.reason == "memory"
-        assert "--memory SIZE keeps what does not fit on the disk" in stop.sentence
+        golden("check", re.sub(r"\d[\d,]*", "N", stop.sentence), "--memory")
 
 
 @pytest.mark.parametrize(
@@ -180,7 +181,7 @@ def test_the_limit_of_a_container_is_the_memory_that_there_is(
 
 
 def test_rows_that_do_not_fit_go_to_no_folder_in_memory(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     in_memory, lasting, warned = tmp_path / "memory", tmp_path / "lasting", list[str]()
     in_memory.mkdir()
@@ -194,9 +195,8 @@ def test_rows_that_do_not_fit_go_to_no_folder_in_memory(
     assert folder_for_rows(None, warned.append) == lasting
     assert folder_for_rows(tmp_path, warned.append) == tmp_path
 
-    assert [line.partition(":")[0] for line in warned] == [
-        f"the files in {in_memory} are in memory"
-    ] * 2
+    assert len(warned) == 2
+    golden("check", warned, in_memory)
     assert all("--spill" in line for line in warned)
 
 

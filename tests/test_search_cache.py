@@ -76,7 +76,7 @@ def test_nothing_half_written_is_left_behind(
     assert list(own_folder.iterdir()) == [fresh]
 
 
-def test_a_user_without_a_home_has_no_such_files(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_user_without_a_home_has_no_such_files(monkeypatch: pytest.MonkeyPatch, golden) -> None:
     def unknown(_user: int) -> None:
         raise KeyError
 
@@ -85,7 +85,7 @@ def test_a_user_without_a_home_has_no_such_files(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(pwd, "getpwuid", unknown)
 
     assert read_file("code.json") is None
-    with pytest.raises(OSError, match=f"set {FOLDER_VARIABLE} to a cache folder"):
+    with golden.raises("check", OSError):
         write_file("code.json", "")
-    with pytest.raises(OSError, match="no home folder is known"):
+    with golden.raises("check", OSError):
         cache_folder()

@@ -114,32 +114,32 @@ def test_twenty_kills_change_nothing(tmp_path: Path) -> None:
     assert last.stdout.endswith(whole)
 
 
-def test_a_checkpoint_of_other_rules_is_refused_by_name(tmp_path: Path) -> None:
+def test_a_checkpoint_of_other_rules_is_refused_by_name(tmp_path: Path, golden) -> None:
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
 
-    with pytest.raises(CheckpointError, match="for other rules than counters has now"):
+    with golden.raises("check", CheckpointError):
         search(counters(81), options=options(tmp_path, plain_states=50, resume=True))
 
 
 def test_rules_that_answer_otherwise_are_refused_though_they_look_the_same(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     monkeypatch.setattr(fingerprints, "told_of", lambda *_, **__: "")
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
 
-    with pytest.raises(CheckpointError, match="for other rules than counters has now"):
+    with golden.raises("check", CheckpointError):
         search(counters(12), options=options(tmp_path, plain_states=50, resume=True))
 
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("name", ["rows-0-0", "rows-0-1", "calls"])
-def test_a_damaged_checkpoint_is_refused(tmp_path: Path, name: str) -> None:
+def test_a_damaged_checkpoint_is_refused(tmp_path: Path, name: str, golden) -> None:
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
     path = next(tmp_path.glob(f"*/{name}"))
     data = path.read_bytes()
     path.write_bytes(data[:-9] + bytes([data[-9] ^ 1]) + data[-8:])
 
-    with pytest.raises(CheckpointError, match=f"{name} is damaged; remove the folder"):
+    with golden.raises("check", CheckpointError):
         search(counters(80), options=options(tmp_path, plain_states=50, resume=True))
 
 
@@ -160,7 +160,7 @@ def test_a_checkpoint_of_another_version_or_no_checkpoint_at_all_is_refused(
 @pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", ["firsts", "ends", "counts", "transitions", "plain_states"])
 def test_a_checkpoint_that_says_other_numbers_than_were_kept_is_refused(
-    tmp_path: Path, name: str
+    tmp_path: Path, name: str, golden
 ) -> None:
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
     path = tmp_path / "counters" / STATE
@@ -168,18 +168,20 @@ def test_a_checkpoint_that_says_other_numbers_than_were_kept_is_refused(
     other = [each + 1 for each in given[name]] if isinstance(given[name], list) else given[name] + 1
     path.write_text(json.dumps({**given, name: other}), "utf-8")
 
-    with pytest.raises(CheckpointError, match=r"state\.json is damaged; remove the folder"):
+    with golden.raises("check", CheckpointError):
         search(counters(80), options=options(tmp_path, plain_states=50, resume=True))
 
 
 @pytest.mark.slow
-def test_where_there_is_no_checkpoint_the_search_begins_anew_and_says_so(tmp_path: Path) -> None:
+def test_where_there_is_no_checkpoint_the_search_begins_anew_and_says_so(
+    tmp_path: Path, golden
+) -> None:
     said: list[str] = []
 
     report = search(counters(80), options=options(tmp_path, resume=True, warn=said.append))
 
     assert report.verdict == "holds"
-    assert said == [f"no checkpoint in {tmp_path / 'counters'}: the search begins anew"]
+    golden("check", said)
 
 
 def test_rows_that_do_not_fit_into_memory_go_to_the_disk(tmp_path: Path) -> None:
@@ -206,7 +208,7 @@ def test_a_search_on_disk_counts_the_same(tmp_path: Path, monkeypatch: pytest.Mo
 
 @pytest.mark.slow
 def test_a_full_disk_is_a_clean_stop_from_which_the_search_goes_on(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     room = iter(range(12))
     take = os.posix_fallocate
@@ -228,12 +230,12 @@ def test_a_full_disk_is_a_clean_stop_from_which_the_search_goes_on(
 
     assert (stopped.verdict, stopped.stopped_by) == ("unfinished", "disk")
     (line,) = said
-    assert line.startswith(f"no room for states in {tmp_path}: No space left on device; ")
+    golden("check", line, tmp_path)
     assert counts(last) == WHOLE
 
 
 def test_a_disk_that_is_full_from_the_start_is_a_clean_stop_as_well(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     def fallocate(_file: int, _start: int, _size: int) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
@@ -249,7 +251,7 @@ def test_a_disk_that_is_full_from_the_start_is_a_clean_stop_as_well(
 
     assert (stopped.verdict, stopped.stopped_by) == ("unfinished", "disk")
     (line,) = said
-    assert line.startswith(f"no room for states in {tmp_path}: No space left on device; ")
+    golden("check", line, tmp_path)
 
 
 @pytest.mark.slow

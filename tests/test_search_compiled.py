@@ -282,7 +282,7 @@ def test_damaged_machine_code_is_not_run(tmp_path: Path, monkeypatch: pytest.Mon
 
 
 def test_a_search_says_once_why_its_machine_code_is_not_kept(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     (tmp_path / "file").write_text("", "utf-8")
     monkeypatch.setattr(machinecode, "machine_code", lambda *_: b"code")
@@ -294,12 +294,11 @@ def test_a_search_says_once_why_its_machine_code_is_not_kept(
 
     assert codes == [b"code"] * 2
     (line,) = said
-    assert line.startswith("machine code is compiled anew each time: ")
-    assert line.endswith(f"Not a directory; name another folder by {FOLDER_VARIABLE}")
+    golden("check", line, FOLDER_VARIABLE)
 
 
 def test_a_compiler_that_would_get_too_little_memory_is_not_begun(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden
 ) -> None:
     monkeypatch.setenv(FOLDER_VARIABLE, str(tmp_path))
     monkeypatch.setattr(machinecode, "_made", {})
@@ -309,7 +308,7 @@ def test_a_compiler_that_would_get_too_little_memory_is_not_begun(
     report = search(fencecore(2, 1, 1), options=compiled(warn=said.append))
 
     assert same(report, search(fencecore(2, 1, 1), options=PLAIN))
-    assert [line.partition(" MB")[0] for line in said] == ["ulimit -v leaves 10"]
+    golden("check", [line.partition(" MB")[0] for line in said])
 
 
 def test_a_kernel_does_in_machine_code_what_it_does_in_python() -> None:

@@ -97,6 +97,6 @@ def test_random_kernels_do_in_machine_code_what_they_do_in_python(seed):
         "for x in range(0, 9, 2): x = 1",
     ],
 )
-def test_what_no_kernel_may_use_is_refused(line):
-    with pytest.raises(SyntaxError, match="a kernel cannot use"):
+def test_what_no_kernel_may_use_is_refused(line, golden):
+    with golden.raises("check", SyntaxError):
         machine_code(f"def f(context):\n    {line}\n", {}, ["f"])

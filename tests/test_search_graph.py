@@ -136,8 +136,8 @@ def test_a_minimised_view_merges_what_only_silent_steps_tell_apart() -> None:
     assert edges_of(minimised) == [(0, 1, "the letter arrives")]
 
 
-def test_a_view_of_a_part_that_is_not_there_is_refused() -> None:
-    with pytest.raises(ModelError, match="its states have no part named 'sender'"):
+def test_a_view_of_a_part_that_is_not_there_is_refused(golden) -> None:
+    with golden.raises("graph", ModelError, "'sender'"):
         projected(reachable(relay()), ["sender"])
 
 
@@ -297,24 +297,24 @@ def test_the_command_looks_around_the_counterexample(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "said"),
+    ("arguments", "code"),
     [
-        (["--max-states", "5"], Exit.UNFINISHED, "toy has more than 5 states: give a smaller"),
-        (["--minimise"], Exit.USAGE, "--minimise needs --project"),
-        (["--project", "lef"], Exit.USAGE, "there is no part 'lef': did you mean left?"),
-        (["--where", "left"], Exit.USAGE, "--where 'left' is not of the form PART=VALUE"),
-        (["--where", "up=1"], Exit.USAGE, "there are left, right"),
-        (["--where", "left=9"], Exit.NOTHING, "no state is left"),
-        (["--around", "1"], Exit.NOTHING, "toy has no counterexample"),
-        (["-o", "no/such/place"], Exit.USAGE, "no/such/place cannot be written"),
+        (["--max-states", "5"], Exit.UNFINISHED),
+        (["--minimise"], Exit.USAGE),
+        (["--project", "lef"], Exit.USAGE),
+        (["--where", "left"], Exit.USAGE),
+        (["--where", "up=1"], Exit.USAGE),
+        (["--where", "left=9"], Exit.NOTHING),
+        (["--around", "1"], Exit.NOTHING),
+        (["-o", "no/such/place"], Exit.USAGE),
     ],
 )
 def test_what_the_command_cannot_do_is_one_line_and_an_exit_code(
     arguments: list[str],
     code: Exit,
-    said: str,
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
+    golden,
 ) -> None:
     stands_for(monkeypatch, counters())
 
@@ -322,7 +322,7 @@ def test_what_the_command_cannot_do_is_one_line_and_an_exit_code(
 
     (line,) = capsys.readouterr().err.splitlines()
     assert found == code
-    assert said in line
+    golden("graph", line)
 
 
 @pytest.mark.slow

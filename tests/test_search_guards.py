@@ -38,32 +38,32 @@ def test_a_guard_spares_rules_and_no_state(engine: str) -> None:
 
 
 @pytest.mark.parametrize("engine", ["plain", "compiled"])
-def test_a_guard_that_shuts_out_an_outcome_is_refused(engine: str) -> None:
+def test_a_guard_that_shuts_out_an_outcome_is_refused(engine: str, golden) -> None:
     options = Options(engine="plain" if engine == "plain" else "compiled", plain_states=2)
 
-    with pytest.raises(ModelError, match=r"the guard of step left up is false, but .*'2 goes up'"):
+    with golden.raises("check", ModelError):
         search(guarded(TIGHT), options=options)
 
 
-def test_the_audit_finds_a_guard_that_shuts_out_an_outcome() -> None:
+def test_the_audit_finds_a_guard_that_shuts_out_an_outcome(golden) -> None:
     (complaint,) = audit(guarded(TIGHT))
 
     assert complaint.kind == "shuts out"
-    assert complaint.who == "the guard of step left up"
+    golden("check", complaint.who)
 
 
 def test_the_audit_has_nothing_against_a_guard_that_agrees_with_its_rule() -> None:
     assert audit(guarded(LOOSE)) == ()
 
 
-def test_a_guard_reads_what_its_step_reads() -> None:
-    with pytest.raises(ModelError, match="the guard of step left up reads 'right'"):
+def test_a_guard_reads_what_its_step_reads(golden) -> None:
+    with golden.raises("check", ModelError, "'right'"):
         check_contract(guarded(replace(LOOSE, reads=("right",))))
 
 
-def test_a_guard_that_raises_is_named() -> None:
+def test_a_guard_that_raises_is_named(golden) -> None:
     def fail(_left: int) -> bool:
         raise ValueError("no")
 
-    with pytest.raises(ModelError, match="the guard of step left up raises ValueError"):
+    with golden.raises("check", ModelError):
         search(guarded(Guard(("left",), fail)))

@@ -72,7 +72,7 @@ def test_a_bound_that_a_part_of_the_states_does_not_hit_is_unknown() -> None:
     assert felt(broken)["sum"] == "unknown"
 
 
-def test_a_search_with_reduction_is_the_whole_search_and_keeps_its_limits() -> None:
+def test_a_search_with_reduction_is_the_whole_search_and_keeps_its_limits(golden) -> None:
     model, warned = fencecore(2, 1, 1), []
 
     whole = search(model)
@@ -80,7 +80,8 @@ def test_a_search_with_reduction_is_the_whole_search_and_keeps_its_limits() -> N
     called = with_reduction(model, Limits(), None)
 
     assert {replace(each, seconds=0) for each in (asked, called)} == {replace(whole, seconds=0)}
-    assert ["all states are searched" in each for each in warned] == [True]
+    assert len(warned) == 1
+    golden("check", warned)
     assert with_reduction(model, Limits(max_states=1), None).stopped_by == "max_states"
 
 
@@ -93,13 +94,13 @@ def test_a_search_up_to_symmetry_feels_what_a_whole_one_feels() -> None:
     assert felt(search(model)) == {"frontends": "always", "segments": "hit", "batches": "hit"}
 
 
-def test_a_limit_of_no_bound_is_refused() -> None:
-    with pytest.raises(ModelError, match="the limit of width: counters has no such bound"):
+def test_a_limit_of_no_bound_is_refused(golden) -> None:
+    with golden.raises("check", ModelError):
         check_contract(bounded(replace(LEFT, bound="width")))
 
 
-def test_a_limit_that_reads_no_part_is_refused() -> None:
-    with pytest.raises(ModelError, match="the limit of left: the model has no part 'top'"):
+def test_a_limit_that_reads_no_part_is_refused(golden) -> None:
+    with golden.raises("check", ModelError, "'top'"):
         check_contract(bounded(replace(LEFT, reads=("top",))))
 
 

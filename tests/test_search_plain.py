@@ -54,13 +54,13 @@ def test_the_trace_is_a_shortest_one_and_the_first_in_the_order_of_the_steps() -
     assert [move.step for move in report.trace.moves] == ["right up", "right up"]
 
 
-def test_a_law_that_the_initial_state_breaks_needs_no_step() -> None:
+def test_a_law_that_the_initial_state_breaks_needs_no_step(golden) -> None:
     report = search(counters(laws=(below(0),)))
 
     assert report.trace is not None
     assert report.trace.moves == ()
     assert report.states == 1
-    assert "The initial state breaks below_0 [T-1]: Below 0." in story(report.trace)
+    golden("check", story(report.trace), "below_0")
 
 
 def no_swap_of_two(_step: Step, before: Parts, _after: Parts) -> bool:
@@ -78,7 +78,7 @@ def test_a_step_law_is_broken_by_the_last_step_of_its_trace() -> None:
     assert dict(report.trace.moves[-1].parts) == {"left": 0, "right": 2}
 
 
-def test_a_goal_that_no_state_reaches_fails_the_model() -> None:
+def test_a_goal_that_no_state_reaches_fails_the_model(golden) -> None:
     goals = (
         Goal("far", ("left",), lambda left: left == 3),
         Goal("too_far", ("left", "right"), lambda left, right: left + right == 7),
@@ -88,7 +88,7 @@ def test_a_goal_that_no_state_reaches_fails_the_model() -> None:
 
     assert [(goal.reached, goal.states) for goal in report.goals] == [(True, 4), (False, 0)]
     assert report.verdict == "broken"
-    assert report.failures == ("the goal too_far is never reached",)
+    golden("check", report.failures, "too_far")
 
 
 def never(_left: int) -> list[Outcome]:
@@ -96,7 +96,7 @@ def never(_left: int) -> list[Outcome]:
     return []
 
 
-def test_a_rule_that_never_fires_fails_the_model_unless_it_is_expected() -> None:
+def test_a_rule_that_never_fires_fails_the_model_unless_it_is_expected(golden) -> None:
     steps = (*counters().steps, Step("rest", "rest", ("left",), ("left",), never))
 
     unexpected = search(counters(steps=steps))
@@ -105,7 +105,7 @@ def test_a_rule_that_never_fires_fails_the_model_unless_it_is_expected() -> None
 
     assert unexpected.failures == ("the rule rest never fires",)
     assert expected.verdict == "holds"
-    assert woken.failures == ("the rule swap fires, and is declared dead",)
+    golden("check", woken.failures)
 
 
 def test_a_search_that_passes_a_limit_is_unfinished() -> None:
@@ -145,21 +145,21 @@ def list_rule(_left: int) -> list[Outcome]:
 
 
 @pytest.mark.parametrize(
-    ("step", "complaint"),
+    "step",
     [
-        (Step("s", "r", ("left",), ("left",), broken_rule), "step s raises ZeroDivisionError: no"),
-        (Step("s", "r", ("left",), ("left",), short_rule), "returns 0 values for the 1 state"),
-        (Step("s", "r", ("left",), ("left",), list_rule), "s: the value of left cannot be hashed"),
-        (Step("s", "r", ("middle",), (), never), "step s: the model has no part 'middle'"),
-        (counters().steps[0], "two of its steps are called 'left up'"),
+        Step("s", "r", ("left",), ("left",), broken_rule),
+        Step("s", "r", ("left",), ("left",), short_rule),
+        Step("s", "r", ("left",), ("left",), list_rule),
+        Step("s", "r", ("middle",), (), never),
+        counters().steps[0],
     ],
 )
 def test_a_model_that_breaks_its_contract_is_refused_by_the_name_of_the_step(
-    step: Step, complaint: str
+    step: Step, golden
 ) -> None:
     model = counters(steps=(*counters().steps, step))
 
-    with pytest.raises(ModelError, match=complaint):
+    with golden.raises("check", ModelError):
         search(model)
 
 
@@ -170,33 +170,26 @@ def test_a_law_that_raises_is_named() -> None:
         search(counters(laws=(law,)))
 
 
-def test_a_trace_that_the_rules_do_not_confirm_is_an_internal_error() -> None:
+def test_a_trace_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> None:
     law = below(2)
     trace = search(counters(laws=(law,))).trace
     assert trace is not None
     first = trace.moves[0]
     forged = Move(first.step, first.label, {**first.parts, "left": 3})
 
-    with pytest.raises(InternalError, match="step 1 of the trace, right up, cannot be"):
+    with golden.raises("check", InternalError):
         replay(counters(), Trace(trace.initial, (forged, *trace.moves[1:]), trace.law), law)
-    with pytest.raises(InternalError, match="below_2 holds at the end of the trace"):
+    with golden.raises("check", InternalError, "below_2"):
         replay(counters(), Trace(trace.initial, trace.moves[:1], trace.law), law)
-    with pytest.raises(InternalError, match="does not begin in the initial state"):
+    with golden.raises("check", InternalError):
         replay(counters(), Trace(first.parts, trace.moves[1:], trace.law), law)
 
 
-def test_a_story_tells_what_changed_and_how_to_see_it_again() -> None:
+def test_a_story_tells_what_changed_and_how_to_see_it_again(golden) -> None:
     trace = search(counters(laws=(below(2),))).trace
     assert trace is not None
 
-    assert story(trace, "malachi-model check counters") == (
-        "1. 0 goes up\n"
-        "     right: 0 -> 1\n"
-        "2. 1 goes up\n"
-        "     right: 1 -> 2\n"
-        "This breaks below_2 [T-1]: Below 2.\n"
-        "See it again: malachi-model check counters"
-    )
+    golden("check", story(trace, "malachi-model check counters"))
 
 
 TOLD = """

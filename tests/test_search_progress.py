@@ -40,32 +40,26 @@ def test_what_is_lost_only_so_often_arrives_at_last(losses: int) -> None:
     assert verdicts(report) == {"the_letter_arrives": "holds", "no_dead_end": "holds"}
 
 
-def test_what_may_be_lost_for_ever_is_shown_as_a_lasso() -> None:
+def test_what_may_be_lost_for_ever_is_shown_as_a_lasso(golden) -> None:
     report = search(relay(losses=None))
 
     assert verdicts(report) == {"the_letter_arrives": "broken", "no_dead_end": "holds"}
     assert report.failures == ("The letter arrives at last. (TOY-1)",)
-    assert told(report) == (
-        "And for ever:\n"
-        "1. the letter is posted\n"
-        "     post: empty -> full\n"
-        "2. the letter is lost\n"
-        "     post: full -> empty\n"
-        "... and so on, from 1 again.\n"
-        "This breaks the_letter_arrives [TOY-1]: The letter arrives at last."
-    )
+    golden("check", told(report))
 
 
 @pytest.mark.parametrize(
     ("fair", "moves"), [({"send"}, 1), ({"deliver"}, 0), ({"the letter is posted"}, 1), (set(), 0)]
 )
-def test_without_its_fairness_the_letter_may_lie_for_ever(fair: set[str], moves: int) -> None:
+def test_without_its_fairness_the_letter_may_lie_for_ever(
+    fair: set[str], moves: int, golden
+) -> None:
     report = search(replace(relay(1), fair=frozenset(fair)))
 
     assert verdicts(report)["the_letter_arrives"] == "broken"
     assert report.trace is not None
     assert (report.trace.loop, len(report.trace.moves)) == (moves, moves)
-    assert "Nothing that may not be put off can happen here" in told(report)
+    golden("check", told(report))
 
 
 def test_the_name_of_a_step_makes_that_step_alone_fair() -> None:
@@ -97,17 +91,10 @@ def test_a_goal_is_owed_only_from_where_it_is_due() -> None:
     assert [move.step for move in losing.trace.moves] == ["the letter is posted", "the post loses"]
 
 
-def test_a_goal_that_cannot_be_reached_any_more_is_shown_by_the_way_there() -> None:
+def test_a_goal_that_cannot_be_reached_any_more_is_shown_by_the_way_there(golden) -> None:
     report = search(locked_box())
 
-    assert told(report) == (
-        "1. the key is laid into the box\n"
-        "     key: outside -> inside\n"
-        "2. the box is locked\n"
-        "     lid: open -> locked\n"
-        "From here no way leads to it any more.\n"
-        "This breaks the_box_can_be_opened [TOY-3]: Whatever was done, the box can be opened again."
-    )
+    golden("check", told(report))
 
 
 def test_a_goal_that_stays_possible_holds_without_any_fairness() -> None:
@@ -129,18 +116,11 @@ def test_a_possible_goal_is_missed_only_where_it_is_owed() -> None:
     assert search(replace(model, progress=(goal,))).verdict == "holds"
 
 
-def test_a_dead_end_is_broken_unless_the_world_may_rest_there() -> None:
+def test_a_dead_end_is_broken_unless_the_world_may_rest_there(golden) -> None:
     starving, fed = search(diners()), search(diners(is_ordered=True))
 
     assert fed.verdict == "holds"
-    assert told(starving) == (
-        "1. Ada takes the left fork\n"
-        "     left fork: free -> Ada\n"
-        "2. Bo takes the right fork\n"
-        "     right fork: free -> Bo\n"
-        "From here no step leads on.\n"
-        "This breaks no_dead_end [TOY-4]: Nobody starves."
-    )
+    golden("check", told(starving))
 
 
 def test_a_state_that_steps_only_lead_back_to_is_a_dead_end() -> None:
@@ -166,22 +146,22 @@ def test_progress_is_not_judged_where_a_law_is_broken_or_the_search_is_cut() -> 
     assert verdicts(cut)["the_letter_arrives"] == "unfinished"
 
 
-def test_a_fair_name_that_nothing_bears_is_refused() -> None:
-    with pytest.raises(ModelError, match="relay: no step and no rule is called 'sned'"):
+def test_a_fair_name_that_nothing_bears_is_refused(golden) -> None:
+    with golden.raises("check", ModelError, "'sned'"):
         search(replace(relay(), fair=frozenset({"sned"})))
 
 
-def test_a_progress_goal_of_an_unknown_part_is_refused() -> None:
+def test_a_progress_goal_of_an_unknown_part_is_refused(golden) -> None:
     goal = replace(relay().progress[0], reads=("letter",))
 
-    with pytest.raises(ModelError, match="progress goal the_letter_arrives: the model has no part"):
+    with golden.raises("check", ModelError, "the_letter_arrives"):
         search(replace(relay(), progress=(goal,)))
 
 
-def test_a_progress_goal_that_raises_is_named() -> None:
+def test_a_progress_goal_that_raises_is_named(golden) -> None:
     goal = replace(relay().progress[0], reached=lambda _receiver: bool(1 // 0))
 
-    with pytest.raises(ModelError, match="the progress goal the_letter_arrives raises ZeroDiv"):
+    with golden.raises("check", ModelError, "the_letter_arrives"):
         search(replace(relay(), progress=(goal,)))
 
 
@@ -192,34 +172,34 @@ def trace_of(model: Model) -> Trace:
     return trace
 
 
-def test_a_lasso_that_the_rules_do_not_confirm_is_an_internal_error() -> None:
+def test_a_lasso_that_the_rules_do_not_confirm_is_an_internal_error(golden) -> None:
     model = relay(losses=None)
     goal, trace = model.progress[0], trace_of(model)
     early = replace(goal, reached=lambda receiver: receiver == "waits")
     never = replace(goal, owed=lambda _receiver: False)
 
-    with pytest.raises(InternalError, match="the cycle of the trace does not return"):
+    with golden.raises("check", InternalError):
         confirm_lasso(model, replace(trace, loop=1), goal)
-    with pytest.raises(InternalError, match="should avoid the_letter_arrives, but reaches it"):
+    with golden.raises("check", InternalError, "the_letter_arrives"):
         confirm_lasso(model, trace, early)
-    with pytest.raises(InternalError, match="the_letter_arrives is not required on the trace"):
+    with golden.raises("check", InternalError, "the_letter_arrives"):
         confirm_lasso(model, trace, never)
-    with pytest.raises(InternalError, match="never takes the letter is posted"):
+    with golden.raises("check", InternalError):
         confirm_lasso(model, replace(trace, moves=(), loop=0), goal)
 
 
-def test_a_way_that_the_rules_do_not_confirm_as_the_end_is_an_internal_error() -> None:
+def test_a_way_that_the_rules_do_not_confirm_as_the_end_is_an_internal_error(golden) -> None:
     box, table = locked_box(), diners()
     lost, stuck, rest = trace_of(box), trace_of(table), table.accepting
     assert rest is not None
 
-    with pytest.raises(InternalError, match="the_box_can_be_opened can still be reached"):
+    with golden.raises("check", InternalError, "the_box_can_be_opened"):
         confirm_lost(box, replace(lost, moves=lost.moves[:1]), box.progress[0])
-    with pytest.raises(InternalError, match="the_box_can_be_opened is not required"):
+    with golden.raises("check", InternalError, "the_box_can_be_opened"):
         confirm_lost(box, lost, replace(box.progress[0], owed=lambda _lid: False))
-    with pytest.raises(InternalError, match="a step is still possible"):
+    with golden.raises("check", InternalError):
         confirm_dead_end(table, replace(stuck, moves=stuck.moves[:1]), rest)
-    with pytest.raises(InternalError, match="a run may end in that state"):
+    with golden.raises("check", InternalError):
         confirm_dead_end(table, stuck, replace(rest, accepts=lambda: True))
 
 

@@ -187,55 +187,31 @@ def test_a_law_that_tells_colours_apart_breaks_on_a_renamed_state(engine: Engine
 
 
 @pytest.mark.parametrize(
-    ("model", "complaint"),
+    "model",
     [
-        (
-            trio(steps=(limited(3, "a"), limited(3, "b"), limited(2, "c"))),
-            "the symmetry b and c does not hold: ",
-        ),
-        (trio(initial={"a": 0, "b": 0, "c": 1}), "the symmetry b and c changes the initial state"),
-        (
-            trio(symmetries=(replace(exchange("a", "b"), parts={"a": "b"}),)),
-            "the symmetry a and b is not a permutation of the state variables and steps",
-        ),
-        (
-            trio(symmetries=(replace(exchange("a", "b"), steps={}),)),
-            "a up does not read and write what a up does",
-        ),
-        (counters(), "counters declares no symmetries"),
-        (
-            trio(symmetries=(replace(exchange("a", "b"), renamed=later),)),
-            "the symmetry a and b does not hold: when repeated or combined with others",
-        ),
-        (
-            trio(symmetries=(Symmetry("only values", {}, {}, turned_about),)),
-            "the symmetry only values does not hold: when repeated or combined",
-        ),
-        (
-            painted(symmetries=(replace(colours("red", "blue"), names={"red": "blue"}),)),
-            "the symmetry red and blue is not a permutation of its names",
-        ),
-        (
-            painted(symmetries=(replace(colours("red", "blue"), names={}),)),
-            "the symmetry red and blue does not hold: when repeated or combined",
-        ),
-        (
-            painted(steps=(dipped("a", "red", "blue"),)),
-            "the symmetry blue and green does not hold: dip a does not do what dip a does",
-        ),
+        trio(steps=(limited(3, "a"), limited(3, "b"), limited(2, "c"))),
+        trio(initial={"a": 0, "b": 0, "c": 1}),
+        trio(symmetries=(replace(exchange("a", "b"), parts={"a": "b"}),)),
+        trio(symmetries=(replace(exchange("a", "b"), steps={}),)),
+        counters(),
+        trio(symmetries=(replace(exchange("a", "b"), renamed=later),)),
+        trio(symmetries=(Symmetry("only values", {}, {}, turned_about),)),
+        painted(symmetries=(replace(colours("red", "blue"), names={"red": "blue"}),)),
+        painted(symmetries=(replace(colours("red", "blue"), names={}),)),
+        painted(steps=(dipped("a", "red", "blue"),)),
     ],
 )
-def test_a_symmetry_that_is_none_is_refused(model: Model, complaint: str) -> None:
-    with pytest.raises(ModelError, match=complaint):
+def test_a_symmetry_that_is_none_is_refused(model: Model, golden) -> None:
+    with golden.raises("check", ModelError):
         search(model, options=REDUCED)
 
 
-def test_progress_goals_and_dead_ends_are_not_judged_up_to_symmetry() -> None:
+def test_progress_goals_and_dead_ends_are_not_judged_up_to_symmetry(golden) -> None:
     goal = ProgressGoal("g", "T-3", "G.", "possible", ("a",), bool)
     rest = Accepting("T-4", "Rest.", ("a",), bool)
 
     for model in (trio(progress=(goal,)), trio(accepting=rest)):
-        with pytest.raises(ModelError, match="cannot be checked with symmetry reduction"):
+        with golden.raises("check", ModelError):
             search(model, options=REDUCED)
 
 

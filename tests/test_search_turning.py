@@ -120,10 +120,8 @@ def test_three_guests_leave_a_sixth_of_the_states_and_some() -> None:
 
 
 @pytest.mark.parametrize("options", [PLAIN, compiled()], ids=["plain", "compiled"])
-def test_a_symmetry_that_is_none_late_in_the_search_is_refused(options: Options) -> None:
-    complaint = "the symmetry b and c does not hold: b leaves does not do what c leaves does"
-
-    with pytest.raises(ModelError, match=complaint) as caught:
+def test_a_symmetry_that_is_none_late_in_the_search_is_refused(options: Options, golden) -> None:
+    with golden.raises("check", ModelError) as caught:
         search(line(3, hasty="c"), options=options)
 
     came_through = {Path(str(entry.path)).parent.stem for entry in caught.traceback}
@@ -131,14 +129,14 @@ def test_a_symmetry_that_is_none_late_in_the_search_is_refused(options: Options)
 
 
 @pytest.mark.parametrize("options", [PLAIN, compiled()], ids=["plain", "compiled"])
-def test_a_guard_that_knows_names_is_refused(options: Options) -> None:
+def test_a_guard_that_knows_names_is_refused(options: Options, golden) -> None:
     model = line()
     tight, loose = (Guard(("a",), lambda rounds, most=most: rounds < most) for most in (2, 3))
     guards = {"a joins": tight, "b joins": replace(loose, reads=("b",))}
     guards["c joins"] = replace(loose, reads=("c",))
     steps = tuple(replace(step, guard=guards.get(step.name)) for step in model.steps)
 
-    with pytest.raises(ModelError, match="the symmetry a and b does not hold: the guard of b"):
+    with golden.raises("check", ModelError):
         search(replace(model, steps=steps), options=options)
 
 
@@ -179,7 +177,7 @@ def test_a_trace_up_to_symmetry_is_the_same_after_a_stop(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
-def test_a_whole_search_takes_no_checkpoint_of_one_up_to_symmetry(tmp_path: Path) -> None:
+def test_a_whole_search_takes_no_checkpoint_of_one_up_to_symmetry(tmp_path: Path, golden) -> None:
     keeping = compiled(plain_states=300, checkpoint=tmp_path, checkpoint_seconds=0.0)
     said: list[str] = []
     search(fencecore(2, 2, 1), max_states=500, options=keeping)
@@ -189,15 +187,15 @@ def test_a_whole_search_takes_no_checkpoint_of_one_up_to_symmetry(tmp_path: Path
 
     assert report.states == 23_867
     assert len(said) == 1
-    assert "no checkpoint in" in said[0]
+    golden("check", said[0])
 
 
-def test_a_checkpoint_of_other_symmetries_is_refused(tmp_path: Path) -> None:
+def test_a_checkpoint_of_other_symmetries_is_refused(tmp_path: Path, golden) -> None:
     keeping = compiled(plain_states=3, checkpoint=tmp_path, checkpoint_seconds=0.0, resume=True)
     search(line(3), max_states=4, options=keeping)
 
     fewer = line(3, symmetries=line(3).symmetries[:1])
-    with pytest.raises(CheckpointError, match="for other rules than line has now"):
+    with golden.raises("check", CheckpointError):
         search(fewer, options=keeping)
 
 

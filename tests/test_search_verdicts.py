@@ -267,7 +267,9 @@ def test_what_an_import_or_a_memo_without_parameters_reads_is_in_the_key(
         ("def make(n):\n def f():\n  nonlocal n; n += 1\n return f\nf = make(0)", "f()"),
     ],
 )
-def test_nothing_is_stored_once_a_rule_has_left_state_for_the_next_search(top, body, folder):
+def test_nothing_is_stored_once_a_rule_has_left_state_for_the_next_search(
+    top, body, folder, golden
+):
     module, found = loaded(f"{top}\ndef rule():\n {body}")
 
     with found.watching():
@@ -275,7 +277,7 @@ def test_nothing_is_stored_once_a_rule_has_left_state_for_the_next_search(top, b
         module.rule()
         reason = found.write(found.key(None), "holds")
 
-    assert "changes while rules run" in reason
+    golden("check", reason)
     assert not folder.exists()
 
 
@@ -312,11 +314,11 @@ def test_the_key_covers_any_folder_of_the_checker_and_the_installed_packages(tmp
     assert len(set(keys)) == 4
 
 
-def test_nothing_is_stored_if_the_checker_was_saved_during_the_run(tmp_path, monkeypatch):
+def test_nothing_is_stored_if_the_checker_was_saved_during_the_run(tmp_path, monkeypatch, golden):
     (tmp_path / "a.py").touch()
     monkeypatch.setattr(verdicts, "STARTED", 0)
 
-    assert "saved during this run" in Verdicts(None).write("key", "holds")
+    golden("check", Verdicts(None).write("key", "holds"))
 
 
 def test_a_damaged_file_is_never_believed_and_is_written_anew(folder):

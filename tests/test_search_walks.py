@@ -4,8 +4,6 @@ import os
 import subprocess
 import sys
 
-import pytest
-
 from malachi_model.checker.pages.traces import story
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
@@ -176,7 +174,7 @@ def test_walks_say_how_far_they_are() -> None:
 
 
 @pytest.mark.slow
-def test_walks_refuse_a_rule_that_answers_differently_for_the_same_values() -> None:
+def test_walks_refuse_a_rule_that_answers_differently_for_the_same_values(golden) -> None:
     seen: list[int] = []
 
     def rule(left: int) -> list[Outcome]:
@@ -185,7 +183,7 @@ def test_walks_refuse_a_rule_that_answers_differently_for_the_same_values() -> N
 
     model = counters(steps=(*counters().steps, Step("s", "r", ("left",), ("left",), rule)))
 
-    with pytest.raises(ModelError, match="step s answers differently for the same values"):
+    with golden.raises("simulate", ModelError):
         simulate(model)
 
 

@@ -170,7 +170,7 @@ def test_the_shards_of_a_check_give_the_verdicts_of_the_whole(capsys, monkeypatc
 
 
 @pytest.mark.slow
-def test_a_shard_says_that_it_is_a_part(capsys, tmp_path):
+def test_a_shard_says_that_it_is_a_part(capsys, tmp_path, golden):
     page = tmp_path / "summary.md"
 
     assert run(["check", LARGE, "--shard", "2/2", "--markdown", str(page)]) == Exit.OK
@@ -178,9 +178,9 @@ def test_a_shard_says_that_it_is_a_part(capsys, tmp_path):
     assert run(["cluster", "--runs=2", "--actions=20", "--shard", "2/2"]) == Exit.OK
 
     for text in (said, capsys.readouterr().out):
-        assert text.splitlines()[-1].startswith("shard 2/2: this is a part")
-    assert "1 of its 2 parts searched" in said
-    assert "holds in shard 2/2, a part of the check" in page.read_text()
+        golden("cluster", text.splitlines()[-1])
+    golden("cluster", said)
+    golden("cluster", page.read_text())
 
 
 @pytest.mark.slow
@@ -217,18 +217,18 @@ def test_ranges_that_are_added_up_show_what_one_campaign_of_their_seeds_does():
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "said"),
+    ("arguments", "code"),
     [
-        ("check --shard 0/2", Exit.USAGE, "shards count from 1"),
-        ("check --shard 3/2", Exit.USAGE, "write it as 2/4"),
-        ("cluster --shard two", Exit.USAGE, "'two' is not a shard"),
-        ("check roll --shard 2/2", Exit.NOTHING, "use at most 1 shard"),
-        ("cluster --runs 1 --shard 2/2", Exit.NOTHING, "shard 2/2 has no seeds"),
-        ("check open-pair --parts 2", Exit.USAGE, "that have no recorded size"),
-        ("check roll --scheduler=", Exit.USAGE, "--scheduler is empty"),
+        ("check --shard 0/2", Exit.USAGE),
+        ("check --shard 3/2", Exit.USAGE),
+        ("cluster --shard two", Exit.USAGE),
+        ("check roll --shard 2/2", Exit.NOTHING),
+        ("cluster --runs 1 --shard 2/2", Exit.NOTHING),
+        ("check open-pair --parts 2", Exit.USAGE),
+        ("check roll --scheduler=", Exit.USAGE),
     ],
 )
-def test_a_share_that_cannot_be_made_gets_one_line(arguments, code, said, capsys):
+def test_a_share_that_cannot_be_made_gets_one_line(arguments, code, capsys, golden):
     assert run(arguments.split()) == code
     (line,) = capsys.readouterr().err.splitlines()
-    assert said in line
+    golden(arguments.split(), line)

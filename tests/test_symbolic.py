@@ -183,14 +183,14 @@ def test_states_of_restarts_and_of_copies_are_those_with_numbers_too(
     assert len(states) == search(world_of(model).known(values)).states
 
 
-def test_a_batch_that_would_be_cut_in_two_is_refused() -> None:
+def test_a_batch_that_would_be_cut_in_two_is_refused(golden) -> None:
     """[HEA-18] No world does, as segments end where batches do; what did would be no answer."""
     with on_unknowns():
         log = store.append_past_latch(Log(Offset(0)), counted_records("f1.1", 5, 500))
 
         assert cut_between_batches(store.cut, log, Offset(5)).end == 5
         assert cut_between_batches(store.cut, log, Offset(0)).end == 0
-        with pytest.raises(NotSymbolicError, match="cannot be split at 3"):
+        with golden.raises("check", NotSymbolicError):
             cut_between_batches(store.cut, log, Offset(3))
 
 
@@ -206,14 +206,14 @@ def test_a_covered_state_is_dropped_and_counted() -> None:
 
 
 @pytest.mark.slow
-def test_a_search_says_what_bounds_are_left() -> None:
+def test_a_search_says_what_bounds_are_left(golden) -> None:
     result = search_all_integers(model_of("bounds", replace(ONE_SEGMENT, roll_at=1)))
 
     told = {bound.name: (bound.text, bound.felt) for bound in result.report.bounds}
 
-    assert told["batches"][0].startswith("f1.1, f2.1: each of any number of records")
+    golden("check", told["batches"][0])
     assert told["segments"] == ("at most 1", "hit")
-    assert told["size roll"] == ("at any number of bytes from 1 on", "always")
+    golden("check", told["size roll"])
 
 
 def test_a_search_stops_at_a_number_of_states_and_at_a_size_of_memory() -> None:
@@ -226,7 +226,7 @@ def test_a_search_stops_at_a_number_of_states_and_at_a_size_of_memory() -> None:
     assert (large.verdict, large.stopped_by) == ("unfinished", "memory")
 
 
-def test_what_needs_the_value_of_an_unknown_integer_is_refused() -> None:
+def test_what_needs_the_value_of_an_unknown_integer_is_refused(golden) -> None:
     """Nothing is approximated: a rule that counts to an offset cannot be run."""
 
     def counting(front: Frontend, dispatch: Dispatch, last: Offset) -> tuple[Frontend, bool]:
@@ -236,7 +236,7 @@ def test_what_needs_the_value_of_an_unknown_integer_is_refused() -> None:
         "counting", ONE_SEGMENT, exchanged(REFERENCE, {"adopt_answer": called_alone(counting)})
     )
 
-    with pytest.raises(NotSymbolicError, match="but the code needs"):
+    with golden.raises("check", NotSymbolicError):
         search_all_integers(model)
 
 

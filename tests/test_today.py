@@ -135,9 +135,9 @@ def test_the_open_search_finds_only_holes_that_are_listed_as_reachable(start):
     "name",
     ["roll:callers=today", "open-pair:callers=tomorrow", "open-pair-authoritative:callers=today"],
 )
-def test_callers_that_mean_nothing_are_refused(name, capsys):
+def test_callers_that_mean_nothing_are_refused(name, capsys, golden):
     assert run(["check", name]) == 2
-    assert "there is no scope" in capsys.readouterr().err
+    golden("check", capsys.readouterr().err)
 
 
 def test_real_holes_come_first_and_false_findings_are_marked():
@@ -152,9 +152,9 @@ def test_real_holes_come_first_and_false_findings_are_marked():
     assert all(f"{name} [impossible," in text for name in ("F25", "F63"))
 
 
-def test_a_named_finding_says_what_it_is_today(capsys):
+def test_a_named_finding_says_what_it_is_today(capsys, golden):
     assert run(["findings", "F62"]) == 0
-    assert f"today: fixed in Malachi {VERSION} (run on its modules)" in capsys.readouterr().out
+    golden("findings", capsys.readouterr().out, VERSION)
     assert run(["findings", "F62", "F72", "--format", "json"]) == 0
     report = json.loads(capsys.readouterr().out)
 

@@ -41,25 +41,24 @@ def test_no_clause_stands_alone(table: tuple[Row, ...]) -> None:
 
 
 def test_a_clause_that_loses_its_code_its_tests_or_its_breakers_is_named(
-    table: tuple[Row, ...],
+    table: tuple[Row, ...], golden
 ) -> None:
+    said = set()
     for row in table[::12]:
         bare = replace(row, code=(), tests=(), defects=(), mutant=None)
 
-        assert list(bare.holes()) == [
-            f"{row.clause.id}: no code cites it",
-            f"{row.clause.id}: no test cites it",
-            f"{row.clause.id}: no defect and no listed mutant breaks it",
-        ]
+        holes = list(bare.holes())
+        assert [hole.partition(": ")[0] for hole in holes] == [row.clause.id] * 3
+        said.add(tuple(hole.partition(": ")[2] for hole in holes))
+    (same,) = said
+    golden("spec", same)
 
 
-def test_an_id_that_is_cited_and_not_written_is_named(table: tuple[Row, ...]) -> None:
+def test_an_id_that_is_cited_and_not_written_is_named(table: tuple[Row, ...], golden) -> None:
     cited = {"ROL-7": "reference/rolling.py"}
 
     assert list(unwritten(cited, {"ROL-7"})) == []
-    assert list(unwritten(cited, set())) == [
-        "ROL-7: cited in reference/rolling.py, and written in no chapter"
-    ]
+    golden("spec", list(unwritten(cited, set())), "ROL-7", "rolling.py")
     assert {row.clause.id for row in table} == {clause.id for clause in clauses()}
 
 
@@ -72,7 +71,7 @@ def test_an_id_that_is_cited_and_not_written_is_named(table: tuple[Row, ...]) ->
         ("reply", "already_sealed"),
     ],
 )
-def test_a_name_that_no_clause_speaks_of_is_named(kind: str, name: str) -> None:
+def test_a_name_that_no_clause_speaks_of_is_named(kind: str, name: str, golden) -> None:
     told = tuple(
         replace(
             each,
@@ -84,7 +83,8 @@ def test_a_name_that_no_clause_speaks_of_is_named(kind: str, name: str) -> None:
         for each in clauses()
     )
 
-    assert list(uncovered(told)) == [f"{name}: no clause speaks of this {kind}"]
+    (hole,) = uncovered(told)
+    golden("spec", hole, name, kind)
 
 
 def test_a_page_that_loses_a_citation_leaves_a_hole(tmp_path: Path) -> None:
@@ -132,8 +132,8 @@ def test_a_listed_mutant_makes_the_test_of_its_clause_fail() -> None:
     assert [each.clause for each, is_noticed in breaking.noticed(quick, 1) if not is_noticed] == []
 
 
-def test_without_a_checkout_the_table_says_what_it_needs(tmp_path: Path) -> None:
-    with pytest.raises(NoCheckoutError, match="needs a checkout"):
+def test_without_a_checkout_the_table_says_what_it_needs(tmp_path: Path, golden) -> None:
+    with golden.raises("spec", NoCheckoutError):
         rows(tmp_path)
 
 
