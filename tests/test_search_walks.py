@@ -4,6 +4,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from malachi_model.checker.pages.traces import story
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
