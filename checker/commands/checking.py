@@ -111,7 +111,7 @@ def with_repairs(
 ) -> tuple[Scope, ...]:
     """Return the scopes with the given repairs applied.
 
-    If the user named no scopes, only those are kept that run a script of actions on a cluster.
+    If the user named no scopes, keep only the scopes that run a script of acts.
     """
     names = []
     for scope in scopes:

@@ -1,6 +1,6 @@
-"""Detects a broker that declares Erlang's `phash2` as its hash, but uses another.
+"""Detects a frontend under test that declares Erlang's `phash2` as its hash, but uses another.
 
-Such a broker fails most scenarios, in many calls. The report shows that as one defect with one fix.
+It fails most scenarios, in many calls. The report shows that as one cause with one fix.
 """
 
 import re

@@ -1,8 +1,8 @@
 """Works out from a run's events which answers clients got, for the invariants of harm.
 
-A simulated cluster also reports which client asked, and what each frontend has been told. A
-recorded list of calls reports neither. Its records may have equal values, so each record is
-identified here by its segment and offset.
+This is for runs that are only a list of calls. Unlike a simulated cluster, they do not say which
+client asked, or what each frontend has been told. Two log records may have equal values, so each
+is identified here by its segment and offset.
 """
 
 from collections.abc import Iterator, Mapping

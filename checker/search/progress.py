@@ -237,7 +237,7 @@ class FairRuns:
     def _stem(self, entry: int, ways: Ways | None) -> list[int]:
         """Return the edges of a path from the initial state to `entry`, where a cycle begins.
 
-        If `ways` is given, the path ends with its shortest path to `entry`, which avoids the goal.
+        If `ways` is given, it supplies the last edges: the shortest way there without the goal.
         """
         within: list[int] = []
         while ways is not None and ways.edge[entry] >= 0:

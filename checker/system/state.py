@@ -194,5 +194,5 @@ class Setup:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names of the components of a state."""
+        """The names of the state variables."""
         return (*self.frontends, *SHARED, "history")

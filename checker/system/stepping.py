@@ -63,7 +63,7 @@ def configuration_of(setup: Setup) -> Configuration:
 
 
 def first_parts(setup: Setup) -> Parts:
-    """Return the components of the initial state, in which all frontends know the topics."""
+    """Return the variables of the initial state, in which all frontends know the topics."""
     view = vnodes.sharded(setup.ring)
     for topic in setup.topics:
         view, _ = vnodes.command(view, CreateTopic(topic, BITS), NOW)
@@ -284,7 +284,7 @@ class Stepper:
         return self._node(self.values.numbers((*around, *callers, *parts[:SURROUNDINGS])))
 
     def parts_of(self, node: Node) -> Parts:
-        """Decode a `Node` into the components of the state: frontends, control plane and so on."""
+        """Decode a `Node` into the state variables: frontends, control plane and so on."""
         if node not in self._made:
             held, split = [self.values[each] for each in node.numbers], len(OF_SURROUNDINGS)
             around, callers = Surroundings(*held[:split]), Callers(*held[split:FIELDS])

@@ -1,4 +1,4 @@
-"""Formats each component of a model's state in a few words, for people who read a trace."""
+"""Formats each state variable of a model in a few words, for people who read a trace."""
 
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import fields

@@ -31,7 +31,10 @@ COMPARISONS: Mapping[type, str] = {
     ast.GtE: "sge",
 }
 ATTRIBUTES = 'nounwind null_pointer_is_valid "no-builtins"'
-"""LLVM function attributes: addresses are offsets from null, and no C library call is made."""
+"""LLVM function attributes: no exceptions, no calls of the C library, and null is a valid pointer.
+
+The last is needed because `PLACE` turns an integer into an address by adding it to null.
+"""
 PLACE = (
     "%step = mul i64 %b, {}\n%offset = add i64 %a, %step\n"
     "%place = getelementptr i8, ptr null, i64 %offset\n"

@@ -9,7 +9,7 @@ To add a behaviour:
 1. Give `World` the settings that it needs, off by default, and describe them in `in_words`.
 2. Write a module with a function `(world, rules) -> Iterator[Step]`, which yields nothing if the
    settings turn the behaviour off. `stepping.step` and `stepping.fault` make a step from a rule
-   and from conditions on the components that it reads. The rule runs only if all of them hold.
+   and from conditions on the variables that it reads. The rule runs only if all of them hold.
 3. List that function in `model.BEHAVIOURS`, and its state variables in `model.initial_parts`.
 4. Add a field to `Rules` for each thing that a defect may change, or that callers may decide.
 

@@ -112,8 +112,8 @@ def refuse_unmet_faults(name: str, world: World, rules: Rules) -> None:
 def _watched(step: Step, parts: tuple[str, ...]) -> Step:
     """Add `parts` to the state variables that a step reads, if it can affect consumers.
 
-    That is so if it appends or changes the control plane. The invariants need these components to
-    check the step.
+    Such a step stores records, or changes the control plane. The invariants need these variables to
+    check it.
     """
     if "control" not in step.writes and step.rule_name != "append":
         return step
