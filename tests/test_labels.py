@@ -89,4 +89,4 @@ def test_a_released_link_opens_in_the_new_wording_and_says_that_it_fits(name, go
 
     assert any("is stored at" in each for each in screen.labels)
     (notice,) = screen.notices
-    golden("check", notice)
+    golden("explore", re.sub(r"\b[0-9a-f]{8}\b", "VERSION", notice))
