@@ -298,7 +298,7 @@ def test_what_only_large_numbers_break_is_reached_with_large_numbers() -> None:
         exchanged(REFERENCE, {"adopt_answer": called_alone(adopt_below_a_million)}), {law}, 1, 200
     )
 
-    assert found.traces[law].moves[-1].label.endswith("ends at 1000000")
+    assert found.traces[law].moves[-1].label.endswith("stored at 1 to 1000000")
     assert sum(found.numbers[law][f"{name}.1.records"] for name in ("f1", "f2")) > 1_000_000
     assert "faults" in dict(found.worlds)
 

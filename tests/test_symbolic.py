@@ -76,7 +76,7 @@ def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records(
     assert found.report.trace.law.name == "an_answer_only_raises_the_counter"
     records = found.numbers["f1.1.records"] + found.numbers["f2.1.records"]
     assert records == MILLION + 1
-    assert found.report.trace.moves[-1].label.endswith("ends at 1000000")
+    assert found.report.trace.moves[-1].label.endswith("stored at 1 to 1000000")
 
 
 def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None:
