@@ -71,6 +71,7 @@ def test_an_assumption_is_found_by_its_name_and_by_its_title() -> None:
     assert [each and each.name for each in found] == ["A1", "A1", None]
 
 
+@pytest.mark.slow
 def test_the_ledger_is_reported_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     code = run(["assumptions", "A2", "a3", "--format", "json"])
 

@@ -77,6 +77,7 @@ def numbers(line):
     return [int(each.replace(",", "")) for each in re.findall(r"\b\d[\d,]*\b", line)]
 
 
+@pytest.mark.slow
 def test_a_pass_counts_the_holes_that_it_reached_and_names_a_finding_that_explain_takes(check):
     repaired = scope_named("open-retired-repaired")
     records = finding_named("F6"), defect_named("D02")
@@ -93,6 +94,7 @@ def test_a_pass_counts_the_holes_that_it_reached_and_names_a_finding_that_explai
     assert re.search(r"malachi-model explain (\S+)", said)[1] == "F6"
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("name", "claims"),
     [
@@ -178,6 +180,7 @@ def test_a_failing_shard_says_that_it_is_a_part_and_still_ends_with_the_command(
     assert re.search(r"malachi-model check toy-\d\n$", said)
 
 
+@pytest.mark.slow
 def test_changed_sizes_are_counted_and_verbose_gives_each(check, monkeypatch, golden):
     monkeypatch.setattr("malachi_model.checker.compare.states._commits", list)
     scopes = toys(30, Size(8, 12, 4))
@@ -198,6 +201,7 @@ def test_a_changed_size_is_named_beside_a_broken_invariant(check):
     assert line_with("changed", said).endswith("toy-0")
 
 
+@pytest.mark.slow
 def test_scopes_without_a_verdict_are_named_and_nothing_is_said_to_hold(check):
     idle = Scope("idle", "", lambda: counters(2))
 
@@ -244,6 +248,7 @@ def test_a_list_of_names_fits_its_line_and_accounts_for_each(count):
     assert line.count("name-") + (int(rest[1]) if rest else 0) == count
 
 
+@pytest.mark.slow
 def test_a_terminal_shows_progress_and_the_pipe_gets_only_the_report():
     command = [sys.executable, "-m", "malachi_model.checker", "check", "overlap", "client-damage"]
     ours, theirs = pty.openpty()

@@ -144,6 +144,7 @@ def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
     assert hole["story"]
 
 
+@pytest.mark.slow
 def test_a_commit_that_an_old_view_drops_is_attributed_to_its_hole(capsys):
     _, report = reported(capsys, "--seed", 4)
 
@@ -165,6 +166,7 @@ def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys, gol
     assert ("finds no invariant broken" in said) == (run(["run", str(case)]) == Exit.OK)
 
 
+@pytest.mark.slow
 def test_a_broker_that_closes_a_hole_does_not_depart():
     calls = {op: several[-1].operation.run for op, several in remedied().items()}
     runs = [run_of(seed, FaultyBroker("mended", "", calls), actions=50) for seed in range(3)]
@@ -245,6 +247,7 @@ def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mo
         assert list(history_of(played)) == list(history_of(twin))
 
 
+@pytest.mark.slow
 def test_the_summary_says_how_much_was_judged(capsys, golden):
     code, report = reported(capsys, "--runs", 2, "--actions", 20)
     run(["cluster", "--runs=2", "--actions=20"])

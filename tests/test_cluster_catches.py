@@ -24,7 +24,7 @@ def departs(broker, first, seeds):
     return any(campaign.departures for _ in campaign.played(first, seeds))
 
 
-@pytest.mark.slow_except(every=38)
+@pytest.mark.slow_except("D10")
 @pytest.mark.parametrize("name", CAUGHT)
 def test_a_faulty_broker_departs_within_a_generous_number_of_seeds(name):
     """The run behind a seed belongs to one release, so the limit is far above what was needed."""

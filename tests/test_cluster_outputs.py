@@ -33,6 +33,7 @@ def test_the_log_of_a_run_without_faults_passes():
     assert Exit.OK in [each.exit() for each in reports]
 
 
+@pytest.mark.slow
 def test_a_copy_that_healing_replaces_is_logged_as_dropped():
     def is_replacing(run):
         stored = [each for each in run.steps if isinstance(each, Stored)]

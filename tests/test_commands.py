@@ -200,6 +200,7 @@ def test_a_package_that_is_not_installed_is_named(
     golden("check", said)
 
 
+@pytest.mark.slow
 def test_a_bare_check_searches_scopes_defects_and_findings(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

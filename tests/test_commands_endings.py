@@ -39,7 +39,7 @@ def test_a_time_that_is_no_number_is_refused(capsys: pytest.CaptureFixture[str],
     golden("check", one_line(capsys.readouterr().err), "'nan'")
 
 
-@pytest.mark.slow_except(every=9)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "code"),
     [

@@ -72,6 +72,7 @@ def test_a_setting_is_given_once(
     golden(arguments, capsys.readouterr().err)
 
 
+@pytest.mark.slow
 def test_what_may_be_repeated_is_and_so_is_what_stands_behind_two_dashes() -> None:
     only = ("--only", "core-a-keyspace-*", "--only", "core-a-topic-needs-*")
     program = ("--", "/no/such/program", "--seed", "1", "--seed", "2")

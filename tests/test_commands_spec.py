@@ -167,6 +167,7 @@ def test_an_unknown_name_exits_2_with_one_line(capsys: pytest.CaptureFixture[str
     golden("spec", said.err, "'healin'", "healing_candidates")
 
 
+@pytest.mark.slow
 def test_a_terminal_gets_formatted_text() -> None:
     leader, follower = pty.openpty()
     command = [sys.executable, "-m", "malachi_model.checker", "spec", "ROL-7"]

@@ -141,7 +141,7 @@ TEXTS = {
 }
 
 
-@pytest.mark.slow_except(every=4)
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
 @pytest.mark.parametrize("language", REFUSING)
 def test_a_skeleton_hears_and_says_any_text(language: str, text: str, tmp_path: Path) -> None:

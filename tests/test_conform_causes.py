@@ -49,7 +49,7 @@ def report_of(results, **more):
     return "\n".join(terminal.lines(Summary("it", "L3", Rerun(), weighed, **more)))
 
 
-@pytest.mark.slow_except(every=4)
+@pytest.mark.slow_except("D18")
 @pytest.mark.parametrize(
     "name", ["D01", "D03", "D07", "D15", "D18", "D21", "D27", "D31", "D35", "D55", "P1", "P5"]
 )
@@ -85,7 +85,7 @@ def test_every_clause_has_a_harm_and_every_harm_a_clause():
     assert all(suffering_of(each).startswith("A user may see: ") for each in names)
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("own", "mistake"),
     [
@@ -116,7 +116,7 @@ def test_a_wrong_replica_set_is_not_blamed_on_the_hash():
     assert list(foreign_hashes(bench, results, "L3")) == []
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["D03", "D09"])
 def test_shrinking_keeps_the_failure_that_it_began_with(name):
     bench = wrong(name)
@@ -172,7 +172,7 @@ def test_the_profile_defensive_selects_the_scenarios_with_such_inputs(tmp_path):
     assert "core-headers-count" not in played
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(("listed_for", "second"), [("D35", "D34"), ("D07", "D24")])
 def test_a_known_cause_in_a_further_scenario_is_news(listed_for, second):
     first, worse = (results_of(faulty_broker_named(each)) for each in (listed_for, second))

@@ -308,6 +308,7 @@ def test_a_walk_is_found_by_its_name(capsys: pytest.CaptureFixture[str]) -> None
     assert "1 scenario, " in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_each_cause_has_an_annotation_and_at_most_ten_are_written(golden) -> None:
     ops = [*OPERATIONS][:12]
     findings = [Finding("fail/reply", 0, "f1", op, "says 100%,\nnot: 99", "RDG-3") for op in ops]

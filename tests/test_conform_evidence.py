@@ -110,6 +110,7 @@ def test_a_folder_without_scenarios_is_named_beside_one_with_some(tmp_path, caps
     golden("conform run", capsys.readouterr().out, empty)
 
 
+@pytest.mark.slow
 def test_transitions_that_need_a_missing_call_are_undecided(capsys, golden):
     options = ("--only", "local-*", "--exhaustive", "overlap")
 
@@ -130,7 +131,7 @@ def test_a_scope_says_when_only_a_part_of_it_was_played(capsys, golden):
     golden("conform run", capsys.readouterr().out)
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(("ops", "code", "count"), [((), 0, "1 scenario"), (("all",), 3, "0 scen")])
 def test_two_runs_are_alike_only_where_a_scenario_was_judged(ops, code, count, tmp_path, capsys):
     events = str(tmp_path / "events")
@@ -151,6 +152,7 @@ def test_two_interrupted_runs_are_not_alike(tmp_path, capsys):
     assert "was interrupted" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_the_summary_of_many_crashes_has_the_text_of_the_exception(tmp_path, capsys):
     options = ("--only", "core-a-produce-*", "--no-shrink", *reports(tmp_path))
 

@@ -83,7 +83,7 @@ def failing(bench: Bench, cases: Exhaustive) -> list[str]:
     return sorted({finding.signature for finding in played if finding is not None})
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scope", "digest", "total"),
     [
@@ -118,6 +118,7 @@ def test_the_commits_of_a_group_and_what_they_left_are_among_the_transitions() -
     assert failing(bench, cases) == []
 
 
+@pytest.mark.slow
 def test_the_reference_makes_every_call_at_an_edge() -> None:
     """What the prover found: below, at and above the edge of each condition."""
     bench = bench_of(reference_adapter())
@@ -192,6 +193,7 @@ def test_what_cannot_be_played_is_listed_call_by_call(golden) -> None:
     golden("conform run", sorted({line.rpartition(": ")[2] for line in lines}))
 
 
+@pytest.mark.slow
 def test_the_sample_takes_states_and_forks_them() -> None:
     bench = Bench(lambda: start([sys.executable, str(SAMPLE)], LIMITS), LIMITS)
 
@@ -265,6 +267,7 @@ class Logged(ReferenceAdapter):
         return answered
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scope", "loads", "total"),
     [("race", True, 641), ("overlap", True, 25), ("split-again", False, 142)],
@@ -309,6 +312,7 @@ def test_a_view_that_no_command_leads_to_has_no_log() -> None:
     assert None in map(log_of, views_of([one]))
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", ["D09", "D19", "D21"])
 def test_a_wrong_broker_is_caught_by_some_transition(name: str) -> None:
     broker = faulty_broker_named(name)

@@ -52,6 +52,7 @@ def named(name: str) -> Scenario:
     return next(each for each in shipped() if each.id == name)
 
 
+@pytest.mark.slow
 def test_a_produce_may_open_all_heads_before_it_sends_a_batch() -> None:
     def produce(front: Frontend, args: Arguments, effects: Effects) -> Answered:
         groups = route(front, args)

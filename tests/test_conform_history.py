@@ -370,6 +370,7 @@ def test_one_cursor_over_a_topic_that_splits_may_deliver_again_and_loses_nothing
         assert (bool(verdict.anomalies), verdict.unread) == (is_lost, 0), (seed, lines, verdict)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delivery", ["exactly-once", "at-least-once"])
 def test_what_retention_took_is_not_lost_where_readers_are_told(delivery: str) -> None:
     for seed in (*range(500), 2517, 5073):

@@ -68,7 +68,7 @@ def is_hidden_from_kafka(told: Story, fault: str | None) -> bool:
     )
 
 
-@pytest.mark.slow_except(every=7)
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [None, *FAULTS])
 def test_a_story_has_the_same_verdict_in_every_format(
     tmp_path: Path, fault: str | None, capsys: pytest.CaptureFixture[str]
@@ -358,6 +358,7 @@ def test_offsets_order_sends_that_overlap_and_time_those_that_do_not(tmp_path: P
     assert saw_operations(tmp_path, in_turn + read) == Exit.BROKEN
 
 
+@pytest.mark.slow
 def test_edn_is_read_however_it_is_printed(tmp_path: Path) -> None:
     plain = THREE + polled(1, "[0 0] [1 1] [2 2]")
     lines = plain.splitlines()
@@ -405,6 +406,7 @@ def test_a_file_that_is_given_twice_is_refused(
     golden("conform history", capsys.readouterr().err)
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     "text",
     [
@@ -429,7 +431,7 @@ def test_a_history_that_cannot_be_judged_is_refused_with_its_line(
     assert error.count("\n") == 1
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_damaged_files_are_judged_or_refused_in_one_line(
     tmp_path: Path, seed: int, capsys: pytest.CaptureFixture[str]
@@ -454,7 +456,7 @@ def test_damaged_files_are_judged_or_refused_in_one_line(
             assert error.count("\n") == (1 if code == Exit.USAGE else 0), text
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("gone", [0, 1, 2])
 def test_processes_that_work_at_the_same_time_are_blamed_for_losses_alone(
     tmp_path: Path, gone: int, capsys: pytest.CaptureFixture[str]

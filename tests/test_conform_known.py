@@ -66,6 +66,7 @@ def test_a_cause_says_what_was_expected_and_what_came(allowed, observed, golden)
     assert "<State" not in "".join(finding.lines())
 
 
+@pytest.mark.slow
 def test_a_random_run_goes_on_behind_its_first_cause() -> None:
     broker = faulty_broker_named("D09")
     assert broker is not None

@@ -48,6 +48,7 @@ def asked(pytester: pytest.Pytester, *arguments: str) -> pytest.RunResult:
     return pytester.runpytest_inprocess(*PLUGIN, *arguments)
 
 
+@pytest.mark.slow
 def test_whoever_names_no_adapter_gets_no_items_and_loads_nothing(
     pytester: pytest.Pytester,
 ) -> None:

@@ -56,6 +56,7 @@ def test_it_fails_where_it_harms_and_nowhere_else(played) -> None:
     assert failed == FAULTS
 
 
+@pytest.mark.slow
 def test_each_of_its_faults_is_told_once(played, golden) -> None:
     results = [
         Result(
@@ -128,6 +129,7 @@ def test_what_a_frontend_can_close_are_findings_with_a_remedy() -> None:
         assert found.remedy is not None
 
 
+@pytest.mark.slow
 def test_a_run_tells_of_open_holes_and_does_not_fail_for_them(capsys, golden) -> None:
     code = run(["conform", "run", "--reference", "--profile", "plan", "--walks", "0"])
 

@@ -40,7 +40,7 @@ def test_every_repair_has_a_probe_or_a_place_outside_the_frontend():
     assert {each.repair for each in probes()} == REPAIRS.keys() - OUTSIDE.keys()
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("name", [each for each in REPAIRS if each not in OUTSIDE])
 def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
     found = with_repairs(name).probe("L1")
@@ -49,6 +49,7 @@ def test_the_probes_find_exactly_the_repairs_of_a_broker_by_its_replies(name):
     assert {*found.seen.values()} == {"repaired", "documented"}
 
 
+@pytest.mark.slow
 def test_a_hole_is_closed_by_its_repairs_alone():
     before, after = statuses(with_repairs()), statuses(with_repairs("keep-edge"))
 
@@ -86,7 +87,7 @@ def test_a_broker_with_all_repairs_passes_unasked():
     assert bench.found is not None, "some scenario went differently"
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("repairs", [(), EVERY])
 @pytest.mark.parametrize("name", ["D03", "D09", "D30", "D33", "D55"])
 def test_repairs_do_not_excuse_a_defect(name, repairs):
@@ -130,6 +131,7 @@ def test_a_repair_that_is_demanded_and_absent_is_one_cause(capsys, golden):
     golden("conform run", said)
 
 
+@pytest.mark.slow
 def test_a_scenario_demands_a_repair_whose_probe_is_not_selected(capsys):
     only = ["--only", "roll-a-refused-head-is-believed-in-raft"]
 
@@ -138,6 +140,7 @@ def test_a_scenario_demands_a_repair_whose_probe_is_not_selected(capsys):
     assert run(["conform", "run", "--repaired", "--reference", *only]) == Exit.OK
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("has", "demanded", "clauses"), [(EVERY, EVERY, []), ((), ("fetch-topic",), ["REP-1"])]
 )

@@ -246,6 +246,7 @@ def test_a_page_of_markdown_keeps_its_table_whatever_was_said() -> None:
     assert not any(line.startswith("::") for line in lines)
 
 
+@pytest.mark.slow
 def test_a_page_of_markdown_is_no_larger_than_github_takes_and_counts_what_it_leaves_out(
     golden,
 ) -> None:

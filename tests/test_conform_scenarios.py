@@ -72,6 +72,7 @@ def test_each_clause_has_a_scenario_or_a_reason_to_have_none() -> None:
     assert not cited & listed
 
 
+@pytest.mark.slow
 def test_each_reply_is_answered_in_a_scenario_or_has_a_reason_not_to_be() -> None:
     every = {
         "range_sealed" if kind is RangeSealed else kind.name
@@ -116,6 +117,7 @@ def test_each_kind_of_effect_is_answered_in_each_way(way: str) -> None:
     assert answers()[way] > 0
 
 
+@pytest.mark.slow
 def test_a_scenario_is_called_as_its_file_is_and_an_id_stays_for_good() -> None:
     entries = [
         each

@@ -53,6 +53,7 @@ def bench_of(broker: FaultyBroker) -> Bench:
     return Bench(lambda: InProcess(adapter), Limits())
 
 
+@pytest.mark.slow
 def test_the_reference_passes_every_scenario_that_ships_with_a_full_claim() -> None:
     results = list(run_all(reference(), shipped(), "L3"))
 
@@ -77,6 +78,7 @@ def test_a_scenario_of_a_profile_makes_only_its_calls_and_those_of_core_and_plan
             assert scenario.spoken_for == (profile,), scenario.id
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_reference_fits_its_walks(kind: WalkKind) -> None:
     for seed in range(3):
@@ -88,6 +90,7 @@ def test_the_reference_fits_its_walks(kind: WalkKind) -> None:
         assert played.calls > 30
 
 
+@pytest.mark.slow
 def test_the_reference_fits_what_a_broker_was_recorded_doing() -> None:
     """Its calls are made again; what it answered then is the replay's business."""
     bench = reference()
@@ -98,7 +101,7 @@ def test_the_reference_fits_what_a_broker_was_recorded_doing() -> None:
         assert bench.play(scenario, scenario.steps, "L3").finding is None, path
 
 
-@pytest.mark.slow_except(every=4)
+@pytest.mark.slow_except(every=17)
 @pytest.mark.parametrize("broker", FAILING, ids=lambda each: each.name)
 def test_every_wrong_broker_is_caught_by_the_scenario_that_the_table_names(
     broker: FaultyBroker,
@@ -146,6 +149,7 @@ def is_minimal(bench: Bench, result: Result) -> bool:
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
@@ -181,6 +185,7 @@ def test_nine_in_ten_wrong_brokers_are_shown_in_six_calls_or_fewer() -> None:
     assert 10 * len(few) >= 9 * len(CAUGHT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["D06", "D13", "D43"])
 def test_what_shrinking_leaves_cannot_lose_a_step(name: str) -> None:
     broker = next(each for each in FAULTY_BROKERS if each.name == name)
@@ -196,6 +201,7 @@ def test_what_shrinking_leaves_cannot_lose_a_step(name: str) -> None:
     assert is_minimal(bench, result)
 
 
+@pytest.mark.slow
 def test_the_scenarios_cover_calls_answers_and_what_a_frontend_can_refuse() -> None:
     clauses, functions, errors, answers = coverage(shipped())
 

@@ -307,6 +307,7 @@ def test_an_older_node_is_told_that_it_needs_otp_27(environment, command, golden
     golden("conform trace", line.replace(f"OTP {release},", "OTP N,"), "OTP N,")
 
 
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize(
     ("cookie", "arguments"),
     [

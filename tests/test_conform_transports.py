@@ -40,6 +40,7 @@ def test_the_reference_fits_over_standard_input_and_output() -> None:
     assert agrees(start(SERVE, LIMITS))
 
 
+@pytest.mark.slow
 def test_the_reference_fits_over_a_socket_that_the_harness_listens_on() -> None:
     assert agrees(listen([*SERVE, "--tcp"], LIMITS))
 

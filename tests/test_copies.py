@@ -226,6 +226,7 @@ def test_the_search_agrees_with_a_loop_that_remembers_nothing() -> None:
     assert report.states > 600
 
 
+@pytest.mark.slow
 def test_a_range_that_is_judged_on_its_end_is_writable_or_healed() -> None:
     """[HEA-15, RFR-15, P2, P10] Inevitably, once faults stop."""
     reports = [search(model_named(name)) for name in ("quiet", "sweep")]

@@ -108,7 +108,7 @@ def test_there_are_thirty_defects_and_each_still_fits_its_function():
     )
 
 
-@pytest.mark.slow_except(every=5)
+@pytest.mark.slow_except(every=6)
 @pytest.mark.parametrize(
     "defect", [*DEFECTS[:2], *DEFECTS[3:-3:3]], ids=lambda each: each["function"]
 )
@@ -118,6 +118,7 @@ def test_a_defect_that_shows_only_with_large_numbers_is_refuted(defect):
         assert refuted_in(defect["step"])
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("function", "step", "law"),
     [
@@ -144,7 +145,7 @@ def test_the_proof_in_the_mode_authoritative_has_no_shortcut_and_is_closed(funct
     assert shown["before"]
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("repair", NEEDED)
 def test_without_a_needed_repair_the_proof_fails_at_its_hole(repair):
     need = NEEDED[repair]
@@ -246,7 +247,7 @@ def test_another_solver_gives_the_same_answers(step):
     assert [second(script(step, *each)) for each in heard] == [answer for _, answer in heard]
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("seed", range(5))
 def test_a_log_of_runs_behaves_as_the_log_of_its_records(seed):
     source = random.Random(seed)

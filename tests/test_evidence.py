@@ -157,6 +157,7 @@ COMMANDS = [
 ]
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(("command", "code"), COMMANDS, ids=[row[0] for row in COMMANDS])
 def test_a_command_passes_only_on_evidence(command, code, folder, monkeypatch, capsys, golden):
     monkeypatch.chdir(folder)

@@ -73,7 +73,7 @@ def test_a_log_that_is_not_refused_says_how_little_was_judged():
     assert (side.verdict, side.violations) == (list(judged(night(3)).lines())[-1], [])
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize(
     ("kinds", "has_stamps"), [(KINDS, True), (KINDS, False), (RECOMMENDED, True)]
 )

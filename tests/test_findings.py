@@ -154,6 +154,7 @@ def test_remedies_are_tried_and_told(capsys: pytest.CaptureFixture[str]) -> None
     assert not any(each["problems"] for each in report["remedies"])
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("place", PLACES, ids=lambda place: place.name)
 def test_a_place_names_findings_assumptions_and_worlds_that_are_searched_whole(
     place: Searched,

@@ -78,6 +78,7 @@ def test_a_seeded_fault_harms_users_unless_the_list_says_why_not(defect):
     assert harm_of(defect) is not None
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("law", sorted(HARMS))
 def test_a_seeded_fault_breaks_each_invariant_of_harm(law):
     fault, scope = witness_of(law)

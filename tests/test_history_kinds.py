@@ -87,6 +87,7 @@ ROWS = {
 }
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(("given", "right"), ROWS.items())
 def test_a_reported_history_has_its_right_answer_and_cites_no_clause(judge, given, right):
     code, report = judge(*given.split())
@@ -324,6 +325,7 @@ def test_unreported_retention_may_overtake_a_reader_but_brings_no_record_back(ju
         assert judge([header | {"retention": "unreported"}, *rest])[0] == right
 
 
+@pytest.mark.slow
 def test_a_sound_cluster_with_unreported_retention_is_never_blamed():
     for seed in range(500):
         cluster = Cluster(seed, shape="duplicates with expiry")
@@ -490,6 +492,7 @@ def test_forms_and_entries_are_read_as_the_libraries_read_them(tmp_path, seed):
         list(source.values())
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("seed", range(3))
 def test_a_history_with_odd_fields_is_judged_or_refused_in_one_line(judge, seed):
     random = Random(seed)

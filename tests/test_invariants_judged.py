@@ -119,7 +119,7 @@ def test_one_frontend_of_the_reference_without_faults_breaks_no_invariant_in_a_c
     assert first_violations(Local(), range(6), actions=40, faults=()) == set()
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("defect", "invariant"),
     [

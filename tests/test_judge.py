@@ -80,6 +80,7 @@ def test_the_whole_log_of_a_correct_run_is_judged_whole(has_stamps):
     assert report.exit() == Exit.OK, list(report.lines())
 
 
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("seed", range(6))
 def test_a_log_with_holes_raises_no_false_alarm(seed):
     report = judged(run_with_holes(seed)[1])
@@ -100,6 +101,7 @@ def is_stored(line):
     return line.get("event") == "append" and "ok" in line["reply"]
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("name", ["D02", "D05", "D36", "D41", "D58"])
 def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
     run = departing(faulty_broker_named(name), actions=30)
@@ -120,12 +122,14 @@ def with_a_free_reader(*faults):
     raise AssertionError("the reader changes no log")
 
 
+@pytest.mark.slow
 def test_a_reader_that_asks_stores_in_its_own_way_is_allowed():
     run, lines, _ = with_a_free_reader("lose", "expire")
 
     assert (run.departure, judged(lines).impossible) == (None, [])
 
 
+@pytest.mark.slow
 def test_the_first_call_that_differs_in_an_allowed_way_is_named_and_fails_nothing():
     _, lines, correct = with_a_free_reader("delay")
     differing = next(at for at, each in enumerate(lines) if each != correct[at]) + 1
@@ -150,6 +154,7 @@ def test_a_stamp_has_a_place_for_all_that_a_frontend_holds():
     assert {each.name for each in fields(Frontend)} <= {*stamps.FIELDS.values(), *others}
 
 
+@pytest.mark.slow
 def test_the_reference_changes_by_each_kind_only_what_the_judge_allows_for_it():
     calls = [one for seed in range(6) for one in run_of(seed).steps if isinstance(one, Called)]
     for call in (each for each in calls if KIND_OF.get(each.op) in SETS):

@@ -66,6 +66,7 @@ def judge(tmp_path, capsys):
     return judge
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("change", "code"),
     [
@@ -179,7 +180,7 @@ def test_a_pipe_is_judged_while_it_is_open(unfinished, end, encoding):
         assert b"-:3 (fence at b): impossible" in child.stdout.read()
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("option", ["--all", "--history=clients"])
 def test_a_judge_that_reads_on_announces_an_event_while_the_pipe_is_open(tmp_path, option):
     lost = whole(produce(0, "1"), {"ok": 0}, consume(9, final=True), page(9, 0))
@@ -268,6 +269,7 @@ def damaged(term, random):
     return copy
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("seed", range(4))
 def test_damaged_events_are_told_and_never_crash_the_judge(seed):
     random = Random(seed)
@@ -278,7 +280,7 @@ def test_damaged_events_are_told_and_never_crash_the_judge(seed):
     assert any("cannot be read" in line for line in report.lines(1000))
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_reading_ahead_changes_no_report(seed):
     random = Random(seed)

@@ -138,6 +138,7 @@ def detected(content, tmp_path, monkeypatch, random):
         return file.kind
 
 
+@pytest.mark.slow_except(every=2)
 @each_sample
 def test_the_spelling_and_the_name_do_not_change_the_kind(kind, paths, tmp_path, monkeypatch):
     for seed in range(20):
@@ -164,6 +165,7 @@ def damaged(content, random):
     return content
 
 
+@pytest.mark.slow
 def test_whatever_the_reader_of_event_logs_finds_an_event_in_is_an_event_log(tmp_path, monkeypatch):
     found = 0
     for seed in range(150):
@@ -189,6 +191,7 @@ def has_events(content):
         return False
 
 
+@pytest.mark.slow_except(every=2)
 @each_sample
 def test_a_damaged_file_gets_the_exit_code_of_the_command_for_its_kind(
     typed, tmp_path, kind, paths
@@ -330,6 +333,7 @@ def test_a_folder_means_its_cases_recordings_and_histories(typed, tmp_path):
     assert typed("replay", tmp_path / "saved")[1] in typed("judge", tmp_path / "saved")[1]
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("option", "kinds"),
     [

@@ -208,6 +208,7 @@ def test_records_without_content_are_compared_by_hash_and_size():
     assert judged(lines).impossible[0].law == "produce"
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("name", "law"), [("N07", "refresh"), ("N11", "continuity"), ("N15", "produce")]
 )
@@ -248,6 +249,7 @@ def test_a_wrong_length_is_decided_long_behind_the_gap(time, broken):
     assert clauses(report) == broken
 
 
+@pytest.mark.slow
 def test_a_history_decides_what_the_log_leaves_open(tmp_path, capsys):
     events, clients = tmp_path / "events", tmp_path / "clients"
     for seed, code in ((2064, Exit.OK), (2099, Exit.BROKEN), (2010, Exit.BROKEN)):
@@ -424,6 +426,7 @@ def test_a_topic_that_is_created_again_does_not_keep_its_sealed_edge(golden):
     golden("judge", "\n".join(report.lines()))
 
 
+@pytest.mark.slow
 def test_a_policy_that_comes_within_a_produce_counts_only_where_it_is_logged():
     (lines,) = stored("policy-within-a-produce")
     placing = lines[200]

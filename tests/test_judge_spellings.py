@@ -111,7 +111,7 @@ def verdict(lines):
     return report.exit(), found, list(report.shares())
 
 
-@pytest.mark.slow_except(every=10)
+@pytest.mark.slow_except(every=18)
 @pytest.mark.parametrize("shape", SHAPES)
 @pytest.mark.parametrize(("seed", "faulty"), [(1, None), (3, None), (2, "D02")])
 def test_brokers_may_have_any_term_for_a_name(shape, seed, faulty):

@@ -29,6 +29,7 @@ def walked(scope, batches):
             yield path[-1], stage, world.records
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scope", "batches", "wording"),
     [

@@ -106,6 +106,7 @@ def test_calls_keep_within_the_rate_and_the_topic_that_is_left_is_named(against,
     golden("conform live", out.replace(calls[0]["topic"], "TOPIC"), "TOPIC")
 
 
+@pytest.mark.slow
 def test_an_advertised_address_is_mapped_or_refused(capsys, tmp_path):
     with demo("G3") as cluster, closed_port() as advertised:
         first, _, real = cluster.addresses
@@ -327,6 +328,7 @@ def is_marker(records):
     return records[0].value.startswith(b"marker")
 
 
+@pytest.mark.slow
 def test_without_an_acknowledged_marker_no_run_passes(against, monkeypatch, tmp_path, golden):
     produce_with(monkeypatch, lambda records: "no_quorum" * is_marker(records))
     with demo() as cluster:
@@ -337,6 +339,7 @@ def test_without_an_acknowledged_marker_no_run_passes(against, monkeypatch, tmp_
     assert not any(each.get("final") for each in history_in(tmp_path))
 
 
+@pytest.mark.slow
 def test_a_reader_that_is_refused_to_the_end_names_the_error(against, monkeypatch, golden):
     def unreadable(*_):
         raise RequestError("sealed_segment_unreadable")

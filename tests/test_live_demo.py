@@ -72,6 +72,7 @@ def test_a_defect_fails_the_run(defect, generation, kind, capsys, tmp_path):
     assert kind in {each["kind"] for each in report["judged"]["anomalies"]}
 
 
+@pytest.mark.slow
 def test_a_failing_run_is_reported_in_short_lines_without_advice_on_a_header(capsys, tmp_path):
     with simulated_time():
         code, out, _ = live(capsys, tmp_path, "--demo", "--wrong", "D02", "--seconds", "2")
@@ -138,6 +139,7 @@ def parsed(html):
     return tinyhtml5.parse(html, namespace_html_elements=False)
 
 
+@pytest.mark.slow
 def test_the_action_fails_marks_the_anomalies_and_keeps_every_report(action):
     code, out, kept = action
 

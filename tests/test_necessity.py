@@ -71,7 +71,7 @@ def test_the_page_is_as_it_is_written() -> None:
     assert PAGE.read_text("utf-8") == written(in_order)
 
 
-@pytest.mark.slow_except(every=16)
+@pytest.mark.slow
 @pytest.mark.parametrize("entry", SAMPLE, ids=lambda entry: entry.law)
 def test_a_law_alone_notices_its_change(entry: Entry) -> None:
     assert list(tried(entry).problems()) == []

@@ -68,7 +68,7 @@ def test_the_search_of_the_cluster_reports_what_the_plain_search_does(name):
     assert assert_both_searches_agree(scope_named(name).build).verdict == "holds"
 
 
-@pytest.mark.slow_except(every=62)
+@pytest.mark.slow_except(every=69)
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda each: each.name)
 def test_both_searches_end_alike_with_each_defect(defect):
     scope = SHOWN_IN.get(defect.name, "open-replicated:acts=1")
@@ -219,6 +219,7 @@ def test_a_wrong_request_gets_one_line(arguments, capsys, golden):
     golden("check", capsys.readouterr().err)
 
 
+@pytest.mark.slow
 def test_repairs_are_added_with_what_they_need(capsys):
     assert run(["check", "open-pair:acts=1", "--repairs", "keep-edge,enough-fences"]) == Exit.OK
     said = capsys.readouterr()

@@ -18,7 +18,7 @@ FILES = {
 }
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow_except(every=4)
 @pytest.mark.skipif(not shutil.which("git"), reason="git is not installed")
 @pytest.mark.parametrize(
     ("changed", "order"),

@@ -186,6 +186,7 @@ for started in [subprocess.Popen(told), subprocess.Popen(told)]:
     assert ended.peak_bytes >= 80_000_000
 
 
+@pytest.mark.slow
 def test_a_run_that_overruns_its_limit_is_stopped_with_all_it_started(tmp_path: Path) -> None:
     noted = tmp_path / "pid"
     parent = f"""
@@ -268,6 +269,7 @@ def test_our_search_up_to_symmetry_races_too(tmp_path: Path) -> None:
     assert [lane.counts and lane.counts.states for lane in lanes] == [1_458]
 
 
+@pytest.mark.slow
 def test_an_entrant_that_overran_says_how_many_times_ours_that_is(tmp_path: Path) -> None:
     entrant = Entrant("slow", "slow", _sleeping)
     rules = race.Rules(runs=1, long=60, limit=1)

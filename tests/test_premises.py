@@ -99,7 +99,7 @@ def test_what_is_listed_as_idle_judges_that_world() -> None:
     assert [pair for pair in reasons() if pair[1] not in laws.get(pair[0], ())] == []
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize(
     "name", ["quiet", "moves-raft", "split-again-raft", "overlap-raft", "read-overrun-raft"]
 )
@@ -151,7 +151,7 @@ def test_every_law_speaks_in_some_default_world() -> None:
     assert {each.law for each in to_negate()} == laws
 
 
-@pytest.mark.slow_except(every=14)
+@pytest.mark.slow_except(every=12)
 @pytest.mark.parametrize("negated", TURNED, ids=lambda each: f"{each.law}-{each.scope.name}")
 def test_a_law_that_is_negated_falls_at_once(negated: Negated) -> None:
     """Its conclusion is denied where its premise is met; it falls on a shortest way there."""
@@ -265,6 +265,7 @@ def test_a_law_that_says_no_more_than_yes_does_not_speak() -> None:
     assert wrong == set()
 
 
+@pytest.mark.slow
 def test_a_guard_of_any_law_lets_hold_only_what_its_premise_leaves_out() -> None:
     """[RDG-21] Also of the laws that the proof alone asks: on the cases made by hand for each."""
     guarded = {name for name, _ in silent_returns()} & set(premises())

@@ -91,7 +91,7 @@ def stage_for(defect: str) -> Obligation:
     return consuming(rules, 3, FAILING if defect == "D57" else UNTROUBLED)
 
 
-@pytest.mark.slow_except(every=6)
+@pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize("defect", sorted(REFUTED))
 def test_a_defect_of_pages_is_refuted_on_plain_integers(defect: str) -> None:
     """The page that is shown is really what the changed rule answers."""

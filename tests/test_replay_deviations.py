@@ -67,6 +67,7 @@ def test_a_new_recording_of_a_later_version_agrees_at_once(tmp_path: Path, numbe
     assert result.known_deviations == replayed(known_deviations(), number).known_deviations > 0
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     ("number", "place", "value"),
     [

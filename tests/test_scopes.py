@@ -38,6 +38,7 @@ MADE_OF = {
 NOTHING = re.compile(r"none|0|do nothing|(f[0-9]: (none|0|does nothing)(; )?)+")
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("scope", SEARCHED, ids=lambda scope: scope.name)
 def test_every_bound_of_a_scope_is_felt_somewhere_or_is_what_the_world_is_made_of(
     scope: Scope,
@@ -70,6 +71,7 @@ def judged_by(model) -> set[str]:
     }
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("scope", SEARCHED, ids=lambda scope: scope.name)
 def test_beside_each_bound_stands_what_needs_it_so_large(scope: Scope) -> None:
     """A named defect or finding, or a law, goal or rule of the world that would be idle."""
@@ -127,7 +129,7 @@ OF_THE_SAME_STEPS = {
 """Worlds that other ones count for: the same steps, with other bounds."""
 
 
-@pytest.mark.slow_except(every=28)
+@pytest.mark.slow_except(every=35)
 @pytest.mark.parametrize("name", SMALLER)
 def test_a_smaller_size_is_counted_the_same_by_a_loop_that_remembers_nothing(name: str) -> None:
     scope = scope_named(name)
@@ -165,7 +167,7 @@ WITHOUT_SETTINGS = {"repairs", "settling", "renewing", "holding", "split-again",
 FEW = 3_000
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow_except(every=6)
 @pytest.mark.parametrize(
     "scope",
     [
@@ -196,7 +198,7 @@ def test_what_broke_a_step_beyond_a_bound_is_a_finding() -> None:
     assert {each.ended for each in BEYOND} <= KNOWN | {OPEN, ""}
 
 
-@pytest.mark.slow_except(every=9)
+@pytest.mark.slow_except(every=14)
 @pytest.mark.parametrize(
     "beyond", [each for each in BEYOND if each.states < FEW], ids=lambda each: each.name
 )

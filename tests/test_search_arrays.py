@@ -58,6 +58,7 @@ def test_reach_and_components_are_those_of_networkx(seed: int) -> None:
     assert arrays.backward(goals) == bytearray(state in reach for state in graph)
 
 
+@pytest.mark.slow
 def test_ways_within_a_region_are_the_shortest() -> None:
     scope = scope_named("settling")
     assert scope is not None

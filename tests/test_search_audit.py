@@ -73,6 +73,7 @@ def texts(model: Model) -> str:
     return "\n".join(text for _, _, text in audit(model))
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize(
     "model",
     [counters(), fencecore(2, 1, 1), relay(2), locked_box(), diners()],

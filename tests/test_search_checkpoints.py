@@ -131,7 +131,7 @@ def test_rules_that_answer_otherwise_are_refused_though_they_look_the_same(
         search(counters(12), options=options(tmp_path, plain_states=50, resume=True))
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("name", ["rows-0-0", "rows-0-1", "calls"])
 def test_a_damaged_checkpoint_is_refused(tmp_path: Path, name: str, golden) -> None:
     search(counters(80), max_states=1_000, options=options(tmp_path, plain_states=50))
@@ -157,7 +157,7 @@ def test_a_checkpoint_of_another_version_or_no_checkpoint_at_all_is_refused(
             read_state(tmp_path, counters(), is_reduced=False)
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("name", ["firsts", "ends", "counts", "transitions", "plain_states"])
 def test_a_checkpoint_that_says_other_numbers_than_were_kept_is_refused(
     tmp_path: Path, name: str, golden
@@ -184,6 +184,7 @@ def test_where_there_is_no_checkpoint_the_search_begins_anew_and_says_so(
     golden("check", said)
 
 
+@pytest.mark.slow
 def test_rows_that_do_not_fit_into_memory_go_to_the_disk(tmp_path: Path) -> None:
     tight = options(None, memory=1, spill=tmp_path)
     wide = options(None, memory=1 << 40, spill=tmp_path)
@@ -195,6 +196,7 @@ def test_rows_that_do_not_fit_into_memory_go_to_the_disk(tmp_path: Path) -> None
     assert counts(whole) == WHOLE
 
 
+@pytest.mark.slow
 def test_a_search_on_disk_counts_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         "malachi_model.checker.search.compiled.partitions.resident", lambda: 1 << 30

@@ -133,7 +133,7 @@ def drawn(seed, idle=0):
     return Model("drawn", dict.fromkeys(names, 0), steps, (law,) * (seed % 2))
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("seed", range(20))
 def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
     monkeypatch.setattr(compiled_search, "LARGE", 20)
@@ -143,7 +143,7 @@ def test_regrouping_steps_changes_no_layer_and_no_trace(seed, monkeypatch):
     assert same(search(model, options=compiled(plain_states=1)), search(model, options=PLAIN))
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow_except(every=6)
 @pytest.mark.parametrize("idle", [0, 55, 120])
 @pytest.mark.parametrize("seed", range(20, 40))
 def test_skipping_successors_of_commuting_steps_changes_no_layer_and_no_trace(seed, idle):
@@ -153,6 +153,7 @@ def test_skipping_successors_of_commuting_steps_changes_no_layer_and_no_trace(se
     assert same(search(model, options=compiled(plain_states=1)), search(model, options=PLAIN))
 
 
+@pytest.mark.slow
 def test_most_successors_of_fencecore_never_reach_the_visited_set(monkeypatch):
     offered, take_in = [], Partition.take_in
 
@@ -243,6 +244,7 @@ print(sorted({"numpy", "llvmlite", "networkx"} & sys.modules.keys()))
 """
 
 
+@pytest.mark.slow
 def test_a_small_world_needs_no_compiler() -> None:
     told = subprocess.run(
         [sys.executable, "-c", IMPORTED], capture_output=True, text=True, check=True
@@ -382,7 +384,7 @@ def test_counts_and_traces_are_the_same_for_every_hash_seed_and_number_of_worker
     assert told.pop().startswith("compiled 235 570 ")
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow_except(every=3)
 @pytest.mark.parametrize("expected", [1, 23_867, 10**12])
 def test_an_expected_size_changes_nothing_that_is_found(expected):
     report = search(fencecore(2, 2, 1), options=compiled(expected_states=expected))

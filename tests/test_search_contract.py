@@ -157,7 +157,7 @@ def test_the_audit_tells_every_wrong_name_at_once() -> None:
     assert [each.who for each in found] == ["invariant l", "invariant m", "counters"]
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow_except(every=5)
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name)
 def test_a_known_world_keeps_the_contract(scope: Scope) -> None:
     check_contract(scope.build())

@@ -42,6 +42,7 @@ def edges_of(graph: Graph) -> list[tuple[int, int, str]]:
     return [(edge.source, edge.target, edge.label) for edge in graph.edges]
 
 
+@pytest.mark.slow
 def test_the_graph_has_every_state_at_its_depth_and_every_outcome() -> None:
     graph, report = reachable(fencecore(2, 1, 1)), search(fencecore(2, 1, 1))
 

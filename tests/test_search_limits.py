@@ -72,6 +72,7 @@ def test_a_bound_that_a_part_of_the_states_does_not_hit_is_unknown() -> None:
     assert felt(broken)["sum"] == "unknown"
 
 
+@pytest.mark.slow
 def test_a_search_with_reduction_is_the_whole_search_and_keeps_its_limits(golden) -> None:
     model, warned = fencecore(2, 1, 1), []
 

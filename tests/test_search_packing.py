@@ -17,6 +17,7 @@ def fields(layout: Layout) -> list[tuple[int, range]]:
     ]
 
 
+@pytest.mark.slow
 @given(COUNTS)
 def test_no_two_parts_share_a_bit_and_the_highest_bit_is_nobodys(counts: list[int]) -> None:
     layout = layout_for(counts)

@@ -270,6 +270,7 @@ def is_broken(model: Model, goal: ProgressGoal) -> bool:
     return False
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("seed", range(200))
 def test_random_graphs_are_judged_as_every_set_of_states_says(seed: int) -> None:
     model = random_model(seed)

@@ -67,7 +67,7 @@ def trio(most: int = 3, **changes: object) -> Model:
     return replace(model, **changes)  # type: ignore[arg-type] # fields are named by the test
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize("model", [fencecore(2, 1, 1), fencecore(2, 1, 2), trio(4)])
 def test_the_states_that_are_searched_stand_for_all_and_no_others(model: Model) -> None:
     whole = search(model, options=WHOLE)
@@ -215,6 +215,7 @@ def test_progress_goals_and_dead_ends_are_not_judged_up_to_symmetry(golden) -> N
             search(model, options=REDUCED)
 
 
+@pytest.mark.slow
 def test_more_ways_to_rename_a_state_bring_machine_code_sooner() -> None:
     """Plain Python would make six states of each, where three frontends change places."""
     few, many = (

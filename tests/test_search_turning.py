@@ -140,6 +140,7 @@ def test_a_guard_that_knows_names_is_refused(options: Options, golden) -> None:
         search(replace(model, steps=steps), options=options)
 
 
+@pytest.mark.slow
 def test_rows_that_spill_to_the_disk_are_searched_up_to_symmetry(tmp_path: Path) -> None:
     options = compiled(memory=1, spill=tmp_path)
     said: list[str] = []

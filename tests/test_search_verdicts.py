@@ -338,6 +338,7 @@ def test_a_damaged_file_is_never_believed_and_is_written_anew(folder):
     assert read_verdict("key", NONE) == "holds"
 
 
+@pytest.mark.slow
 def test_processes_that_write_one_file_at_once_never_read_a_wrong_report(monkeypatch):
     monkeypatch.setattr(threading, "active_count", lambda: 1)
 

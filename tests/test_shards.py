@@ -128,6 +128,7 @@ def test_a_search_with_a_missing_or_an_unfinished_part_does_not_hold(capsys, mon
     assert {each["verdict"] for each in scope["laws"]} == {"unfinished"}
 
 
+@pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("total", [1, 3, 20])
 def test_each_scope_part_defect_and_finding_is_in_exactly_one_shard(total):
     scopes, dealt = (*checking.scopes_named([]), scope_named(LARGE)), Counter()

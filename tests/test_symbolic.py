@@ -60,6 +60,7 @@ def fence_with_short_bytes(log: Log) -> tuple[Log, Offset, ByteSize]:
     return closed, end, ByteSize(min(size, (1 << 32) - 1))
 
 
+@pytest.mark.slow
 def test_a_rule_that_is_wrong_from_a_million_on_is_found_with_a_million_records() -> None:
     """[PRD-23] The searches on small batches hold, and say nothing of large ones."""
     model = model_of(
@@ -91,7 +92,7 @@ def test_a_rule_that_is_wrong_for_four_gigabytes_is_found_with_as_many() -> None
     assert found.numbers["f1.1.bytes"] == 1 << 32
 
 
-@pytest.mark.slow_except(every=10)
+@pytest.mark.slow_except(every=12)
 @pytest.mark.parametrize("name", NUMERIC)
 def test_a_numeric_defect_is_caught_by_the_same_law_in_as_many_steps(name: str) -> None:
     """Any number of records includes the one of the explicit search."""
@@ -161,7 +162,7 @@ def restarting() -> Model:
     return model_of("alike", replace(shared, restarts={"f2": 1}))
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("build", "numbers"),
     [
@@ -216,6 +217,7 @@ def test_a_search_says_what_bounds_are_left(golden) -> None:
     golden("check", told["size roll"])
 
 
+@pytest.mark.slow
 def test_a_search_stops_at_a_number_of_states_and_at_a_size_of_memory() -> None:
     model = model_of("stopped", World(segments=2))
 

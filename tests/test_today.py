@@ -152,6 +152,7 @@ def test_real_holes_come_first_and_false_findings_are_marked():
     assert all(f"{name} [impossible," in text for name in ("F25", "F63"))
 
 
+@pytest.mark.slow
 def test_a_named_finding_says_what_it_is_today(capsys, golden):
     assert run(["findings", "F62"]) == 0
     golden("findings", capsys.readouterr().out, VERSION)

@@ -8,7 +8,7 @@ from malachi_model.checker.cluster.schedule import Shape, schedule_of
 from tests.unseen_brokers import FAULTY_BROKERS
 
 
-@pytest.mark.slow_except(every=3)
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("faulty", FAULTY_BROKERS, ids=lambda each: each.name)
 def test_some_seed_shows_a_departure_in_a_faulty_call(faulty):
     members = [Local(faulty), Local(faulty), Local()]

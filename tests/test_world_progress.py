@@ -40,6 +40,7 @@ def test_an_owed_roll_is_settled_in_the_end_whatever_fails_once() -> None:
     assert broken(settling()) == set()
 
 
+@pytest.mark.slow
 def test_two_frontends_settle_the_rolls_they_owe() -> None:
     """[ROL-38, P1] Whoever is second finds the segment sealed and clears its roll."""
     assert broken(settling(bounds=World(settles="owed rolls"))) == set()
@@ -100,7 +101,7 @@ def test_a_frontend_stays_behind_where_one_kind_of_step_may_be_put_off(
     assert broken(replace(model, fair=model.fair - {rule})) == stays
 
 
-@pytest.mark.slow_except("silent")
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rules", "stays"),
     [
@@ -123,7 +124,7 @@ def test_a_held_batch_is_answered_in_the_end() -> None:
     assert broken(replace(model_named("holding"), laws=(), step_laws=())) == set()
 
 
-@pytest.mark.slow_except(every=2)
+@pytest.mark.slow_except(every=4)
 @pytest.mark.parametrize("rule", sorted(FAIR["held batches"]))
 def test_a_batch_stays_held_where_one_kind_of_step_may_be_put_off(rule: str) -> None:
     """[ROL-42, P4] Each fairness is needed; to plan without opening takes a second batch."""
