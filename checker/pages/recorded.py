@@ -131,9 +131,9 @@ class Caught:
             f" and was caught by {self.caught_by} after {self.steps}"
         )
 
-    def as_json(self) -> dict[str, object]:
+    def as_json(self, *, has_trace: bool = True) -> dict[str, object]:
         """Return the JSON fields of this result that are the same in every kind of report."""
-        record, trace = self.record, self.trace
+        record, trace = self.record, self.trace if has_trace else None
         return {
             "name": record.name,
             "title": record.title,
@@ -163,10 +163,11 @@ class Searched:
             return Exit.BROKEN
         return Exit.UNFINISHED if self.unsearched else Exit.OK
 
-    def rows(self) -> list[dict[str, object]]:
+    def rows(self, *, has_traces: bool = True) -> list[dict[str, object]]:
         """Return the rows of a JSON report on defects or findings."""
         return [
-            {"words": each.record.words, "caught_by": each.caught_by, **each.as_json()}
+            {"words": each.record.words, "caught_by": each.caught_by}
+            | each.as_json(has_trace=has_traces)
             for each in self.caught
         ]
 
@@ -271,7 +272,7 @@ class Expected:
     def as_json(self) -> dict[str, object]:
         """Return the fields that defects and findings add to the JSON report of a check."""
         return {
-            kind: [row | {"trace": None} for row in searched.rows()]
+            kind: searched.rows(has_traces=False)
             for kind, searched in (("defects", self.defects), ("findings", self.findings))
         }
 
