@@ -68,6 +68,7 @@ def test_the_picture_of_the_explorer_is_small_not_stale_and_shows_a_broken_invar
     assert [bool(side.violations) for side in shown.sides] == [False, True]
 
 
+@pytest.mark.slow
 def test_a_segment_lives_from_its_listing_over_its_latch_to_its_removal(
     made: tuple[Drawing, ...],
 ) -> None:
@@ -83,6 +84,7 @@ def test_a_segment_lives_from_its_listing_over_its_latch_to_its_removal(
         assert step in told
 
 
+@pytest.mark.slow
 def test_a_view_catches_up_by_a_refresh(made: tuple[Drawing, ...]) -> None:
     told = next(each.description for each in made if each.name == "life-of-view")
 
@@ -122,6 +124,7 @@ def test_without_a_renderer_it_is_said_what_is_missing(golden) -> None:
         rendered(drawn("few", "Few", {("a", "b"): "go"}), ("no-such-program",))
 
 
+@pytest.mark.slow
 def test_imports_of_packages_point_down(made: tuple[Drawing, ...]) -> None:
     (drawing,) = (each for each in made if each.name == "packages")
 
