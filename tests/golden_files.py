@@ -28,6 +28,8 @@ VARYING = (
     (r"\b((?:spec|reference|checker|tests)/[\w/]+\.(?:py|md)):\d+", r"\1:LINE"),
     (r"\b0x[0-9a-f]{9,}\b", "ADDRESS"),
     (r"\([0-9a-f]{12}\)", "(HASH)"),
+    (r"\bcommit [0-9a-f]{7,}\b", "commit HASH"),
+    (r"\bElixir \d+\.\d+\.\d+", "Elixir VERSION"),
 )
 """Patterns of what differs from run to run, each with its replacement."""
 UNPRINTABLE = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]| $", re.MULTILINE)
@@ -130,6 +132,7 @@ class Golden:
             (re.escape(gettempdir()) + r"/malachi-model-[\w-]+", "TMP"),
             (re.escape(sys.executable), "python"),
             (re.escape(f"{TESTS.parent}/") + "(src/malachi_model/)?", ""),
+            (re.escape(str(TESTS.parent)) + r"\b", "CHECKOUT"),
         )
 
     def __call__(self, command, text, *naming):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import time
@@ -66,6 +67,12 @@ CASES = {
 
 
 @pytest.mark.slow_except(every=9)
+def without_drops(text):
+    """Cut off the spaces that `slow_drip` wrote: their number depends on the machine's load."""
+    return re.sub(r"(?m);[^;\n]*: +$", "", text)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("behaviour", CASES)
 def test_a_hostile_adapter_gives_its_own_outcome_in_time(behaviour: str, golden) -> None:
     outcome = CASES[behaviour]
@@ -81,7 +88,7 @@ def test_a_hostile_adapter_gives_its_own_outcome_in_time(behaviour: str, golden)
 
     assert found is not None
     assert found.outcome == outcome
-    golden("conform run", found.text)
+    golden("conform run", without_drops(found.text))
     assert time.monotonic() - started < SECONDS
 
 
@@ -122,7 +129,7 @@ def test_a_run_survives_every_hostile_adapter_with_its_exit_code_in_little_memor
         outcome = CASES[behaviour]
         assert code == Exit.BROKEN, behaviour
         assert f": {outcome}" in told, behaviour
-        golden("conform run", told, f"{outcome} at ")
+        golden("conform run", without_drops(told), f"{outcome} at ")
         assert seconds < 3 * SECONDS, behaviour
         assert peak < MEGABYTES, (behaviour, peak)
 
