@@ -66,13 +66,12 @@ CASES = {
 }
 
 
-@pytest.mark.slow_except(every=9)
 def without_drops(text):
     """Cut off the spaces that `slow_drip` wrote: their number depends on the machine's load."""
     return re.sub(r"(?m);[^;\n]*: +$", "", text)
 
 
-@pytest.mark.slow
+@pytest.mark.slow_except(every=9)
 @pytest.mark.parametrize("behaviour", CASES)
 def test_a_hostile_adapter_gives_its_own_outcome_in_time(behaviour: str, golden) -> None:
     outcome = CASES[behaviour]
