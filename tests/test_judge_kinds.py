@@ -305,6 +305,55 @@ def test_a_run_is_not_judged_without_a_log_that_cannot_be_read(typed, tmp_path, 
     assert typed("judge", *paths, tmp_path / "node")[:2] == (Exit.USAGE, "")
 
 
+@pytest.mark.parametrize("logs", [KAFKA, [EVENTS]], ids=["kafka", "events"])
+@pytest.mark.parametrize("others", [[], [JEPSEN]], ids=["alone", "with a history"])
+@pytest.mark.parametrize("content", [b"hello\n", b"", gzip.compress(b"", mtime=0)], ids=len)
+def test_beside_stray_files_every_file_is_judged_or_named(typed, tmp_path, logs, others, content):
+    strays = [tmp_path / "one", tmp_path / "two"]
+    for each in strays:
+        each.write_bytes(content)
+
+    code, out, err = typed("judge", strays[0], *logs, *others, strays[1])
+
+    headings = "".join(line for line in out.splitlines() if ": judged as " in line)
+    assert code in {Exit.BROKEN, Exit.USAGE}
+    for each in (*strays, *logs, *others):
+        assert str(each) in out + err
+        if others:
+            assert (str(each) in headings) != (str(each) in out.splitlines()[-1])
+    assert str(tmp_path) not in headings
+
+
+def test_a_log_that_stops_its_run_names_the_other_logs(typed):
+    paths = [*KAFKA, DATA / "other-tools" / "history.edn"]
+
+    code, out, err = typed("judge", "--kind", "kafka", *paths)
+
+    assert (code, out) == (Exit.USAGE, "")
+    assert all(str(each) in err for each in paths)
+
+
+def test_the_last_line_counts_the_cases_that_failed(typed, golden):
+    code, out, _ = typed("judge", INCIDENT, CALLS)
+
+    assert code == Exit.BROKEN
+    golden("judge", out.splitlines()[-1], "1 of 2 cases")
+
+
+@pytest.mark.parametrize(("other", "exit_code"), [("commands", 0), ("produce", 3)])
+def test_the_report_says_which_required_checks_passed(typed, tmp_path, golden, other, exit_code):
+    guide = (DATA.parents[1] / "docs" / "guides" / "check-a-cluster.md").read_text("utf-8")
+    log = guide.partition("`night.jsonl`:\n\n```json\n")[2].partition("```")[0]
+    (tmp_path / "log").write_text(log.replace("2, 80", "3, 120"))
+
+    code, out, _ = typed("judge", tmp_path / "log", "--require", "lengths", "--require", other)
+
+    (passed,) = (line for line in out.splitlines() if "passed" in line)
+    assert (code, "lengths" in passed, other in passed) == (exit_code, True, exit_code == 0)
+    assert out.count("nothing judged") == bool(exit_code)
+    golden("judge", out)
+
+
 def test_an_interrupt_keeps_the_reports_so_far(typed, monkeypatch):
     def interrupted(*_):
         raise KeyboardInterrupt

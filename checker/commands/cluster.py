@@ -608,7 +608,7 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
     yield (
         f"judged: {counted(judged['answers'], 'answer')} to clients, with"
         f" {counted(judged['acknowledged'], 'record')} acknowledged"
-        f" and {judged['delivered']:,} delivered"
+        f" and {judged['delivered']:,} delivered, counting each reader's copy"
     )
     wrong, harmed = (sum(each["runs"] for each in report[key]) for key in ("departures", "holes"))
     yield (

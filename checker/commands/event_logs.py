@@ -64,7 +64,7 @@ def judge_logs(
         judging.end()
     traced = list(tracer.traced())
     causes = told(clients, traced, len(anomalies), is_judged=report.has_history)
-    lines = chain(causes, report.lines(KEPT if is_all else 1))
+    lines = chain(causes, report.lines(KEPT if is_all else 1, require))
     return Outcome(
         worst([report.exit(require or None, allows_harm=allow_harm), Exit(bool(anomalies))]),
         "judge",

@@ -21,7 +21,7 @@ from malachi_model.checker.judge.pipes import STANDARD_INPUT
 from malachi_model.checker.output import complain, deliver, say, write_json
 from malachi_model.checker.processes import INTERRUPTED
 from malachi_model.checker.protocol.terms import printable
-from malachi_model.checker.wording import shortened
+from malachi_model.checker.wording import counted, shortened
 
 WORDS: Mapping[Kind, tuple[str, str]] = {
     "case": ("a case", "cases"),
@@ -59,13 +59,21 @@ class Group:
     names: list[str] = field(default_factory=list)
     """The command-line arguments that named these files or their folders."""
 
-    def heading(self) -> str:
-        """Return the report's first line, which says what kind of files were detected."""
+    @property
+    def strays(self) -> list[Input]:
+        """The inputs of no known kind. Among the logs of a run, each may be a damaged log."""
+        return [each for each in self.inputs if each.kind is None]
+
+    def heading(self) -> list[str]:
+        """Return the report's first lines: the kind of the files, and those that are not of it."""
         assert self.kind
-        names = list(dict.fromkeys(self.names))
+        strays = {each.name: each.refusal for each in self.strays}
+        names = [each for each in dict.fromkeys(self.names) if each not in strays]
         more = f" and {len(names) - NAMED:,} more" if len(names) > NAMED else ""
-        words = WORDS[self.kind][len(self.inputs) > 1 or is_folder(self.inputs[0].path)]
-        return printable(shortened(f"{', '.join(names[:NAMED])}{more}: judged as {words}"))
+        is_plural = len(self.inputs) - len(strays) > 1 or is_folder(self.inputs[0].path)
+        lines = [f"{', '.join(names[:NAMED])}{more}: judged as {WORDS[self.kind][is_plural]}"]
+        lines += (f"not judged: {each}" for each in strays.values())
+        return [printable(shortened(each)) for each in lines]
 
 
 @click.command()
@@ -237,6 +245,20 @@ def refuse_unused(options: Mapping[str, object], groups: Sequence[Group]) -> Non
 
 
 def outcome_of(group: Group, options: Mapping[str, Any]) -> Outcome:
+    """Judge a group of files. Raises CommandError, which names each log that it leaves unjudged."""
+    try:
+        return judged(group, options)
+    except CommandError as error:
+        if group.kind not in OF_ONE_RUN or len(group.inputs) == 1:
+            raise
+        names = ", ".join(each.name for each in group.inputs)
+        strays = ", ".join(each.name for each in group.strays)
+        said = f"{error}. Not judged, because a run needs all its logs: {names}"
+        advice = f". Leave out or replace {strays}" if strays else ""
+        raise CommandError(said + advice, error.code, error.details) from None
+
+
+def judged(group: Group, options: Mapping[str, Any]) -> Outcome:
     """Judge a group of files, importing only the judge of their kind. Raises CommandError."""
     if group.kind is None:
         raise CommandError(group.inputs[0].refusal)
@@ -272,11 +294,11 @@ def judge_event_logs(inputs: Sequence[Input], options: Mapping[str, Any]) -> Out
 
 
 def with_kind(group: Group, outcome: Outcome) -> Outcome:
-    """Return the outcome with a first report line that says what kind of files were detected."""
+    """Return the outcome with first report lines that say what kind of files were detected."""
     return replace(
         outcome,
         content=lambda: {"kind": group.kind, **outcome.content()},
-        lines=(line for part in ([group.heading()], outcome.lines) for line in part),
+        lines=(line for part in (group.heading(), outcome.lines) for line in part),
     )
 
 
@@ -301,7 +323,8 @@ def show_no_events(groups: Sequence[Group], options: Mapping[str, Any]) -> Exit:
 def show_several(groups: Sequence[Group], options: Mapping[str, Any], form: Format) -> Exit:
     """Judge each group and print its report; in JSON, one object that holds all reports."""
     entries: list[dict[str, object]] = []
-    exits, is_interrupted, is_first = [], False, True
+    exits, is_interrupted, reports = [], False, 0
+    unjudged: list[Input] = []
     for group in groups:
         report, error = None, None
         try:
@@ -317,19 +340,27 @@ def show_several(groups: Sequence[Group], options: Mapping[str, Any], form: Form
             code, is_interrupted = outcome.exit, outcome.is_interrupted
             if form == "json":
                 report = {"schema": f"malachi-model/{outcome.schema}/1", **outcome.content()}
-            lines = () if form == "json" else [*[""] * (not is_first), *outcome.lines]
+            lines = () if form == "json" else [*[""] * bool(reports), *outcome.lines]
             replace(outcome, lines=lines).show("text")
-            is_first = False
+            reports += 1
         deliver()
         if error:
             complain(error)
         exits.append(code)
+        unjudged += group.inputs if error else group.strays
         names = [each.name for each in group.inputs]
         entries.append(
             {"files": names, "kind": group.kind, "exit": code, "report": report, "error": error}
         )
     if form == "json":
         write_json("judge-several", {"exit": worst(exits), "reports": entries})
-    elif not is_first:
-        say(f"\nin all: {exits.count(Exit.OK)} of {len(exits)} passed")
+    elif reports:
+        say(f"\n{total(exits.count(Exit.OK), reports, unjudged)}")
     return worst(exits)
+
+
+def total(passed: int, reports: int, unjudged: Sequence[Input]) -> str:
+    """Return the last line after several reports, which also names the files that got none."""
+    names = dict.fromkeys("files in " * is_folder(each.path) + each.name for each in unjudged)
+    rest = f"; not judged: {', '.join(names)}" if names else ""
+    return printable(shortened(f"in all: {passed} of {counted(reports, 'report')} passed{rest}"))

@@ -66,7 +66,7 @@ def run_cases(
         return {"files": files, "unreadable": run.unreadable, "verdict": run.verdict}
 
     lines = (line for each in run.results for line in report_of(*each, is_told=is_told))
-    return Outcome(run.exit, "run", content, chain(lines, [f"{run.verdict}: {run.told}"]))
+    return Outcome(run.exit, "run", content, chain(lines, [run.summary]))
 
 
 class Run:
@@ -110,8 +110,19 @@ class Run:
         return f"{files}, beside {cases}" if self.results else files
 
     @property
+    def summary(self) -> str:
+        """The last line of the text report."""
+        if self.exit is not Exit.BROKEN:
+            return f"{self.verdict}: {self.told}"
+        results = [result for _, result in self.results]
+        failed = sum(each.verdict not in EXITS for each in results)
+        said = f"failed: {failed:,} of {counted(len(results), 'case')} ({amount_of(results)})"
+        files = counted(len(self.unreadable), "file")
+        return f"{said}; unreadable: {files}" if self.unreadable else said
+
+    @property
     def verdict(self) -> str:
-        """The overall verdict as a word, such as `as expected` or `differs`."""
+        """The overall verdict in the JSON report, such as `as expected` or `differs`."""
         words = {Exit.OK: "as expected", Exit.BROKEN: "differs", Exit.USAGE: "unreadable"}
         return (words | {Exit.UNDETERMINED: "undecided"}).get(self.exit, "empty")
 

@@ -52,10 +52,14 @@ def lines(verdict: Verdict, shown: int = SHOWN) -> Iterator[str]:
     yield from reasons(verdict)
     yield from verdict.notes
     yield from summary(verdict)
-    yield (
-        f"{counted(verdict.events, 'event')}: {counted(verdict.produced, 'record')} sent, "
-        f"{verdict.delivered:,} delivered; {listed(counts) or RESULTS[verdict.exit()]}"
-    )
+    result = listed(counts) or RESULTS[verdict.exit()]
+    yield f"{counted(verdict.events, 'event')}: {traffic(verdict)}; {result}"
+
+
+def traffic(verdict: Verdict) -> str:
+    """Say how many records were sent, and how often any reader got one."""
+    deliveries = "1 delivery" if verdict.delivered == 1 else f"{verdict.delivered:,} deliveries"
+    return f"{counted(verdict.produced, 'record')} sent, {deliveries} across all readers"
 
 
 def reasons(verdict: Verdict) -> list[str]:

@@ -15,7 +15,6 @@ from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge import report
 from malachi_model.checker.judge.anomalies import Kind, Verdict
 from malachi_model.checker.live.running import Ran
-from malachi_model.checker.wording import counted
 
 RESULTS = {**report.RESULTS, Exit.USAGE: "not carried out as asked", Exit.UNFINISHED: "interrupted"}
 SHOWN = 3
@@ -97,8 +96,7 @@ def lines(result: Result) -> Iterator[str]:
     yield from (*judged, *result.caveats, *filter(None, [result.remains]))
     yield f"history: {result.history}"
     yield f"page: {result.page}"
-    sent, delivered = counted(result.verdict.produced, "record"), result.verdict.delivered
-    yield f"{sent} sent, {delivered:,} delivered; {result.word}"
+    yield f"{report.traffic(result.verdict)}; {result.word}"
 
 
 def wrapped(line: str) -> list[str]:

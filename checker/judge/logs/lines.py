@@ -218,7 +218,9 @@ class LogFile:
             said = f"{self._name} holds no event of {FORMAT}; --mapping reads other logs"
             self._report.flawed("empty", Exit.USAGE, said)
         elif self._count or not self._has_footer:
-            said = "the log ends without a footer: it was cut off, or is still being written"
+            said = "the log ends without a footer, so it may be incomplete"
+            if self._mapping:
+                said += '; if it is complete, append the line {"footer": {}}'
             self._flawed("open", Exit.UNDETERMINED, number, said)
         elif not self._has_events:
             said = f"{self._name} holds no event: check its recorder, or leave the file out"

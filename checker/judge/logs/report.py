@@ -258,8 +258,8 @@ class Report:
             codes.append(Exit.UNDETERMINED)
         return worst(codes)
 
-    def lines(self, most: int = TOLD) -> Iterator[str]:
-        """Yield the lines of the human-readable report."""
+    def lines(self, most: int = TOLD, required: Collection[str] = ()) -> Iterator[str]:
+        """Yield the lines of the human-readable report. `required` has the names in `--require`."""
         for each in self.impossible[:most]:
             yield from each.lines("impossible")
         for each in self.harm[:TOLD]:
@@ -273,18 +273,8 @@ class Report:
             more = f" (and {times - 1:,} more)" if times > 1 else ""
             yield f"{first}: differs from the reference, and is allowed by {allowance}{more}"
         yield from self.notes()
-        partial = [each for each in self.shares() if each.reason not in {"", IDLE}]
-        idle = [each.law for each in self.shares() if each.reason == IDLE]
-        if partial and self.events and not self.impossible:
-            yield "The log says too little for these invariants:"
-            for law, judged, total, reason in partial:
-                share = f"{100 * judged // total}% of {total:,}" if total else "nothing"
-                share = f"only the {total:,} logged" if 0 < total == judged else share
-                yield f"  {law:<11} {share} judged: {reason}"
         if self.events and not self.impossible:
-            yield from (
-                [f"No event puts these invariants to the test: {', '.join(idle)}"] if idle else ()
-            )
+            yield from self._checks(required)
             nodes = ", ".join(listing(*each) for each in sorted(self.nodes.items()))
             calls = f"; {counted(self.produces, 'produce')}, {self.acknowledged:,} acknowledged"
             yield f"Logged: {nodes}{calls if self.produces else ''}"
@@ -292,10 +282,27 @@ class Report:
         if self.harm:
             said += f"; harm in {counted(self.counts['harm'], 'segment')}"
         if self.events and not self.impossible:
-            said += (
-                f"; {len(LAWS) - len(partial) - len(idle)} of {len(LAWS)} invariants judged whole"
-            )
+            whole = sum(not each.reason for each in self.shares())
+            said += f"; {whole} of {len(LAWS)} checks judged whole"
         yield said
+
+    def _checks(self, required: Collection[str]) -> Iterator[str]:
+        """Yield the lines on checks that lack events. If some are required, describe only those."""
+        shares = [each for each in self.shares() if not required or each.law in required]
+        harmed = {each.law for each in self.harm}
+        passed = [each.law for each in shares if not each.reason and each.law not in harmed]
+        if required and passed:
+            yield f"These required checks passed on the logged events: {', '.join(passed)}"
+        if partial := [each for each in shares if each.reason not in {"", IDLE}]:
+            yield "The log says too little for these checks:"
+        for law, judged, total, reason in partial:
+            share = f"{100 * judged // total}% of {total:,}" if total else "nothing"
+            share = f"only the {total:,} logged" if 0 < total == judged else share
+            yield f"  {law:<11} {share} judged: {reason}"
+        if idle := [each.law for each in shares if each.reason == IDLE]:
+            yield f"No event puts these checks to the test: {', '.join(idle)}"
+        if others := [each.law for each in self.shares() if each.reason and each not in shares]:
+            yield f"Not required, and not judged whole: {', '.join(others)}"
 
     def content(self) -> dict[str, object]:
         """Return the content of the JSON report."""
