@@ -30,6 +30,15 @@ def nearest(name: str, words: Sequence[str]) -> list[str]:
     return [known[word] for word in near][:MOST]
 
 
+def same_but_for_zeros(name: str, known: Iterable[str]) -> list[str]:
+    """Return the known names that differ from `name` only in leading zeros and letter case."""
+
+    def bare(word: str) -> str:
+        return re.sub(r"(?<!\d)0+(?=\d)", "", word.lower())
+
+    return [each for each in known if bare(each) == bare(name)]
+
+
 def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = None) -> str:
     """Return the error message for an unknown name, with suggestions.
 
@@ -37,7 +46,7 @@ def unknown(kind: str, name: str, known: Iterable[str], listing: str | None = No
     few.
     """
     words = list(known)
-    near = nearest(name, words)
+    near = [it for it in same_but_for_zeros(name, words) if it != name] or nearest(name, words)
     said = f"{name[:LONGEST]}..." if len(name) > LONGEST else name
     if near:
         return f"there is no {kind} {said!r}: did you mean {' or '.join(near)}?"

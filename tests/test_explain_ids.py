@@ -17,6 +17,7 @@ from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge import anomalies
 from malachi_model.checker.judge.logs.events import KIND_OF
 from malachi_model.checker.judge.logs.report import LAWS
+from malachi_model.checker.live.running import Generation
 from malachi_model.checker.pages.citations import laws_written
 from malachi_model.checker.pages.explorer.lessons import lessons
 from malachi_model.checker.pages.lookup import properties
@@ -76,6 +77,9 @@ IDS = {
     "call": [*OPERATIONS, *CALLS],
     "function|call": [name for each in clauses() for name in each.functions],
     "control plane command": [name for each in clauses() for name in each.commands],
+    "mode": ["raft", "authoritative", "memory"],
+    "protocol generation": get_args(Generation),
+    "word": ["latch", "head", "control plane", "tally", "edge", "hole", "claim", "invariant"],
     "reply": [name for each in clauses() for name in each.replies],
 }
 """Every id, taken from where the commands take it, under the kinds that it may be explained as."""
@@ -91,6 +95,16 @@ def test_every_id_resolves_in_any_letter_case(kinds):
         meanings = {each.kind for each in (found, *entries) if each}
         assert meanings & {*kinds.split("|")}, name
         assert all(each.facts and each.name.lower() == name.lower() for each in entries), name
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [("d2", "D02"), ("F06", "F6"), ("ROL-06", "ROL-6"), ("A01", "A1"), ("lesson-01", "lesson-1")],
+)
+def test_leading_zeros_do_not_matter(typed, meant):
+    (found, entries), (expected, others) = resolved(typed), resolved(meant)
+
+    assert (found, entries) == (expected, others)
 
 
 def test_an_id_with_several_meanings_gets_all_in_every_format(capsys, monkeypatch):

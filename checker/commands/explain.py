@@ -19,7 +19,7 @@ from malachi_model.checker.pages.explanations import (
 )
 from malachi_model.checker.pages.recorded import record_of, search_recorded
 from malachi_model.checker.pages.stories import Told
-from malachi_model.checker.wording import unknown
+from malachi_model.checker.wording import same_but_for_zeros, unknown
 from malachi_model.checker.world.defects import defect_named
 from malachi_model.checker.world.findings import finding_named
 from malachi_model.checker.world.scopes import no_such_scope, scope_named
@@ -44,8 +44,10 @@ def explain(name: str, form: Form) -> int:
 
     ID is a clause (ROL-3), an invariant, a defect (D02), a finding (F6), a hole (expired-range), a
     repair, a remedy (F1-remedy), an assumption (A1), a scope, a chapter, a lesson, a call, a
-    conformance scenario, a defective broker, or a check or anomaly of `judge`. Letter case does not
-    matter. An id with several meanings gets all of them.
+    conformance scenario, a defective broker, or a check or anomaly of `judge`. It can also be a
+    word of the manual (latch, "control plane"), a mode (raft), a level (L2) or a protocol
+    generation (G3). Letter case and leading zeros do not matter. An id with several meanings gets
+    all of them.
 
     For an invariant, a defect or a finding, you also see the shortest counterexample.
     """
@@ -120,7 +122,10 @@ def other_meanings(wanted: str) -> tuple[Explanation | None, list["Entry"]]:
     if ":" in wanted and scope_named(wanted.lower().partition(":")[0]):
         raise CommandError(no_such_scope(wanted.lower()))
     listed = (name for each in (*CLAUSES, *OTHERS, PROOF) for name in each.names())
-    said = unknown("id", wanted, dict.fromkeys([*listed, *spelled.values()]))
+    known = dict.fromkeys([*listed, *spelled.values()])
+    if (same := same_but_for_zeros(wanted, known)) and same[0].lower() != wanted.lower():
+        return resolved(same[0])
+    said = unknown("id", wanted, known)
     hint = "" if "did you mean" in said else ": `malachi-model spec WORD...` searches for words"
     raise CommandError(said + hint)
 

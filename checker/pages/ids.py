@@ -18,6 +18,7 @@ from malachi_model.checker.conform.scenarios import shipped_named, shipped_names
 from malachi_model.checker.judge.anomalies import MEANINGS
 from malachi_model.checker.judge.logs.events import KIND_OF
 from malachi_model.checker.judge.logs.report import LAWS
+from malachi_model.checker.pages import glossary
 from malachi_model.checker.pages.causes import facts_of_hole, variants_of
 from malachi_model.checker.pages.citations import CITED, first_words, keeping
 from malachi_model.checker.pages.explanations import closing_facts, laws_about
@@ -300,6 +301,11 @@ def mentioned(field: str) -> Catalogue:
     return Catalogue(kind[field], names, facts)
 
 
+def defined(kind: str, definitions: Callable[[], glossary.Definitions]) -> Catalogue:
+    """Return the `Catalogue` of words that the manual or the specification defines."""
+    return Catalogue(kind, definitions, lambda name: iter(definitions()[name]))
+
+
 @cache
 def proof_parts() -> Mapping[str, Callable[..., object]]:
     """Return by name the invariants of the proof for the repaired protocol."""
@@ -350,6 +356,9 @@ OTHERS = (
     Catalogue("check of event logs", LAWS.keys, of_check),
     Catalogue("event", lambda: (each for each in KIND_OF if each not in CALLS), of_event),
     Catalogue("anomaly in a client history", MEANINGS.keys, of_anomaly),
+    defined("mode", glossary.modes),
+    defined("protocol generation", glossary.generations),
+    defined("word", glossary.words),
 )
 PROOF = Catalogue("invariant of the proof", proof_parts, of_proof_part)
 """The catalogue of the proof's invariants. It is searched last, because it imports the solver."""
