@@ -183,14 +183,18 @@ def own(path: Path, word: str) -> Path:
     return path
 
 
-def watched(answers: Iterable[Answer], total: int) -> Iterator[Answer]:
-    """Yield each result unchanged, while a progress line shows how many are done."""
+def watched(answers: Iterable[Answer], total: int, what: str = "") -> Iterator[Answer]:
+    """Yield each result unchanged, while a progress line shows how many are done.
+
+    `what` says what is counted.
+    """
+    suffix = f": {what}" if what else ""
     with progress_line() as show:
         if show is not None:
-            show(f"0 of {total} searched")
+            show(f"0 of {total} searched{suffix}")
         for done, answer in enumerate(answers, 1):
             if show is not None:
-                show(f"{done} of {total} searched")
+                show(f"{done} of {total} searched{suffix}")
             yield answer
 
 

@@ -124,7 +124,7 @@ def test_a_repair_that_is_demanded_and_absent_is_one_cause(capsys, golden):
 
     said = capsys.readouterr().out
     assert code == Exit.BROKEN
-    assert "1 failure of 1 cause" in said
+    assert "1 failure:" in said
     assert "REP-5: " in said
     assert "--repairs fetch-topic,open-at-edge,pass-closed,keep-latch --only repair-pass-cl" in said
     assert "repairs demanded: fetch-topic, open-at-edge, pass-closed\n" in said

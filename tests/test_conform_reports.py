@@ -203,7 +203,7 @@ def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported(golden
     name = shipped()[3].id
     assert not any(line.startswith(name) for line in short)
     assert any(line.startswith(f"{name}: unsupported") for line in whole)
-    assert short[0] == "4 failures of 4 causes:"
+    assert short[0] == "4 failures, with 4 different causes:"
     assert [line for line in short if line.startswith(f"{shipped()[1].id}: fail/reply")] == []
     assert len([line for line in whole if line.startswith(f"{shipped()[1].id}: fail/reply")]) == 1
     golden("conform run", short)

@@ -9,7 +9,10 @@ from pathlib import Path
 import pytest
 
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.summary import LOSSES, holes_of
 from malachi_model.checker.protocol.repairs import REPAIRS
+from malachi_model.checker.world import counts
+from malachi_model.checker.world.findings import FINDINGS
 from malachi_model.checker.world.today import HOLES, VERSION, status_of
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -42,6 +45,16 @@ def test_the_readme_counts_holes_and_repairs_as_they_are_listed() -> None:
     assert f"has {len(HOLES)} flaws" in README
     assert f"{len(real)} of the holes can happen in Malachi {VERSION}" in README
     assert f"[{len(REPAIRS)} repairs]" in README
+
+
+def test_the_readme_counts_the_holes_that_lose_records() -> None:
+    recorded = re.findall(r"(?m)^(\w+)\n((?: .*\n)+)", counts.PATH.read_text("utf-8"))
+    breaches = {(law, name) for law, rows in recorded for name in re.findall(r"[\w-]+", rows)}
+    breaches |= {(each.law, each.name) for each in FINDINGS}
+    losing = {each.name for each in holes_of({it for it in breaches if it[0] in LOSSES})}
+    real = [each for each in HOLES if each.name in losing and status_of(each).is_reachable]
+
+    assert f"{len(real)} of the {len(losing)} that lose or hide records" in README
 
 
 @pytest.mark.parametrize("command", ["prove", "site", "draw", "findings", "defects", "mutants"])

@@ -237,8 +237,10 @@ class Run:
         Each comes with its index in `scopes` followed by `records`.
         """
         jobs = [*map(job_of, scopes), *(record.job for record in records)]
+        kinds = [f"{counted(len(scopes), 'scope')} (largest first)"] if scopes else []
+        kinds += [f"{len(records):,} defects and findings"] if records else []
         with closing(self.searches.all(jobs, self.given["workers"])) as answers:
-            yield from watched(answers, len(jobs))
+            yield from watched(answers, len(jobs), ", then ".join(kinds))
 
     def go_through(self, scopes: Sequence[Scope]) -> None:
         """Search the scopes, the defects and the findings, until done or interrupted."""

@@ -204,7 +204,9 @@ def repairs_named(names: str | None, *, is_repaired: bool) -> tuple[str, ...]:
         raise click.UsageError("give --repaired for all repairs, or --repairs with some names")
     found = with_needs(asked)
     if added := [each for each in found if each not in asked]:
-        complain(f"with {', '.join(added)} too, which these repairs need")
+        needing = [each for each in found if each in asked and {*with_needs([each])} & {*added}]
+        verb = "needs" if len(needing) == 1 else "need"
+        complain(f"also enabling {', '.join(added)}, which {' and '.join(needing)} {verb}")
     return found
 
 

@@ -71,12 +71,19 @@ def reasons(verdict: Verdict) -> list[str]:
     return list(verdict.doubts()) if is_told else []
 
 
+CALLS_SAID = {
+    "commit": "calls that save a consumer's position",
+    "committed": "calls that read a saved position",
+}
+"""How the summary names the calls whose own names are easy to confuse."""
+
+
 def summary(verdict: Verdict) -> Iterator[str]:
     """Yield summary lines: the outcomes of the calls, and how many records were judged."""
     for op in sorted(verdict.calls, key=lambda each: (each != "produce", each != "consume", each)):
         words = OUTCOMES if op in {"produce", "commit"} else OUTCOMES | {"ok": "answered"}
         ended = ", ".join(f"{verdict.calls[op][each]:,} {word}" for each, word in words.items())
-        yield f"{op} calls: {ended}"
+        yield f"{CALLS_SAID.get(op, f'{op} calls')}: {ended}"
     acknowledged = counted(verdict.acknowledged, "acknowledged record")
     parts = [f"{verdict.confirmed:,} of {acknowledged} delivered"]
     if verdict.final_readings:

@@ -107,7 +107,7 @@ def hole_lines(found: Probed) -> Iterator[str]:
     Yield a single line if none of the scenarios that detect repairs could be played.
     """
     if not {"repaired", "documented", "neither"}.intersection(found.seen.values()):
-        yield "holes of the documented protocol: not visible, as the adapter can play no probe"
+        yield "known flaws of the protocol (holes): not tested, as the adapter lacks the calls"
         return
     every = verdicts(found)
     counts = Counter(each.status for each in every)

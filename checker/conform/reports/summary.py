@@ -401,9 +401,12 @@ class Summary:
 
 
 def causes_line(summary: Summary) -> str:
-    """Return a line such as `31 failures of 8 causes`."""
+    """Return a line such as `31 failures, with 8 different causes`."""
     failures, causes = len(summary.failed), len(summary.causes)
-    return f"{counted(failures, 'failure')} of {counted(causes, 'cause')}"
+    said = counted(failures, "failure")
+    if causes > 1:
+        return f"{said}, with {causes:,} different causes"
+    return f"{said}, with the same cause" if failures > 1 else said
 
 
 def exit_of(weighed: Weighed) -> Exit:
@@ -422,7 +425,10 @@ def counted_line(summary: Summary) -> str:
     """Return a line such as `3 scenarios, 40 calls: 2 pass, 1 fail/state, 1 known`."""
     said = ", ".join(f"{count:,} {outcome}" for outcome, count in summary.counts.items())
     known = f", {summary.known:,} known" if summary.known else ""
-    played = f"{counted(len(summary.weighed), 'scenario')}, {counted(summary.calls, 'call')}"
+    scenarios, calls = counted(len(summary.weighed), "scenario"), counted(summary.calls, "call")
+    ran = sum(it.result.outcome != "unsupported" or it.result.calls > 0 for it in summary.weighed)
+    is_part = 0 < ran < len(summary.weighed)
+    played = f"{scenarios} ({ran:,} ran, making {calls})" if is_part else f"{scenarios}, {calls}"
     return f"{played}: {said or 'none'}{known}"
 
 

@@ -41,7 +41,7 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
     yield f"{summary.implementation}, judged at {summary.level}"
     yield counted_line(summary)
     yield from (f"  {line}" for line in profile_lines(summary))
-    yield from (f"{line} (-v names them)" for line in unsupported_lines(summary))
+    yield from (f"{line} (-v lists the scenarios)" for line in unsupported_lines(summary))
     for one, line in zip(summary.exhausted, summary.scopes, strict=True):
         yield line
         if is_verbose:
@@ -62,6 +62,8 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
         yield from hole_lines(summary.probed)
     yield from demand_lines(summary.repairs)
     yield from summary.gaps
+    if summary.claim == "nothing" and "pass" in summary.counts:
+        yield f"to claim {summary.level}, every scenario of one group, such as core, must pass"
     yield f"claim: {summary.claim}"
 
 
@@ -89,9 +91,9 @@ def unsupported_lines(summary: Summary) -> Iterator[str]:
     results = [each.result for each in summary.weighed if each.result.outcome == "unsupported"]
     if results:
         number, lacking = len(results), lacking_of(results)
-        yield f"unsupported, as the adapter does not have {lacking}: {number:,}"
+        yield f"{number:,} unsupported, as the adapter lacks {lacking}"
     if number := summary.counts.get("inconclusive", 0):
-        yield f"inconclusive, as no call was made: {number:,}"
+        yield f"{number:,} inconclusive, as no call was made"
 
 
 def untested_lines(summary: Summary) -> tuple[str, ...]:

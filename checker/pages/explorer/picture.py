@@ -285,6 +285,8 @@ class Drawing:
             cells = [Box("record", str(at), "gone", style="missing") for at in sorted(lost)]
             if listed is not None:
                 cells = list(self.row(segment_id, Log(listed.start_offset), edge))
+            if all(each.kind == "nothing" for each in cells):
+                cells = [Box("nothing", text="no broker stores this segment")]
             rows = [Box("copy", "no copy", boxes=cells[-MOST_RECORDS:])]
         note = "not listed by the control plane" if listed is None and held else ""
         return Box("segment", f"segment {self.detail.segment(segment_id)}", boxes=rows, note=note)

@@ -1,5 +1,6 @@
 """The explorer as plain text with numbered choices, for SSH, pipes and screen readers."""
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import groupby, zip_longest
@@ -15,7 +16,7 @@ from malachi_model.checker.pages.explorer.subjects import Entry, catalog
 from malachi_model.checker.pages.explorer.walks import SECONDS
 from malachi_model.checker.protocol.terms import printable
 
-KEYS = "A number takes a step; b back, f forward, c could this break?, ? more, q quit."
+KEYS = "Type a step's number and Enter. Or: b back, f forward, ? all commands, q quit."
 LOG_KEYS = "b back, f forward, h all events, v this event, i the report of `judge`, q quit."
 HELP = """\
 NUMBER    take that step
@@ -69,6 +70,11 @@ def drawn(boxes: Iterable[Box], indent: str = "") -> Iterator[str]:
             yield from drawn(box.boxes, indent + "  " * bool(said))
 
 
+def has_changes(boxes: Iterable[Box]) -> bool:
+    """Return whether any element of a picture is marked as changed."""
+    return any(box.is_changed or has_changes(box.boxes) for box in boxes)
+
+
 def side_lines(side: Side) -> Iterator[str]:
     """Yield the lines of one panel: its picture and its verdict."""
     yield f"-- {side.rules}"
@@ -101,6 +107,11 @@ def lines_of(screen: Screen, width: int) -> Iterator[str]:
         yield from (f"{a:<{half}} | {b}" for a, b in zip_longest(*columns, fillvalue=""))
     else:
         yield from (line for side in screen.sides for line in side_lines(side))
+    if any(has_changes(side.picture) for side in screen.sides):
+        is_compared = len(screen.sides) > 1
+        yield (
+            "* marks what the last step changed" + ", or what the other rules change" * is_compared
+        )
     end = "No later event is shown." if screen.is_log else "Nothing more can happen here."
     yield f"-- {'What can happen next' if screen.choices else end}"
     for group, some in groupby(enumerate(screen.choices, 1), lambda each: each[1].group):
@@ -117,12 +128,14 @@ def guide_lines(guide: Guide) -> Iterator[str]:
     yield f"-- {guide.question}" + f" ({guide.progress})" * bool(guide.progress)
     yield guide.text.replace("**", "")
     if guide.back is not None:
-        yield f"`g {guide.back}` goes back to the lesson."
+        yield f"Type `g {guide.back}` to go back to the lesson."
+    if guide.answers:
+        yield "To answer the question above, type `a` and a number, such as `a 1`:"
     yield from (f"  a {number}  {each.text}" for number, each in enumerate(guide.answers, 1))
     if guide.beside:
-        yield f"{guide.what_if} `w {guide.beside}` shows it."
+        yield f"{guide.what_if} Type `w {guide.beside}` to see it."
     if guide.following:
-        yield f"`o {guide.following}` opens the next lesson."
+        yield f"Type `o {guide.following}` for the next lesson."
 
 
 def listed(entries: Iterable[Entry]) -> Iterator[str]:
@@ -152,7 +165,7 @@ class Terminal:
         """Execute the typed commands until the input ends or the user quits."""
         self.write([*self.introduced(), LOG_KEYS if self.screen.is_log else KEYS])
         for line in typed:
-            key, _, rest = line.strip().partition(" ")
+            key, _, rest = re.sub(r"(?i)^([agr])(?=\d)", r"\1 ", line.strip()).partition(" ")
             if key.lower() in {"q", "quit", "exit"}:
                 return
             try:
