@@ -152,7 +152,7 @@ def test_what_is_no_number_is_refused_in_one_line(
         assert not said.out
         assert said.err.count("\n") == 1
         assert option[-1] in said.err
-        assert "is no " in said.err
+        assert repr(value) in said.err
 
 
 @pytest.mark.parametrize("seconds", [float("inf"), 1e300, 1e7])

@@ -118,7 +118,7 @@ QUICK = """
 2 site notes.txt
 0 spec | head -5
 0 spec ROL-3
-2 spec ROL-999
+2 spec ROL-
 """
 """Each line has an exit code and the arguments that give it; `;` and `| head` are as in a shell."""
 SLOW = """
