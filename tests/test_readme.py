@@ -42,7 +42,7 @@ def test_the_readme_installs_the_command(tmp_path: Path) -> None:
 def test_the_readme_counts_holes_and_repairs_as_they_are_listed() -> None:
     real = [each for each in HOLES if status_of(each).is_reachable]
 
-    assert f"has {len(HOLES)} flaws" in README
+    assert f"has {len(HOLES)} holes" in README
     assert f"{len(real)} of the holes can happen in Malachi {VERSION}" in README
     assert f"[{len(REPAIRS)} repairs]" in README
 
@@ -54,7 +54,7 @@ def test_the_readme_counts_the_holes_that_lose_records() -> None:
     losing = {each.name for each in holes_of({it for it in breaches if it[0] in LOSSES})}
     real = [each for each in HOLES if each.name in losing and status_of(each).is_reachable]
 
-    assert f"{len(real)} of the {len(losing)} that lose or hide records" in README
+    assert re.findall(r"(\d+) lose or hide", README) == [str(len(losing)), str(len(real))]
 
 
 @pytest.mark.parametrize("command", ["prove", "site", "draw", "findings", "defects", "mutants"])

@@ -52,6 +52,7 @@ def explain(name: str, form: Form) -> int:
     For an invariant, a defect or a finding, you also see the shortest counterexample.
     """
     found, entries = resolved(name)
+    entries.sort(key=lambda each: each.kind != "word")  # a plain definition comes first
     if found is None and form == "mermaid":
         said = f"{entries[0].heading} has no sequence diagram"
         raise CommandError(f"{said}: name an invariant, a defect or a finding")

@@ -156,7 +156,7 @@ defmodule Harness.Serve do
     "type" => "welcome",
     "protocol" => 1,
     # FILL IN: its name, for reports.
-    "implementation" => "my broker",
+    "implementation" => "my frontend",
     "level" => "L1",
     # FILL IN, once you show states: "show" => true sends each along with its reply.
     "capabilities" => %{"position" => "phash2"}

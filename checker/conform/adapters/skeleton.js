@@ -61,7 +61,7 @@ function shown(_broker) {
 const welcome = {
   type: "welcome",
   protocol: 1,
-  implementation: "my broker", // FILL IN: its name, for reports
+  implementation: "my frontend", // FILL IN: its name, for reports
   ops: Object.keys(calls),
   level: "L1",
   // FILL IN, once you show states: { show: true } sends each along with its reply.
