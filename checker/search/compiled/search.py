@@ -44,9 +44,9 @@ from malachi_model.checker.search.report import ModelError, Progress, Trace
 from malachi_model.checker.search.tables import Row
 from malachi_model.checker.search.traces import Marks, first_trace
 
-CHUNK = 1 << 14
+CHUNK = 1 << 16
 """The number of states that each of the two threads expands before they synchronise."""
-ROOM = 1 << 17
+ROOM = 1 << 19
 """The most successors that a thread buffers for each half of the visited set at a time."""
 SMALL = 256
 """A batch with fewer states than this is processed without a second thread."""
