@@ -43,7 +43,7 @@ def test_the_readme_counts_holes_and_repairs_as_they_are_listed() -> None:
     real = [each for each in HOLES if status_of(each).is_reachable]
 
     assert f"has {len(HOLES)} holes" in README
-    assert f"{len(real)} of the holes can happen in Malachi {VERSION}" in README
+    assert f"(version {VERSION}) has {len(real)} of these holes" in README
     assert f"[{len(REPAIRS)} repairs]" in README
 
 

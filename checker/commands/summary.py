@@ -43,9 +43,9 @@ def holes_of(breaches: Breaches) -> list[Cause]:
 
 
 def but_for(searched: Searched, expected: "Expected | None") -> str:
-    """Return a phrase such as ` but for 2 known holes`; an empty string if no hole occurred."""
+    """Return a phrase such as ` apart from 2 known holes`; an empty string if no hole occurred."""
     holes = holes_of(breaches_in(searched, expected))
-    return f" but for {counted(len(holes), 'known hole')}" if holes else ""
+    return f" apart from {counted(len(holes), 'known hole')}" if holes else ""
 
 
 def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
@@ -63,7 +63,7 @@ def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
         which = "It" if len(holes) == 1 else f"{len(losing)} of them"
         yield f"{which} lost acknowledged records, or hid them from consumers."
     if holes and searched:
-        yield "Apart from that, no invariant breaks in any scope that was searched."
+        yield "Outside the known holes, no invariant breaks in any scope that was searched."
     yield from _repaired(searched)
     if expected is not None:
         if defects := len(expected.defects.caught):
