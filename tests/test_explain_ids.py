@@ -99,7 +99,7 @@ def test_every_id_resolves_in_any_letter_case(kinds):
 
 @pytest.mark.parametrize(
     ("typed", "meant"),
-    [("d2", "D02"), ("F06", "F6"), ("ROL-06", "ROL-6"), ("A01", "A1"), ("lesson-01", "lesson-1")],
+    [("d2", "D02"), ("F06", "F6"), ("rol-06", "ROL-6"), ("A01", "A1"), ("lesson-01", "lesson-1")],
 )
 def test_leading_zeros_do_not_matter(typed, meant):
     (found, entries), (expected, others) = resolved(typed), resolved(meant)
