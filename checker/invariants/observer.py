@@ -7,6 +7,7 @@ The cluster never reads the observer's state, so observing changes no run.
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any, NamedTuple, get_type_hints
 
@@ -55,6 +56,7 @@ from malachi_model.spec.vocabulary import (
     TopicName,
 )
 
+VALUES_OF_HISTORY, VALUES_OF_EXPOSURE = attrgetter(*OF_HISTORY), attrgetter(*OF_EXPOSURE)
 DUPLICATE = b"'"
 """A suffix added to the value of a record that the network duplicated, to tell the two apart."""
 
@@ -74,15 +76,23 @@ def observe(
 
     `is_wrong` says that the step's request has to be refused.
     """
-    own = SimpleNamespace(**{name: getattr(history, name) for name in OF_HISTORY})
-    exposures = {
-        frontend: SimpleNamespace(**{name: getattr(told, name) for name in OF_EXPOSURE})
-        for frontend, told in sorted(history.exposures.items())
-    }
+    own = _editable(OF_HISTORY, VALUES_OF_HISTORY(history))
+    before = {name: VALUES_OF_EXPOSURE(each) for name, each in sorted(history.exposures.items())}
+    exposures = {name: _editable(OF_EXPOSURE, values) for name, values in before.items()}
     observer = Observer(configuration, own, exposures, is_wrong=is_wrong)
     observer.take(happened)
-    told = Map((name, Exposure(**vars(each))) for name, each in exposures.items())
+    told = history.exposures
+    for name, each in exposures.items():
+        if VALUES_OF_EXPOSURE(each) != before[name]:
+            told = told.set(name, Exposure(**vars(each)))
     return Observed(History(told, **vars(own)), tuple(observer.answers), tuple(observer.phrases))
+
+
+def _editable(names: Iterable[str], values: Iterable[object]) -> SimpleNamespace:
+    """Return an object that has these attributes, and can be changed in place."""
+    found = SimpleNamespace()
+    vars(found).update(zip(names, values, strict=True))
+    return found
 
 
 class Observer:
