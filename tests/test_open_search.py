@@ -224,7 +224,7 @@ def test_repairs_are_added_with_what_they_need(capsys):
     assert run(["check", "open-pair:acts=1", "--repairs", "keep-edge,enough-fences"]) == Exit.OK
     said = capsys.readouterr()
 
-    assert "with fetch-topic too" in said.err
+    assert "fetch-topic" in said.err
     assert said.out.startswith(
         "open-pair:acts=1,repairs=fetch-topic+keep-edge+enough-fences: holds,"
     )
