@@ -225,6 +225,8 @@ def test_repairs_are_added_with_what_they_need(capsys):
     said = capsys.readouterr()
 
     assert "fetch-topic" in said.err
+    assert "keep-edge" in said.err
+    assert "enough-fences" not in said.err
     assert said.out.startswith(
         "open-pair:acts=1,repairs=fetch-topic+keep-edge+enough-fences: holds,"
     )

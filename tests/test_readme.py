@@ -44,6 +44,7 @@ def test_the_readme_counts_holes_and_repairs_as_they_are_listed() -> None:
 
     assert f"has {len(HOLES)} holes" in README
     assert f"(version {VERSION}) has {len(real)} of these holes" in README
+    assert f"reproduced {sum(status_of(it).evidence == 'run' for it in real)} of the" in README
     assert f"[{len(REPAIRS)} repairs]" in README
 
 

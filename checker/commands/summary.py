@@ -69,7 +69,7 @@ def passed(searched: Searched, expected: "Expected | None") -> Iterator[str]:
         if defects := len(expected.defects.caught):
             yield f"Seeded defects (bugs put in to test the check): {defects} of {defects} caught."
         if findings := len(expected.findings.caught):
-            yield f"Findings (example runs of the holes): {findings} of {findings} reproduced."
+            yield f"Findings (runs that show a known flaw): {findings} of {findings} reproduced."
     if holes:
         names, variants = {name for _, name in breaches}, (losing or holes)[0].variants
         example = next((each for each in variants if each in names), next(iter(variants)))
