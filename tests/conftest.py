@@ -22,6 +22,9 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("steady")
+# These change what pytest, argparse or the product print. A test that needs one sets it.
+for name in ("CI", "BUILD_NUMBER", "GITHUB_ACTIONS", "FORCE_COLOR", "PY_COLORS", "COLUMNS"):
+    os.environ.pop(name, None)
 os.environ["MALACHI_MODEL_NO_CACHE"] = "1"  # tests search, whatever earlier runs have stored
 gc.set_threshold(200_000, 20)  # imports and searches make many objects, and few cycles
 

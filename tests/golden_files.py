@@ -203,7 +203,6 @@ def differences(item, found):
 @pytest.fixture
 def golden(tmp_path_factory, monkeypatch):
     """Call it with a command's name and what it printed; see `Golden`."""
-    monkeypatch.delenv("GITHUB_ACTIONS", raising=False)  # it adds annotations
     monkeypatch.setenv("COLUMNS", "80")
     return Golden(tmp_path_factory.getbasetemp())
 

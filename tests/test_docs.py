@@ -93,7 +93,6 @@ def clone(tmp_path: Path) -> Path:
 def test_the_commands_of_a_page_print_what_it_shows(page: Path, clone: Path) -> None:
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     environment = {**os.environ, "PATH": path, "COLUMNS": "80", "PYTHONPATH": str(clone / "src")}
-    environment.pop("GITHUB_ACTIONS", None)  # it adds annotations
     for name, kind, text in blocks_of(page):
         if name:
             (clone / name).parent.mkdir(parents=True, exist_ok=True)
