@@ -34,7 +34,6 @@ SEALED = "a_sealed_length_is_what_closing_answered"
 @pytest.fixture
 def check(monkeypatch, capsys):
     """Run `check` with the given scopes, defects and findings as all that there are."""
-    monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
 
     def checked(scopes, *arguments, records=()):
         scopes = [scope_named(each) if isinstance(each, str) else each for each in scopes]

@@ -195,7 +195,6 @@ def test_the_manual_shows_what_a_defect_prints(capsys, tmp_path, monkeypatch):
     blocks = BLOCK.findall((ROOT / "docs" / "guides" / "check-a-cluster.md").read_text("utf-8"))
     ((command, shown),) = next(typed(text) for _, kind, text in blocks if kind == "text")
     monkeypatch.chdir(tmp_path)
-    monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
     with simulated_time():
         code = run([*shlex.split(command)[1:], "--seconds", "1", "--patience", "0.3"])
 
