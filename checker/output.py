@@ -5,6 +5,7 @@ import json
 import os
 import re
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -16,6 +17,7 @@ from malachi_model.checker.exits import CommandError
 from malachi_model.checker.processes import cores, side_by_side
 from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.search.report import REQUEST
+from malachi_model.checker.wording import counted
 
 Task = TypeVar("Task")
 Answer = TypeVar("Answer")
@@ -183,19 +185,43 @@ def own(path: Path, word: str) -> Path:
     return path
 
 
-def watched(answers: Iterable[Answer], total: int, what: str = "") -> Iterator[Answer]:
-    """Yield each result unchanged, while a progress line shows how many are done.
+class Tally:
+    """Counts the finished tasks of each kind, for a progress line.
 
-    `what` says what is counted.
+    `kinds` has a noun for each task, such as `scope`, in the order of the tasks.
     """
-    suffix = f": {what}" if what else ""
+
+    def __init__(self, kinds: Sequence[str]) -> None:
+        self.kinds = kinds
+        self.totals = Counter(kinds)
+        self.done: Counter[str] = Counter()
+
+    def add(self, index: int) -> None:
+        """Count the task with this index as finished."""
+        self.done[self.kinds[index]] += 1
+
+    def __str__(self) -> str:
+        """Return a line such as `searched so far: 3 of 142 scopes, 0 of 150 defects`."""
+        parts = (f"{self.done[it]:,} of {counted(total, it)}" for it, total in self.totals.items())
+        return f"searched so far: {', '.join(parts)}"
+
+
+def watched(
+    answers: Iterable[tuple[int, Answer]], kinds: Sequence[str]
+) -> Iterator[tuple[int, Answer]]:
+    """Yield each pair of a task's index and its result, and show the progress meanwhile.
+
+    `kinds` has a noun for each task, such as `scope`.
+    """
+    tally = Tally(kinds)
     with progress_line() as show:
         if show is not None:
-            show(f"0 of {total} searched{suffix}")
-        for done, answer in enumerate(answers, 1):
+            show(str(tally))
+        for index, answer in answers:
+            tally.add(index)
             if show is not None:
-                show(f"{done} of {total} searched{suffix}")
-            yield answer
+                show(str(tally))
+            yield index, answer
 
 
 def on_two_cores(
@@ -206,7 +232,7 @@ def on_two_cores(
     Also returns the names of the tasks that an interrupt left undone.
     """
     with REQUEST:
-        answers = watched(side_by_side(work, tasks, cores()), len(tasks))
+        answers = watched(side_by_side(work, tasks, cores()), ["model"] * len(tasks))
         found = {index: answer for index, answer in answers if answer is not None}
     left = tuple(name_of(task) for index, task in enumerate(tasks) if index not in found)
     if left:

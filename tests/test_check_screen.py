@@ -16,6 +16,7 @@ from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.reports import WIDTH, listed
 from malachi_model.checker.commands.summary import passed
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.output import Tally
 from malachi_model.checker.pages import recorded
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.world.causes import CAUSES
@@ -263,8 +264,8 @@ def test_a_terminal_shows_progress_and_the_pipe_gets_only_the_report():
 
     assert process.returncode == Exit.OK
     plain = re.sub(r"\x1b\[[\d;]*m", "", shown.decode())
-    assert all(f"{done} of 2 searched" in plain for done in range(3))
-    assert b"of 2 searched" not in piped
+    assert all(f"searched so far: {done} of 2 scopes" in plain for done in range(3))
+    assert b"searched so far" not in piped
     assert b"\x1b" not in piped
 
 
@@ -272,3 +273,19 @@ def test_the_script_of_a_finding_names_that_finding_alone(capsys):
     assert run(["check", "client-quiet-range"]) == Exit.BROKEN
 
     assert re.findall(r"\bF\d+", capsys.readouterr().out) == ["F15"]
+
+
+def test_progress_counts_each_kind_of_search_apart():
+    tally = Tally(["scope", "scope", "defect", "finding"])
+
+    tally.add(1)
+    tally.add(3)
+
+    assert str(tally) == "searched so far: 1 of 2 scopes, 0 of 1 defect, 1 of 1 finding"
+
+
+@pytest.mark.parametrize(("name", "lines"), [("overlap", 1), ("overlap-raft", 0)])
+def test_a_mode_that_production_does_not_run_is_explained(check, name, lines):
+    _, said = check([name], name)
+
+    assert said.count("\nmode authoritative: unlike in production") == lines

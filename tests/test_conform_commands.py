@@ -63,7 +63,10 @@ def test_the_reference_over_standard_streams_has_a_full_claim(
     said = capsys.readouterr().out
     assert code == Exit.OK
     assert f"{len(shipped())} scenarios" in said
-    assert "claim: L3 core+plan+roll+reshape+history+heal+recover+cache+policy" in said
+    assert (
+        "level reached: L3 in core, plan, roll, reshape, history, heal, recover, cache, policy"
+        in said
+    )
 
 
 @pytest.mark.slow
@@ -71,7 +74,7 @@ def test_the_reference_over_a_socket_passes(capsys: pytest.CaptureFixture[str]) 
     code = conform("run", "--only", "plan-*", "--tcp", "--", *SERVE, "--tcp")
 
     assert code == Exit.OK
-    assert "claim: L3 plan" in capsys.readouterr().out
+    assert "level reached: L3 in plan" in capsys.readouterr().out
 
 
 @pytest.mark.slow

@@ -73,7 +73,7 @@ def test_a_run_that_is_interrupted_tells_what_it_had_written_already(
     assert every > 0
     said = told.err.removeprefix("malachi-model: ")
     assert re.findall(r"\d+", said) == [str(number), str(number + every)]
-    assert f"\n{said}claim: partial (" in told.out
+    assert f"\n{said}level reached: unknown, " in told.out
     golden("conform run", re.sub(r"\d+", "N", told.err))
     golden("conform run", re.sub(r"\d+", "N", told.out), "unsupported")
     assert {each["event"] for each in written[1:]} == {"result"}

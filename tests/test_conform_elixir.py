@@ -24,7 +24,7 @@ ADAPTER = Path(malachi_model.checker.conform.adapters.__file__).parent / "malach
 BROKER = Path(__file__).parent / "elixir" / "malachi"
 PRODUCTION = Path(__file__).parent / "elixir" / "production"
 TODAY = Path(__file__).parent / "elixir" / "today" / "signatures.ex"
-WHOLE = "L3 core+plan+roll+reshape+history+heal+recover+cache+policy"
+WHOLE = "L3 in core, plan, roll, reshape, history, heal, recover, cache, policy"
 ELIXIRC = shutil.which("elixirc")
 MIX = shutil.which("mix") or "mix"
 PATIENT = ("--start-ms", "120000", "--turn-ms", "60000")
@@ -141,7 +141,7 @@ def test_a_broker_in_elixir_conforms_in_every_profile(
     said = capsys.readouterr().out
     assert code == Exit.OK, said
     golden("conform run", said, len(OPERATIONS))
-    assert f"claim: {WHOLE}" in said
+    assert f"level reached: {WHOLE}" in said
     assert f"{len(shipped())} scenarios" in said
 
 
@@ -380,7 +380,7 @@ def test_a_broker_in_elixir_is_reached_over_a_socket(
     code = judged(modules, "--only", "plan-*", "--walks", "0", "--tcp")
 
     assert code == Exit.OK
-    assert "claim: L3 plan\n" in capsys.readouterr().out
+    assert "level reached: L3 in plan\n" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("form", ["modules", "today"])

@@ -80,9 +80,8 @@ def test_the_scenarios_of_a_file_are_items_with_their_claim(pytester: pytest.Pyt
     whole = asked(pytester, CONFIG)
 
     whole.assert_outcomes(passed=10)
-    whole.stdout.fnmatch_lines(
-        ["malachi-model reference, judged at L3; claim: L3 plan+roll (of a selection: 10 of *)"]
-    )
+    reached = "L3 in plan, roll (a partial test: 10 of *)"
+    whole.stdout.fnmatch_lines([f"malachi-model reference, judged at L3; level reached: {reached}"])
     some = asked(pytester, CONFIG, "-k", "ROL-6 or gap", "--collect-only", "-q")
     assert some.outlines[:2] == [f"{CONFIG}::{each}" for each in ("plan-a-plan-over-a-gap", ONE)]
     one = asked(pytester, f"{CONFIG}::{ONE}", "--collect-only", "-q")
@@ -135,7 +134,9 @@ def test_several_processes_share_the_scenarios(pytester: pytest.Pytester) -> Non
     )
 
     shared.assert_outcomes(passed=1, failed=1)
-    shared.stdout.fnmatch_lines(["wrong broker D09*; claim: L0 roll (of a selection: 2 of *)"])
+    shared.stdout.fnmatch_lines(
+        ["wrong broker D09*; level reached: L0 in roll (a partial test: 2 of *)"]
+    )
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from malachi_model.checker.conform.channel import Line
 from malachi_model.checker.conform.known import Known, Weighed, weigh
 from malachi_model.checker.conform.outcomes import OUTCOMES, Finding, Outcome
 from malachi_model.checker.conform.reports import events, junit, markdown, page, sarif, terminal
-from malachi_model.checker.conform.reports.summary import Rerun, Summary
+from malachi_model.checker.conform.reports.summary import Rerun, Summary, claim_in_words
 from malachi_model.checker.conform.reports.terminal import lacking_of
 from malachi_model.checker.conform.running import Result
 from malachi_model.checker.conform.scenarios import shipped
@@ -208,7 +208,7 @@ def test_the_terminal_tells_failures_whole_and_counts_what_is_unsupported(golden
     assert len([line for line in whole if line.startswith(f"{shipped()[1].id}: fail/reply")]) == 1
     golden("conform run", short)
     others = "2 fail/reply, 1 unsupported, 1 error/exit, 1 flaky"
-    assert f"  cache: 2 of 7 pass, {others}; reaches L3" in short
+    assert f"  profile cache: 2 of 7 pass, {others}; reaches L3" in short
 
 
 @pytest.mark.parametrize(("found", "is_told"), [("ROL-25", True), ("ROL-26", False), ("", False)])
@@ -234,7 +234,8 @@ def test_of_many_calls_that_are_lacking_the_profiles_are_named() -> None:
     lacking = replace(result(0, "unsupported"), missing=calls, lacks=("cache", "heal"))
 
     assert lacking_of([lacking]) == "7 calls of heal, cache"
-    assert lacking_of([replace(lacking, missing=calls[:2])]) == ", ".join(sorted(calls[:2]))
+    two = ", ".join(sorted(calls[:2]))
+    assert lacking_of([replace(lacking, missing=calls[:2])]) == f"the calls {two}"
 
 
 def test_a_page_of_markdown_keeps_its_table_whatever_was_said() -> None:
@@ -353,3 +354,23 @@ def test_a_list_with_a_known_failure_that_has_expired_is_no_success(
     assert run(["conform", "known", str(path)]) == Exit.BROKEN
     said = capsys.readouterr().out
     golden("conform known", said)
+
+
+@pytest.mark.parametrize(
+    ("claim", "words"),
+    [
+        ("nothing", "none"),
+        ("L3 core+plan; L0 roll", "L3 in core, plan; L0 in roll"),
+        (
+            "L1 core (of a selection: 4 of the 61 scenarios that ship)",
+            "L1 in core (a partial test: 4 of the 61 built-in scenarios ran)",
+        ),
+        (
+            "partial (L2 core of what was played)",
+            "unknown, as the run did not finish (until then: L2 in core)",
+        ),
+        ("a form of a later release", "a form of a later release"),
+    ],
+)
+def test_each_claim_that_the_releases_stored_is_put_in_words(claim, words):
+    assert claim_in_words(claim) == words

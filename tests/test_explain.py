@@ -58,7 +58,7 @@ def test_a_defect_is_told_from_its_clause_to_its_diagram(
 
     assert said.startswith("D09 SEAL-KEEPS-MAX\n")
     for words in (
-        "the change    a seal only raises the offset counter, instead of setting it",
+        "the defect a seal only raises the offset counter, instead of setting it",
         "the clause    ROL-6 ",
         "the property  S9: A counter is raised or set only",
         "record_seal: Record a seal at what the fence answered",
@@ -354,3 +354,19 @@ def test_a_story_that_goes_round_says_from_where(golden) -> None:
 
 def test_all_findings_have_a_law_that_is_known() -> None:
     assert {finding.law for finding in FINDINGS} <= set(laws())
+
+
+@pytest.mark.parametrize("form", ["text", "markdown"])
+def test_a_finding_begins_with_the_harm_and_the_run_and_ends_with_the_clauses(form, capsys):
+    said = explained("F60", form, capsys)
+
+    parts = ("what goes wrong", "what users see", "1. f2 hears", "This breaks", "REP-1", "PLC-15")
+    places = [said.index(each) for each in parts]
+    assert places == sorted(places)
+
+
+def test_the_json_of_a_finding_has_its_bare_mode_and_the_grounds_of_its_steps(capsys):
+    facts = {it["what"]: it["said"] for it in json.loads(explained("F60", "json", capsys))["facts"]}
+
+    assert facts["mode"] == "raft"
+    assert facts["step 1"].startswith("PLC-15")

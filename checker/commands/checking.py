@@ -39,6 +39,7 @@ from malachi_model.checker.output import (
     writable,
     write_json,
 )
+from malachi_model.checker.pages.modes import mode_in_words
 from malachi_model.checker.pages.traces import Kept, keep
 from malachi_model.checker.prove.offered import refusal
 from malachi_model.checker.search.audit import audit
@@ -155,6 +156,11 @@ def job_of(scope: Scope) -> Job:
     return Job(scope.build, scope.name, states_in(scope) <= PLAIN_STATES)
 
 
+def kinds_of(scopes: Sequence[Scope], records: "Sequence[Record]") -> list[str]:
+    """Return what each search is of, in the words of the summary: a scope, defect or finding."""
+    return ["scope"] * len(scopes) + [record.kind for record in records]
+
+
 @dataclass(slots=True)
 class Run:
     """One run of `check`: its settings, its searches and their results so far."""
@@ -237,10 +243,8 @@ class Run:
         Each comes with its index in `scopes` followed by `records`.
         """
         jobs = [*map(job_of, scopes), *(record.job for record in records)]
-        kinds = [f"{counted(len(scopes), 'scope')} (largest first)"] if scopes else []
-        kinds += [f"{len(records):,} defects and findings"] if records else []
         with closing(self.searches.all(jobs, self.given["workers"])) as answers:
-            yield from watched(answers, len(jobs), ", then ".join(kinds))
+            yield from watched(answers, kinds_of(scopes, records))
 
     def go_through(self, scopes: Sequence[Scope]) -> None:
         """Search the scopes, the defects and the findings, until done or interrupted."""
@@ -458,6 +462,8 @@ class Run:
         if not self.is_named:
             yield from self.scope_lines()
         has_rows = self.is_named or self.is_verbose
+        if has_rows and any(scope.mode == "authoritative" for scope, _ in self.reports):
+            yield f"mode {mode_in_words('authoritative')}"
         if self.verdict == "holds":
             yield from passed(self.reports, self.expected)
             yield from (

@@ -157,6 +157,7 @@ def write_text(outcome: Outcome, asked: Asked, *, is_long: bool, is_verbose: boo
     rows = outcome.rows.values()
     word = "proved" if outcome.verdict == "proved" else "NOT PROVED"
     say(f"{word}: in the mode authoritative, each step keeps {counted(len(rows), 'invariant')}.")
+    say("In that mode a frontend gets fresh metadata with each command.")
     say("Production runs the mode raft: `malachi-model prove --repaired` is the proof for that.")
     if is_long or is_verbose:
         write_table(outcome, is_long=is_long)

@@ -462,7 +462,7 @@ def _heading(scope: Scope, report: Report) -> Iterator[str]:
     They give its verdict and size, how it differs from the recorded results, and what stopped the
     search.
     """
-    mode = f", mode {scope.mode}" if scope.mode else ""
+    mode = f", mode {scope.mode}{' (production)' * (scope.mode == 'raft')}" if scope.mode else ""
     yield (
         f"{scope.name}: {word_of(scope, report)}, "
         f"{counted(report.states, 'state')}, {counted(report.transitions, 'transition')}, "

@@ -7,6 +7,7 @@ from malachi_model.checker.commands.options import (
     format_option,
 )
 from malachi_model.checker.output import say, write_json
+from malachi_model.checker.pages.modes import MEANINGS, mode_in_words
 from malachi_model.checker.prove.offered import refusal
 from malachi_model.checker.world.behaviours.worlds import world_named
 from malachi_model.checker.world.kinds import Level, Scope
@@ -34,6 +35,8 @@ def scopes(form: Format) -> None:
         say(f"{marks:<2} {named}  {size_of(scope)}  {scope.sentence}")
     say("* searched by `malachi-model check`; + added by --deep, x by --exhaustive")
     say("s can be searched with --symmetry, d with --data symbolic")
+    for mode in MEANINGS:
+        say(f"mode {mode_in_words(mode)}")
 
 
 def symmetries_of(scope: Scope) -> list[str]:

@@ -1,6 +1,6 @@
 """A run of `malachi-model check` that shares its searches among CI jobs, workers or cores."""
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
@@ -10,6 +10,7 @@ import click
 from malachi_model.checker.commands.checking import (
     Run,
     job_of,
+    kinds_of,
     leaving_out,
     options_for,
     progress_text,
@@ -20,7 +21,7 @@ from malachi_model.checker.distribution.parts import Part, first_broken, joined,
 from malachi_model.checker.distribution.scheduler import Scheduler, connected
 from malachi_model.checker.distribution.shards import Shard
 from malachi_model.checker.exits import CommandError, Exit
-from malachi_model.checker.output import Show, complain, progress_line
+from malachi_model.checker.output import Show, Tally, complain, progress_line
 from malachi_model.checker.processes import side_by_side
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.report import REQUEST, Progress, Report
@@ -253,10 +254,11 @@ class SharedRun(Run):
         batches = batches_of(jobs, left)
         tasks = [Batch(tuple(searches[at] for at in batch)) for batch in batches]
         with progress_line() as show:
-            count = Count(show, "", len(jobs), len(jobs) - len(left))
+            count = Count(show, Tally(kinds_of(scopes, records)))
+            count.add(at for at, report in enumerate(stored) if report is not None)
             with closing(self.scheduler.answers(Batch.reports, tasks, count.tell)) as answers:
                 for number, reports in answers:
-                    count.add(len(reports))
+                    count.add(batches[number])
                     pairs = zip(batches[number], reports, strict=True)
                     yield from ((at, report) for at, report in pairs if report is not None)
 
@@ -301,7 +303,8 @@ class SharedRun(Run):
         their depth limit.
         """
         ends: dict[Part, Report | None] = {}
-        count, whole = Count(show, f"parts of {scope.name} ", len(parts)), self.search_of(scope)
+        count = Count(show, Tally(["part"] * len(parts)), f"{scope.name}: ")
+        whole = self.search_of(scope)
         with closing(self.part_reports(whole, parts, count)) as answers:
             for part, report in answers:
                 ends[part] = report
@@ -328,7 +331,7 @@ class SharedRun(Run):
             answers = side_by_side(lambda task: task.report(tell), tasks, workers, batches)
         with closing(answers):
             for at, report in answers:
-                count.add(1)
+                count.add([at])
                 yield parts[at], report
 
     def searched(self, scope: Scope, show: Show | None) -> Report:
@@ -356,16 +359,16 @@ class Count:
     """The progress line: how many searches have ended, and how far a running one has come."""
 
     show: Show | None
-    what: str
-    total: int
-    done: int = 0
+    tally: Tally
+    prefix: str = ""
 
-    def add(self, ended: int) -> None:
-        """Add `ended` to the number of finished searches, and update the progress line."""
-        self.done += ended
+    def add(self, ended: Iterable[int]) -> None:
+        """Count the searches with these indices as finished, and update the progress line."""
+        for index in ended:
+            self.tally.add(index)
         self.tell("")
 
     def tell(self, said: str) -> None:
         """Show the number of finished searches, followed by a running search's progress text."""
         if self.show is not None:
-            self.show(f"{self.done} of {self.total} {self.what}searched{said and '; '}{said}")
+            self.show(f"{self.prefix}{self.tally}{said and '; '}{said}")

@@ -182,7 +182,7 @@ def done(pair: Pair, tasks: Sequence[Task], seconds: float) -> Result:
     gc.freeze()  # three copies of the program: the collector need not walk them again and again
     with REQUEST:
         answers = side_by_side(partial(attempt, pair, seconds), tasks, cores())
-        found = dict(watched(answers, len(tasks)))
+        found = dict(watched(answers, [each.subject for each in tasks]))
     gc.unfreeze()
     result = Result()
     for index, task in enumerate(tasks):

@@ -140,7 +140,9 @@ class Finding:
             yield f"  {self.clause}: {sentence_of(self.clause)}"
             yield f"  {suffering_of(self.clause)}"
         if self.outcome == "fail/state":
-            yield f"  states allowed here: {len(self.allowed)}; from the nearest it differs in"
+            many = len(self.allowed)
+            which = f"closest of the {many:,} allowed states" if many > 1 else "allowed state"
+            yield f"  differences from the {which}:"
         else:
             yield from self._messages()
         for place in self.places[:PLACES]:

@@ -73,7 +73,7 @@ class Result:
         faults = [f"{count} {name}" for name, count in sorted(ran.faults.items())]
         if failed := max(0, self.verdict.faults - sum(ran.faults.values())):
             faults.append(f"{failed} whose command did not succeed")
-        said = f"{where}, protocol {ran.generation}, {ran.seconds:.0f} s, seed {ran.seed}"
+        said = f"{where}, client protocol {ran.generation}, {ran.seconds:.0f} s, seed {ran.seed}"
         return f"{said}; faults: {', '.join(faults) or 'none'}"
 
     @property

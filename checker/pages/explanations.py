@@ -59,6 +59,8 @@ class Explanation:
     law: KnownLaw
     facts: tuple[tuple[str, str], ...] = ()
     """Further facts, as pairs of a short label and a text."""
+    grounds: tuple[tuple[str, str], ...] = ()
+    """For a finding, each step of its run with the clauses and assumptions that permit it."""
     changed: tuple[Place, ...] = ()
     """The source locations of the functions that a defect puts in place of the correct ones."""
     shown_by: Defect | Finding | None = None
@@ -149,6 +151,7 @@ def of_finding(finding: Finding) -> Explanation:
         words=finding.meaning,
         law=_law_of(finding, finding.law),
         facts=tuple(facts_of(finding)),
+        grounds=tuple(grounds_of(finding)),
         shown_by=finding,
     )
 
@@ -157,10 +160,12 @@ def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
     """Yield the facts about a finding, as pairs of a label and a text."""
     yield "mode", finding.mode
     if (status := STATUSES.get(finding.name)) is not None:
-        again = f". With its callers: malachi-model check {status.scope}" if status.scope else ""
-        yield "today", status.in_words + again
+        again = (
+            f". To search it as Malachi's code makes the calls: malachi-model check {status.scope}"
+        )
+        yield "today", status.in_words + (again if status.scope else "")
     if (cause := cause_of(finding.name)) is not None:
-        yield "cause", f"{cause.title} ({', '.join(cause.variants)})"
+        yield "cause", f"{cause.title} (the hole {cause.name}: {', '.join(cause.variants)})"
     if (name := ASSUMED.get(finding.name)) is not None:
         yield "cause", f"a broken assumption, not the protocol: malachi-model assumptions {name}"
     if finding.seen_as:
@@ -170,15 +175,14 @@ def facts_of(finding: Finding) -> Iterator[tuple[str, str]]:
         yield from (("repair", repair_in_words(each)) for each in cause.repairs)
     elif finding.remedy is not None:
         yield from closing_facts(finding.remedy)
-    yield from grounds_of(finding)
 
 
 def grounds_of(finding: Finding) -> Iterator[tuple[str, str]]:
     """Yield, for each step of a finding, the clauses and assumptions that permit the step."""
     for number, ground in enumerate(finding.grounds(), 1):
         said = [f"{each}: {sentence_of(each)}" for each in ground.clauses]
-        said += [f"assumed: {each}" for each in ground.assumed]
-        yield f"step {number}", "; ".join(said)
+        said += [f"Assumed: {each.removesuffix('.')}." for each in ground.assumed]
+        yield f"step {number}", " ".join(said)
 
 
 def closing_facts(remedy: Remedy) -> Iterator[tuple[str, str]]:

@@ -24,6 +24,7 @@ from malachi_model.checker.pages.citations import CITED, first_words, keeping
 from malachi_model.checker.pages.explanations import closing_facts, laws_about
 from malachi_model.checker.pages.explorer.lessons import lessons
 from malachi_model.checker.pages.lookup import PAGES, find, properties
+from malachi_model.checker.pages.modes import mode_in_words
 from malachi_model.checker.protocol.calls import CALLS, PROFILES
 from malachi_model.checker.protocol.operations import OPERATIONS
 from malachi_model.checker.protocol.repairs import REPAIRS, with_needs
@@ -166,7 +167,7 @@ def of_scope(name: str) -> Facts:
     scope = scope_named(name)
     assert scope is not None
     yield "about", scope.sentence
-    yield "mode", scope.mode or ""
+    yield "mode", mode_in_words(scope.mode) if scope.mode else ""
     if size := scope.size:
         yield "size", f"{size.states:,} states, {size.transitions:,} steps, depth {size.depth}"
     yield from (("bound", f"{bound}: {said}") for bound, said in scope.build().bounds.items())

@@ -7,7 +7,7 @@ from typing import Protocol, TypeVar
 
 from malachi_model.checker.exits import Exit, unknown_name
 from malachi_model.checker.output import complain, say, watched
-from malachi_model.checker.pages.explanations import facts_of
+from malachi_model.checker.pages.explanations import facts_of, grounds_of
 from malachi_model.checker.pages.traces import Kept, keep, shown_by, told, trace_json
 from malachi_model.checker.processes import cores
 from malachi_model.checker.search.model import Model
@@ -76,7 +76,7 @@ def record_of(each: Defect | Finding | Assumption) -> Record:
                 kind, each.name, each.title, words, law, each.steps, each.scope, each.build
             )
         case Finding():
-            words, more = f"What happens: {each.meaning}", facts_of(each)
+            words, more = f"What happens: {each.meaning}", (*facts_of(each), *grounds_of(each))
             lines = tuple(f"  {what}: {said}" for what, said in more)
             record = (each.law, each.steps, each.scope, each.build, lines)
             return Record("finding", each.name, each.title, words, *record)
@@ -180,7 +180,7 @@ def search_recorded(records: Sequence[Record]) -> Searched:
     jobs = [record.job for record in records]
     is_quick = len(jobs) == 1 and jobs[0].is_small  # quicker than a look at the cache
     with REQUEST, Searches(is_cached=not is_quick) as searches:
-        ends = dict(watched(searches.all(jobs, cores()), len(jobs)))
+        ends = dict(watched(searches.all(jobs, cores()), [each.kind for each in records]))
     return _searched(dict(enumerate(records)), ends)
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from malachi_model.checker.differences import differences, shown
 from malachi_model.checker.pages.explanations import Explanation, of_defect, of_finding, titled
+from malachi_model.checker.pages.modes import mode_in_words
 from malachi_model.checker.pages.recorded import Record, record_of, scope_of
 from malachi_model.checker.pages.sequences import scene_of, sequence_diagram, sequence_svg
 from malachi_model.checker.pages.traces import shown_by, trace_json
@@ -15,6 +16,7 @@ from malachi_model.checker.processes import side_by_side
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Parts
 from malachi_model.checker.search.report import Trace
+from malachi_model.checker.world.behaviours.worlds import is_scripted
 from malachi_model.checker.world.defects import DEFECTS
 from malachi_model.checker.world.findings import FINDINGS
 
@@ -25,6 +27,14 @@ UNBROKEN = (
 FOREVER = "And for ever:"
 
 DIAGRAM = "The same run as a sequence diagram, for Mermaid:"
+
+NAMES = (
+    "(f1 is a frontend, b1 a storage broker, and r0.s1 segment 1 of range 0."
+    " `produces a0` sends the record a, with the key 0.)"
+)
+"""The legend for the run of a script."""
+
+SETTLING = "(When `things settle`, time passes, and each frontend sends its fences and refreshes.)"
 
 WIDTH = 110
 """The line width for the facts of an explanation, in characters."""
@@ -52,6 +62,8 @@ class Told:
     diagram: str = ""
     again: str = ""
     trace: Mapping[str, object] | None = None
+    legend: tuple[str, ...] = ()
+    """Lines that explain the names in the steps."""
 
 
 def heading(found: Explanation) -> str:
@@ -59,18 +71,24 @@ def heading(found: Explanation) -> str:
     return f"{found.name} {found.title}".strip()
 
 
-def facts(found: Explanation) -> Iterator[tuple[str, str]]:
-    """Yield the facts of an explanation as (label, text) pairs, in reading order."""
-    law, clause = found.law, found.clause
-    where = "" if found.law_at is None else f"{found.law_at.file}:{found.law_at.line}"
+def lead(found: Explanation) -> Iterator[tuple[str, str]]:
+    """Yield the (label, text) pairs that precede the run: what is required, or what goes wrong."""
     if found.kind == "law":
-        yield "the invariant", f"{found.words} ({where})" if where else found.words
+        yield "the invariant", found.words + _where(found)
+        yield from _clause(found)
     else:
-        yield f"the {'change' if found.kind == 'defect' else found.kind}", found.words
-        yield from found.facts
-        yield "it breaks", f"{law.name} [{law.clause}]{f' ({where})' if where else ''}"
-    if clause is not None:
-        yield "the clause", f"{clause.id} {clause.title}: {clause.sentence}"
+        yield "the defect" if found.kind == "defect" else "what goes wrong", found.words
+        yield from (("what users see", said) for what, said in found.facts if what == "seen as")
+
+
+def background(found: Explanation) -> Iterator[tuple[str, str]]:
+    """Yield the (label, text) pairs that follow the run: the cause, the rule and the code."""
+    if found.kind != "law":
+        for what, said in found.facts:
+            if what != "seen as":
+                yield what, mode_in_words(said) if what == "mode" else said
+        yield "it breaks", f"{found.law.name} [{found.law.clause}]{_where(found)}"
+        yield from _clause(found)
     for name, sentence in found.properties:
         yield "the property", f"{name}: {sentence}"
     for place in found.code:
@@ -84,14 +102,39 @@ def facts(found: Explanation) -> Iterator[tuple[str, str]]:
         yield "changed code", place.text() if is_told else f"{place.text()}: {place.said}"
 
 
+def _where(found: Explanation) -> str:
+    return "" if found.law_at is None else f" ({found.law_at.file}:{found.law_at.line})"
+
+
+def _clause(found: Explanation) -> Iterator[tuple[str, str]]:
+    if (clause := found.clause) is not None:
+        yield "the clause", f"{clause.id} {clause.title}: {clause.sentence}"
+
+
+def sections(found: Explanation) -> Iterator[tuple[str, Sequence[tuple[str, str]]]]:
+    """Yield the tables that follow the run, each as a title and its (label, text) pairs."""
+    yield "Background", list(background(found))
+    if found.grounds:
+        yield "Why the protocol allows each step", found.grounds
+
+
 def plain(found: Explanation, told: Told) -> Iterator[str]:
     """Yield an explanation as lines of plain text, with columns aligned by spaces."""
-    yield from plain_facts(heading(found), list(facts(found)))
+    yield from plain_facts(heading(found), list(lead(found)))
     yield ""
+    yield from _plain_run(found, told)
+    for title, said in sections(found):
+        yield from ("", *plain_facts(f"{title}:", said))
+    if told.steps:
+        yield from ("", DIAGRAM, told.diagram.rstrip("\n"))
+
+
+def _plain_run(found: Explanation, told: Told) -> Iterator[str]:
     if not told.steps:
         yield UNBROKEN
         return
     yield f"{told.words}:"
+    yield from (line for each in told.legend for line in wrapped(each, WIDTH))
     for number, (phrase, rows) in enumerate(told.steps, 1):
         if told.loop == number - 1:
             yield FOREVER
@@ -101,9 +144,6 @@ def plain(found: Explanation, told: Told) -> Iterator[str]:
         yield told.remark
     yield f"This breaks {found.law.name} [{found.law.clause}]: {found.law.sentence}"
     yield f"See it again: {told.again}"
-    yield ""
-    yield DIAGRAM
-    yield told.diagram.rstrip("\n")
 
 
 def plain_facts(title: str, said: Sequence[tuple[str, str]]) -> Iterator[str]:
@@ -136,19 +176,26 @@ def markdown(found: Explanation, told: Told) -> str:
     return "\n".join(_page(found, told)) + "\n"
 
 
-def markdown_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator[str]:
+def markdown_facts(title: str, said: Iterable[tuple[str, str]], level: int = 1) -> Iterator[str]:
     """Yield a Markdown heading, and below it a table of labelled facts."""
-    yield from (f"# {cell(title)}", "", "| | |", "| --- | --- |")
+    yield from (f"{'#' * level} {cell(title)}", "", "| | |", "| --- | --- |")
     yield from (f"| {what} | {cell(text)} |" for what, text in said)
 
 
 def _page(found: Explanation, told: Told) -> Iterator[str]:
-    yield from markdown_facts(heading(found), facts(found))
+    yield from markdown_facts(heading(found), lead(found))
     yield ""
+    yield from _markdown_run(found, told)
+    for title, said in sections(found):
+        yield from ("", *markdown_facts(title, said, level=2))
+
+
+def _markdown_run(found: Explanation, told: Told) -> Iterator[str]:
     if not told.steps:
         yield UNBROKEN
         return
     yield f"{told.words}:"
+    yield from told.legend
     for number, (phrase, rows) in enumerate(told.steps, 1):
         yield ""
         if told.loop == number - 1:
@@ -186,18 +233,22 @@ def told_of(found: Explanation, record: Record, trace: Trace) -> Told:
     scene = scene_of(record.build(), trace, scope.roles)
     notes = [f"breaks {law.name} [{law.clause}]"]
     notes += [] if trace.loop is None else [f"from step {trace.loop + 1} on it goes round for ever"]
-    words = f"{titled(record.name, record.title)}, in the scope {record.scope}"
+    example = f"An example that breaks it: {titled(record.name, record.title)}"
+    caption = example if found.kind == "law" else "The shortest run"
     # `defects` shows a fault in its own scope, where it may break another invariant.
     is_listed = record.kind != "defect" or found.shown_by in DEFECTS
     again = f"{record.kind}s {record.name}" if is_listed else f"explain {found.name}"
+    legend = [NAMES] if is_scripted(record.scope) else []
+    legend += [SETTLING] if any("things settle" in move.label for move in trace.moves) else []
     return Told(
-        words=words if found.kind == "law" else f"In the scope {record.scope}",
+        words=f"{caption}, in the scope {record.scope}",
         steps=tuple(rows(shown_by(scope, trace))),
         loop=trace.loop,
         remark=trace.remark,
         diagram=sequence_diagram(scene, notes),
         again=f"malachi-model {again}",
         trace=trace_json(shown_by(scope, trace)),
+        legend=tuple(legend),
     )
 
 
@@ -222,7 +273,7 @@ def as_json(found: Explanation, told: Told) -> dict[str, object]:
         "properties": [{"id": one, "sentence": said} for one, said in found.properties],
         "code": [asdict(place) for place in found.code],
         "changed": [asdict(place) for place in found.changed],
-        "facts": [{"what": what, "said": said} for what, said in found.facts],
+        "facts": [{"what": what, "said": said} for what, said in (*found.facts, *found.grounds)],
         "shown_by": None if found.shown_by is None else found.shown_by.name,
         "trace": told.trace,
         "diagram": told.diagram,
@@ -258,17 +309,28 @@ def drawn_facts(title: str, said: Iterable[tuple[str, str]]) -> Iterator["Render
 
 def drawn(found: Explanation, told: Told) -> Iterator["RenderableType"]:
     """Yield an explanation as Rich renderables, with tables, for a terminal."""
+    from rich.text import Text  # noqa: PLC0415 - not needed in a pipe, and slow to import
+
+    yield from drawn_facts(heading(found), lead(found))
+    yield ""
+    yield from _drawn_run(found, told)
+    for title, said in sections(found):
+        yield from ("", *drawn_facts(title, said))
+    if told.steps:
+        yield from ("", Text(DIAGRAM), Text(told.diagram.rstrip("\n")))
+
+
+def _drawn_run(found: Explanation, told: Told) -> Iterator["RenderableType"]:
     # Only here: a pipe needs none of it, and it is slow to import.
     from rich.padding import Padding  # noqa: PLC0415
     from rich.table import Table  # noqa: PLC0415
     from rich.text import Text  # noqa: PLC0415
 
-    yield from drawn_facts(heading(found), facts(found))
-    yield ""
     if not told.steps:
         yield Text(UNBROKEN)
         return
     yield Text(f"{told.words}:")
+    yield from (Text(each, style="dim") for each in told.legend)
     for number, (phrase, rows) in enumerate(told.steps, 1):
         if told.loop == number - 1:
             yield Text(FOREVER)
@@ -282,9 +344,6 @@ def drawn(found: Explanation, told: Told) -> Iterator["RenderableType"]:
     broken = f"This breaks {found.law.name} [{found.law.clause}]: {found.law.sentence}"
     yield Text(broken, style="bold red")
     yield Text(f"See it again: {told.again}")
-    yield ""
-    yield Text(DIAGRAM)
-    yield Text(told.diagram.rstrip("\n"))
 
 
 @dataclass(frozen=True, slots=True)

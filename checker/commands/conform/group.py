@@ -27,7 +27,7 @@ from malachi_model.checker.conform.reports.events import (
     judged_in_both,
     read,
 )
-from malachi_model.checker.conform.reports.summary import pasted
+from malachi_model.checker.conform.reports.summary import claim_in_words, pasted
 from malachi_model.checker.conform.running import Bench, Played
 from malachi_model.checker.conform.scenarios import shipped, shipped_named
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
@@ -250,10 +250,10 @@ def diff_command(before: Path, after: Path) -> int:
     changed = list(differing(old, new))
     for line in changed:
         say(printable(line))
-    claims = f"{old.footer['claim']} -> {new.footer['claim']}"
+    levels = " -> ".join(claim_in_words(str(each.footer["claim"])) for each in (old, new))
     compared = judged_in_both(old, new)
     say(f"{counted(compared, 'scenario')} judged in both runs")
-    say(printable(f"{counted(len(changed), 'scenario')} changed; claim: {claims}"))
+    say(printable(f"{counted(len(changed), 'scenario')} changed; level reached: {levels}"))
     if changed:
         return Exit.BROKEN
     for path, stream in ((before, old), (after, new)):

@@ -18,7 +18,7 @@ from malachi_model.checker.conform.known import KnownFailures, Weighed, listed, 
 from malachi_model.checker.conform.messages import Welcome
 from malachi_model.checker.conform.plugin import CONFIG
 from malachi_model.checker.conform.processes import StartError
-from malachi_model.checker.conform.reports.summary import Rerun, claimed
+from malachi_model.checker.conform.reports.summary import Rerun, claim_in_words, claimed
 from malachi_model.checker.conform.reports.terminal import last_lines, told_whole
 from malachi_model.checker.conform.running import is_out_of_reach, run_one
 from malachi_model.checker.conform.scenarios import Scenario
@@ -343,7 +343,8 @@ def pytest_terminal_summary(terminalreporter: "pytest.TerminalReporter") -> None
         own = [each for each in judged if each[JUDGED] == name]
         shown = [(each[LEVEL] or None, each[PROFILES].split("+")) for each in own]
         seen = left_out.union(each[ID] for each in own)
-        terminalreporter.write_line(f"{name}; claim: {claimed(shown, seen)}")
+        reached = claim_in_words(claimed(shown, seen))
+        terminalreporter.write_line(f"{name}; level reached: {reached}")
 
 
 def is_ended(report: object) -> bool:

@@ -30,7 +30,7 @@ OF_CALLERS: Mapping[str, str] = {
 Each value says how the callers can avoid it.
 """
 UNKNOWN: Mapping[Seen | None, str] = {
-    "neither": "{probe} goes neither as documented nor as {repair} says",
+    "neither": "{probe} matches neither the documented protocol nor {repair}",
     "unsupported": "the adapter cannot play {probe}",
     "unseen": "the adapter imitates the code that {repair} changes",
     None: "the adapter broke down before {probe} was played",
@@ -107,7 +107,8 @@ def hole_lines(found: Probed) -> Iterator[str]:
     Yield a single line if none of the scenarios that detect repairs could be played.
     """
     if not {"repaired", "documented", "neither"}.intersection(found.seen.values()):
-        yield "known flaws of the protocol (holes): not tested, as the adapter lacks the calls"
+        why = "as the adapter lacks calls"
+        yield f"repairs of the protocol's known flaws (holes): not tested, {why}"
         return
     every = verdicts(found)
     counts = Counter(each.status for each in every)

@@ -49,7 +49,7 @@ def lines(summary: Summary) -> Iterator[str]:
     if summary.interruption:
         yield f"**The run was {escaped(summary.ending)}.**"
         yield ""
-    yield f"Claim: **{escaped(summary.claim)}**"
+    yield f"Level reached: **{escaped(summary.reached)}**"
     if summary.causes:
         yield ""
         yield f"{causes_line(summary)}:"

@@ -1,6 +1,7 @@
 """Summarises a run: its failures by cause, its counts, its exit code and the level it reached."""
 
 import os
+import re
 import shlex
 import string
 from collections import Counter
@@ -43,10 +44,11 @@ def claimed(
     *,
     is_whole: bool = True,
 ) -> str:
-    """Return a text that says which conformance level each group of scenarios passed.
+    """Return the claim of a run: the conformance level that each profile passed.
 
-    The text also says how much was tested, as in `L1 core (of a selection: 4 of the 61 scenarios
-    that ship)`. For an interrupted run it begins with `partial`.
+    The claim also says how much was tested, as in `L1 core (of a selection: 4 of the 61 scenarios
+    that ship)`. For an interrupted run it begins with `partial`. Programs read this form in stored
+    reports; people get `claim_in_words`.
 
     `shown` holds, for each scenario, the level that it passed and its profiles (groups). `seen`
     holds the ids of the scenarios that were played.
@@ -79,6 +81,26 @@ def claim_of(shown: Iterable[tuple[str | None, Sequence[str]]]) -> str:
         if names:
             said.append(f"{LEVELS[height]} {'+'.join(names)}")
     return "; ".join(said) or "nothing"
+
+
+PARTIAL = re.compile(r"partial \((.*) of what was played\)")
+SELECTION = re.compile(r"(.*) \(of a selection: (\d+) of the (\d+) scenarios that ship\)")
+REACHED = re.compile(r"(L\d) ([a-z+]+)")
+
+
+def claim_in_words(claim: str) -> str:
+    """Reword a result of `claimed` for people: `L2 core+plan` becomes `L2 in core, plan`.
+
+    It takes a string because stored reports have only that. An unknown form is returned unchanged.
+    """
+    if found := PARTIAL.fullmatch(claim):
+        return f"unknown, as the run did not finish (until then: {claim_in_words(found[1])})"
+    if found := SELECTION.fullmatch(claim):
+        ran = f"a partial test: {found[2]} of the {found[3]} built-in scenarios ran"
+        return f"{claim_in_words(found[1])} ({ran})"
+    if claim == "nothing":
+        return "none"
+    return REACHED.sub(lambda each: f"{each[1]} in {each[2].replace('+', ', ')}", claim)
 
 
 def heights(shown: Iterable[tuple[str | None, Sequence[str]]]) -> dict[str, int]:
@@ -347,6 +369,13 @@ class Summary:
         return claimed(shown, seen, is_whole=self.is_whole)
 
     @property
+    def reached(self) -> str:
+        """The claim in words. If no level is reached although scenarios pass, it says why."""
+        is_unclear = self.claim == "nothing" and "pass" in self.counts
+        why = " (every scenario of a profile must pass to reach one)" if is_unclear else ""
+        return claim_in_words(self.claim) + why
+
+    @property
     def counts(self) -> Mapping[str, int]:
         """The number of results with each outcome, in the order of `OUTCOMES`."""
         found = Counter(each.result.outcome for each in self.weighed)
@@ -433,7 +462,7 @@ def counted_line(summary: Summary) -> str:
 
 
 def profile_lines(summary: Summary) -> Iterator[str]:
-    """Yield a line per profile with its outcomes, such as `core: 61 of 61 pass; reaches L3`.
+    """Yield a line per profile with its outcomes: `profile core: 61 of 61 pass; reaches L3`.
 
     A scenario counts for every profile that it tests.
     """
@@ -451,4 +480,5 @@ def profile_lines(summary: Summary) -> Iterator[str]:
             found = counts[profile]
             others = [f", {found[one]:,} {one}" for one in OUTCOMES if one != "pass" and found[one]]
             level = f"; reaches {LEVELS[reached[profile]]}" if reached[profile] >= 0 else ""
-            yield f"{profile}: {found['pass']:,} of {found.total():,} pass{''.join(others)}{level}"
+            passing = f"{found['pass']:,} of {found.total():,} pass"
+            yield f"profile {profile}: {passing}{''.join(others)}{level}"

@@ -16,6 +16,7 @@ from malachi_model.checker.conform.reports.summary import (
 from malachi_model.checker.conform.running import Result
 from malachi_model.checker.conform.steps import Step
 from malachi_model.checker.protocol.calls import PROFILES
+from malachi_model.checker.wording import counted
 from malachi_model.spec.clauses import sentence_of
 
 COMPLAINTS = 2_000
@@ -25,6 +26,13 @@ NAMED = 6
 
 If there are more, it lists their profiles (groups of calls).
 """
+CHECKED = {
+    "L0": "only the form of messages",
+    "L1": "replies",
+    "L2": "replies and requests",
+    "L3": "replies, requests and state",
+}
+"""What each conformance level compares with the specification."""
 
 
 def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
@@ -38,7 +46,8 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
     if is_whole:
         for weighed in (*summary.failed, *(summary.untested if is_verbose else ())):
             yield from told_whole(weighed, summary.rerun)
-    yield f"{summary.implementation}, judged at {summary.level}"
+    checked = CHECKED[summary.level]
+    yield f"{summary.implementation}, judged at {summary.level} (this level checks {checked})"
     yield counted_line(summary)
     yield from (f"  {line}" for line in profile_lines(summary))
     yield from (f"{line} (-v lists the scenarios)" for line in unsupported_lines(summary))
@@ -48,12 +57,12 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
             yield from (f"  left out: {each.line()}" for each in one.left_out)
     if summary.left_out:
         names = ", ".join(summary.left_out) if is_verbose else "-v names them"
-        number = len(summary.left_out)
-        yield f"left out, as topics are routed by another hash there: {number:,} ({names})"
+        number = counted(len(summary.left_out), "scenario")
+        yield f"{number} left out, as the adapter does not route topics by Malachi's hash ({names})"
     if tamed := sum(each.result.scenario.is_tamed for each in summary.weighed):
         yield (
-            f"played without inputs that no caller and no control plane produce: {tamed:,}"
-            " (--profile defensive plays them whole)"
+            f"{counted(tamed, 'scenario')} ran without the inputs that cannot occur in production"
+            " (--profile defensive includes them)"
         )
     yield from loose_lines(summary.listed)
     if summary.interruption:
@@ -62,9 +71,7 @@ def lines(summary: Summary, *, is_verbose: bool = False) -> Iterator[str]:
         yield from hole_lines(summary.probed)
     yield from demand_lines(summary.repairs)
     yield from summary.gaps
-    if summary.claim == "nothing" and "pass" in summary.counts:
-        yield f"to claim {summary.level}, every scenario of one group, such as core, must pass"
-    yield f"claim: {summary.claim}"
+    yield f"level reached: {summary.reached}"
 
 
 def cause_lines(summary: Summary, *, is_short: bool) -> Iterator[str]:
@@ -110,7 +117,7 @@ def lacking_of(results: list[Result]) -> str:
     if not calls:
         return "room for so many brokers"
     if len(calls) <= NAMED:
-        return ", ".join(calls)
+        return f"the call{'s' * (len(calls) > 1)} {', '.join(calls)}"
     names = {name for each in results for name in each.lacks}
     return f"{len(calls)} calls of {', '.join(one for one in PROFILES if one in names)}"
 
@@ -159,7 +166,7 @@ def last_lines(written: bytes) -> tuple[str, ...]:
 def meant(clauses: Sequence[str], found: str) -> Iterator[str]:
     """Yield the clauses that a scenario tests, if the violated clause is not among them."""
     if found and found not in clauses:
-        yield from (f"the scenario is of {each}: {sentence_of(each)}" for each in clauses)
+        yield from (f"the scenario tests {each}: {sentence_of(each)}" for each in clauses)
 
 
 def story_of(finding: Finding, steps: Sequence[Step]) -> Iterator[str]:

@@ -56,9 +56,10 @@ LEVELS = {
 
 def counterexample(story: stories.Story) -> nodes.section:
     """Return the page of one defect or finding, with its shortest run."""
-    name, law, told = story.record.name, story.found.law, story.told
+    found = story.found
+    name, law, told = story.record.name, found.law, story.told
     known: defaultdict[str, list[Inline]] = defaultdict(list)
-    for label, text in stories.facts(story.found):
+    for label, text in (*stories.lead(found), *stories.background(found), *found.grounds):
         known[label].append(text)
     start = (
         row([[each.place], [each.now]]) for each in (*story.tables.states[0], *story.tables.still)
