@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
 
 FEW = 12
-"""If a misspelt name resembles no known name, up to this many known names are listed."""
+"""If a misspelt name resembles none, all known names are listed if there are at most this many."""
 LONG = 4
 """The minimum length of an unknown name that is treated as a prefix of known names."""
 MOST = 3

@@ -47,7 +47,7 @@ def bound_of(segments: int) -> str:
 
 
 def holes_in(refuted: Refuted, repairs: Sequence[str]) -> list[dict[str, Any]]:
-    """Return the known holes that explain why proof steps fail, each with the repairs it needs."""
+    """Return the known holes that explain why proof steps fail, with their missing repairs."""
     found: dict[str, dict[str, Any]] = {}
     for name, need in NEEDED.items():
         steps = [step for step in need.steps if step in dict(refuted)]

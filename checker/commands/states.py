@@ -258,7 +258,7 @@ def near_counterexample(scope: Scope, graph: Graph, radius: int) -> Graph:
 
 
 def check_part(graph: Graph, part: str) -> None:
-    """Raise CommandError if the states of a graph have no component with this name."""
+    """Raise CommandError if the states of a graph have no state variable with this name."""
     known = [] if not graph.nodes else list(graph.nodes[0].parts)
     if part not in known:
         said, listed = unknown("part", part, known), ", ".join(known)

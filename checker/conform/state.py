@@ -1,6 +1,7 @@
 """The state of a frontend as adapters report it, and its JSON encoding.
 
-It has all fields except the options. The metadata of all vnodes is merged into one.
+It has all fields of a `Frontend` except `options`, `guessed`, `durable` and `closed`. The metadata
+of all vnodes is merged into one.
 """
 
 from collections.abc import Callable, Collection, Mapping

@@ -24,24 +24,24 @@ MISSING = "a missing part"
 
 
 class Part(NamedTuple):
-    """One machine's share of a large search. The first actions of a run decide its share."""
+    """One part of a split search. The first acts of a run decide which part searches it."""
 
     number: int
-    """The number of this share of the search, counted from 1."""
+    """The number of this part, counted from 1."""
     total: int
     acts: int
-    """How many actions at the start of a run decide which machine searches that run."""
+    """How many acts at the start of a run decide which part searches that run."""
 
     def __str__(self) -> str:
         return f"part {self.number} of {self.total}"
 
     def has(self, first_acts: tuple[str, ...]) -> bool:
-        """Return whether the runs that begin with these actions belong to this share."""
+        """Return whether the runs that begin with these acts belong to this part."""
         digest = sha256("\n".join(first_acts).encode()).digest()
         return int.from_bytes(digest[:8]) % self.total == self.number - 1
 
     def narrow(self, model: Model) -> Model:
-        """Restrict a model to the runs of this share, and return it.
+        """Restrict a model to the runs of this part, and return it.
 
         The model must not have been searched yet.
         """
@@ -53,17 +53,17 @@ class Part(NamedTuple):
 
 
 def parts_of(acts: int, total: int) -> list[Part]:
-    """Split a search over all sequences of `acts` actions into `total` shares.
+    """Split a search over all sequences of up to `acts` acts into `total` parts.
 
-    All actions of a run but the last decide which share it belongs to.
+    The first `acts - 1` acts of a run decide which part it belongs to.
     """
     return [Part(number, total, acts - 1) for number in range(1, total + 1)]
 
 
 def joined(reports: Sequence[Report], *, is_missing: bool) -> Report:
-    """Merge the reports of a search that was split among machines and found no violation.
+    """Merge the reports of a search that was split into parts and found no violation.
 
-    The counts are added up. `is_missing` says that some machine sent no report; the result is then
+    The counts are added up. `is_missing` says that some part sent no report; the result is then
     unfinished.
     """
     stops = [MISSING] * is_missing + [each.stopped_by for each in reports if each.stopped_by]
@@ -115,7 +115,7 @@ def first_broken(whole: Model, reports: Sequence[Report]) -> Report:
 
 
 def _moves_of(whole: Model, trace: Trace) -> list[tuple[int, int]]:
-    """Translate a trace from one share of a split search into moves of the whole model.
+    """Translate a trace from one part of a split search into moves of the whole model.
 
     Each move is a pair of a step's index and an outcome's index.
     """

@@ -115,7 +115,7 @@ def once(function: Callable[[Value], Form], most: int = KEPT) -> Callable[[Value
 
 
 def kept(codec: Codec[Value]) -> Codec[Value]:
-    """Wrap a codec so that it encodes each object only once.
+    """Wrap a codec so that it caches the encodings of recent objects, by their identity.
 
     If the codec is asked to decode its own output, it returns the original object at once. That is
     safe because encoded values are never mutated.

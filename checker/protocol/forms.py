@@ -195,7 +195,7 @@ def part(kind: type, *names: str, **unshown: object) -> Codec[Any]:
 
 
 def kept(form: Codec[Any]) -> Codec[Any]:
-    """Wrap a codec so that it encodes each object only once."""
+    """Wrap a codec so that it caches the encodings of recent objects, by their identity."""
     return replace(form, encode=once(form.encode, KEPT))
 
 

@@ -48,9 +48,9 @@ class Budget(NamedTuple):
     start: Tasks = ()
     """The fixed acts at the start of the script that have not run yet."""
     begun: tuple[str, ...] = ()
-    """The acts begun so far, sorted; used only if the search is split among machines.
+    """The acts begun so far, sorted; used only if the search is split into parts.
 
-    They are kept only until there are enough to decide which machine searches the run.
+    They are kept only until there are enough to decide which part searches the run.
     """
 
 
@@ -116,7 +116,7 @@ class OpenSpace(Space):
         self._is_own: Callable[[tuple[str, ...]], bool] = bool
 
     def narrow(self, acts: int, is_own: Callable[[tuple[str, ...]], bool]) -> None:
-        """Restrict the search to one machine's share of the runs; call this before it begins.
+        """Restrict the search to the runs of one part; call this before it begins.
 
         A run is kept if `is_own` accepts its first script lines, sorted. `acts` is the number of
         these lines.

@@ -20,7 +20,7 @@ UNRELIABLE = (
 )
 """The kinds of faults that can hit a message."""
 IN_OPEN = tuple(each for each in UNRELIABLE if each != "stray answers")
-"""All kinds of faults that an open search (one without a fixed script) can use.
+"""The kinds of faults that `kinds=all` gives an open search (one without a fixed script).
 
 `stray answers` is left out, since no caller in Malachi passes such answers to the coordinator.
 """
@@ -71,7 +71,7 @@ class Script:
     `today` includes Malachi's fixes and its redirects to the leader: see `leading`.
     """
     leaders: str = "first"
-    """Which broker is a new segment's primary: always b1, or with `alternating` b1 and b2."""
+    """A new segment's primary: the lowest broker, or with `alternating` b1 and b2 in turn."""
 
     @property
     def broker_names(self) -> tuple[Broker, ...]:
