@@ -2,6 +2,7 @@
 
 import json
 import os
+import random
 import re
 import subprocess
 import sys
@@ -10,15 +11,17 @@ from dataclasses import replace
 import jsonschema
 import pytest
 
+from malachi_model.checker import output
 from malachi_model.checker.cluster import simulation
 from malachi_model.checker.cluster.actions import ACTIONS
-from malachi_model.checker.cluster.campaign import Campaign, Damage
+from malachi_model.checker.cluster.campaign import SERVICE, Campaign, Damage, harm_of, kinds_in
 from malachi_model.checker.cluster.coverage import Coverage
 from malachi_model.checker.cluster.judging import violations_in
 from malachi_model.checker.cluster.members import Local, Remote
 from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.runs import history_of, play
 from malachi_model.checker.cluster.schedule import OF_NODES, WORK, Shape, schedule_of
+from malachi_model.checker.cluster.shrinking import ScheduleShrinker
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.conform.adapters import sample
@@ -30,6 +33,7 @@ from malachi_model.checker.conform.serving import reference_adapter
 from malachi_model.checker.conform.session import KEY
 from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.invariants.findings import Tolerance
 from malachi_model.checker.system import consuming, producing
 from malachi_model.checker.system.cluster import TIMEOUT
 from malachi_model.reference import controlplane, rolling
@@ -46,6 +50,11 @@ def reported(capsys, *arguments):
     report = json.loads(capsys.readouterr().out)
     jsonschema.validate(report, json.loads(schema_text("cluster")))
     return code, report
+
+
+def hole_in(report, kind):
+    (hole,) = (each for each in report["holes"] if each["harm"]["kind"] == kind)
+    return hole
 
 
 def test_every_action_has_its_function():
@@ -138,9 +147,8 @@ def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
 
     code, report = reported(capsys, *given, "--strict")
 
-    (hole,) = report["holes"]
+    (hole,) = (e for e in report["holes"] if e["harm"]["kind"] == e["harm"]["invariant"])
     assert (code, report["departures"]) == (Exit.BROKEN, [])
-    assert hole["harm"]["kind"] == hole["harm"]["invariant"]
     assert hole["story"]
 
 
@@ -148,15 +156,81 @@ def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
 def test_a_commit_that_an_old_view_drops_is_attributed_to_its_hole(capsys):
     _, report = reported(capsys, "--seed", 4)
 
-    (hole,) = report["holes"]
+    hole = hole_in(report, "a_group_resumes_where_it_committed")
     assert "F78" in json.dumps(hole)
     assert "stale-replay" in json.dumps(hole["holes"])
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("other", ["lost", "acknowledged_records_lie_below_the_edge"])
+def test_a_breach_of_closed_head_is_reported_and_hides_no_other(other, capsys):
+    campaign, kinds = Campaign([Local()] * 3, Shape()), {"futile retry", other}
+    played = next(each for each in campaign.played("1", 99) if each.reported.keys() == kinds)
+
+    _, report = reported(capsys, "--seed", played.schedule.seed)
+
+    assert {each["harm"]["kind"] for each in report["holes"]} == kinds
+    assert [*hole_in(report, "futile retry")["holes"]] == ["closed-head"]
+    assert report["runs_with_holes"] == 1
+
+
+def test_a_breach_is_isolated_only_if_every_hole_that_explains_it_breaks_nothing_else():
+    known = Tolerance((("narrow", ("a",)), ("wide", ("a", "b")), ("other", ("b",))))
+    opened = [{"narrow"}, {"narrow", "other"}, {"narrow", "wide"}, {"other"}, set()]
+
+    assert [known.is_isolated("a", each) for each in opened] == [True, True, False, False, False]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_shrinking_keeps_exactly_the_actions_and_faults_that_a_failure_needs(seed):
+    whole, tried = schedule_of(str(seed), Shape()), []
+    needed = sorted(random.Random(seed).sample(whole.actions, 3))
+    faults = frozenset(sorted(needed[0].faults)[:1])
+
+    def fails(schedule):
+        tried.append(schedule)
+        left = {each.seed: each.faults for each in schedule.actions}
+        return all(each.seed in left for each in needed) and faults <= left[needed[0].seed]
+
+    shrinker = ScheduleShrinker(whole, fails)
+    shrinker.shrink()
+
+    calm = [each._replace(faults=frozenset()) for each in needed[1:]]
+    assert shrinker.smallest.actions == (needed[0]._replace(faults=faults), *calm)
+    assert shrinker.smallest.settings[:2] == (1, 1)
+    assert len(tried) == len(set(tried)) < 70
+
+
+def test_shrinking_shows_its_progress(capsys, monkeypatch):
+    monkeypatch.setattr(output, "QUIET_SECONDS", 0)
+
+    run(["cluster", "--seed=3", "--frontends=D02,reference", "--actions=12", "--faults=none"])
+
+    assert re.search(r"shrinking seed 3: \d+ actions? after 2 trials", capsys.readouterr().err)
+
+
+@pytest.mark.slow
+def test_worse_service_is_shrunk_although_the_run_also_breaks_a_promise_by_chance():
+    def is_by_chance(failure):
+        return failure.damage is Damage.SERVICE and harm_of(failure.run).kind != SERVICE
+
+    members = [Local(faulty_broker_named("D02")), Local()]
+    for seed in range(99):
+        campaign = Campaign(members, Shape(2))
+        list(campaign.played(str(seed), 1))
+        if found := next(filter(is_by_chance, campaign.departures.values()), None):
+            break
+
+    shrunk = campaign.shrunk(found)
+
+    assert shrunk.harm.kind == SERVICE
+    assert len(shrunk.run.schedule.actions) <= 10
+
+
+@pytest.mark.slow
 def test_a_saved_hole_that_run_cannot_see_is_said_to_be_so(tmp_path, capsys, golden):
     runs = (run_of(n, actions=40, faults=("migrate",)) for n in range(500))
-    seed = next(e.schedule.seed for e in runs if {one.kind for one in e.harm} == {"position"})
+    seed = next(e.schedule.seed for e in runs if kinds_in(e) == {"position"})
     run(["cluster", "--seed", seed, "--actions=40", "--faults=migrate", "--out", str(tmp_path)])
     said, (case,) = capsys.readouterr().out, tmp_path.glob("holes/*")
 
@@ -280,7 +354,7 @@ def test_a_consumer_that_is_told_that_a_stored_record_is_gone_is_noticed(capsys)
 
     code, report = reported(capsys, "--seed", played.schedule.seed, "--faults=none", "--strict")
 
-    (hole,) = report["holes"]
+    hole = hole_in(report, "false skip")
     assert (code, report["departures"], hole["harm"]["invariant"]) == (Exit.BROKEN, [], name)
     assert any(", skips " in line for line in hole["story"])
     assert not any("delete_segment" in line for line in hole["story"])

@@ -67,6 +67,7 @@ NOT_IN_RUN = NOT_IN_STREAMS | {
         "no_consumer_is_caught_up_while_records_are_stored",
         "nothing_that_was_confirmed_is_forgotten",
         "records_are_kept_where_the_operator_asked",
+        "no_batch_goes_back_to_a_sealed_segment",
     ),
     "it needs to know whether a request has a cause to fail": (
         "a_consumer_is_never_stuck",

@@ -6,11 +6,11 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.commands.checking import scopes_named, with_repairs
+from malachi_model.checker.invariants.findings import Tolerance
 from malachi_model.checker.protocol.repairs import REPAIRS, repaired
 from malachi_model.checker.protocol.rules import RAFT, exchanged
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.system.holes import OPENINGS
-from malachi_model.checker.system.judging import Tolerance
 from malachi_model.checker.system.model import scripted
 from malachi_model.checker.system.settings import Script
 from malachi_model.checker.world.behaviours.worlds import listed, parsed, rules_of, world_named

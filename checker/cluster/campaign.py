@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
-from itertools import pairwise
+from itertools import count, pairwise
 from typing import Any, NamedTuple
 
 from malachi_model.checker.cluster.clients import Clients
@@ -20,27 +20,19 @@ from malachi_model.checker.cluster.members import Crashed, Local, Member
 from malachi_model.checker.cluster.runs import play
 from malachi_model.checker.cluster.schedule import (
     SEED,
-    Action,
     Dice,
     Schedule,
     Shape,
-    calmer,
     jittered,
     schedule_of,
-    simpler,
 )
+from malachi_model.checker.cluster.shrinking import ScheduleShrinker
 from malachi_model.checker.cluster.trace import Harm, Run, Served
 from malachi_model.checker.conform.faulty import FaultyBroker
-from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.invariants.bindings import all_invariants
-from malachi_model.checker.invariants.harm import INVARIANTS
 from malachi_model.checker.wording import counted
-from malachi_model.checker.world.causes import CAUSES, Cause
-from malachi_model.spec.values import replace
 
-TRIALS = 400
-"""The most runs that may be played to shrink one failure."""
 WARM = 8
 """The number of new seeds that are played before any earlier seed is mutated."""
 CONTROLS = 4
@@ -92,10 +84,10 @@ def signature_of(run: Run) -> tuple[object, ...]:
     """Return a key that identifies a run's failure, so that shrinking keeps the same failure.
 
     The key is the mismatch's call, clause and field, and whether the call crashed. Without a
-    mismatch, it is the first broken invariant.
+    mismatch, it only says whether the run showed a known failure.
     """
     if run.departure is None:
-        return (bool(run.known), *(each.invariant for each in run.harm[:1]))
+        return (bool(run.known),)
     reply = getattr(run.steps[run.departure.step], "reply", None)
     return cause_of(run), place_in(run.departure.mismatch.path), isinstance(reply, Crashed)
 
@@ -104,6 +96,11 @@ def alone(run: Run, member: Local, schedule: Schedule | None = None) -> Run:
     """Replay a run's schedule, or `schedule`, with one implementation for all frontends."""
     member.blank = run.blank
     return play(schedule or run.schedule, [member] * run.schedule.shape.frontends)
+
+
+def kinds_in(run: Run) -> set[str]:
+    """Return every kind of harm that clients suffer in a run."""
+    return {each.kind for each in (*run.harm, *run.isolated)}
 
 
 def harm_of(run: Run, controls: int = 0) -> Harm | None:
@@ -115,14 +112,22 @@ def harm_of(run: Run, controls: int = 0) -> Harm | None:
     """
     reference = Local(repairs=run.schedule.shape.repairs)
     twin = alone(run, reference)
-    kinds = {each.kind for each in run.harm} - {each.kind for each in twin.harm}
+    kinds = {each.kind for each in run.harm} - kinds_in(twin)
     for number in range(controls if kinds else 0):
-        kinds -= {each.kind for each in alone(run, reference, jittered(run.schedule, number)).harm}
+        kinds -= kinds_in(alone(run, reference, jittered(run.schedule, number)))
     # One hole harms records in several ways, so none counts where the reference has one.
     if any(each.kind in OF_RECORDS for each in twin.harm):
         kinds -= OF_RECORDS
     if kinds:
         return next(each for each in run.harm if each.kind in kinds)
+    return worse_service(run, twin)
+
+
+def worse_service(run: Run, twin: Run) -> Harm | None:
+    """Return the first request that ends differently in `twin`, if it ends worse in `run`.
+
+    `twin` is the same schedule, played by the reference.
+    """
     served = Clients(twin).served
     pairs = [
         (one, other)
@@ -146,15 +151,8 @@ def is_worse(one: Served, other: Served) -> bool:
     return one.rank < other.rank or is_late
 
 
-def holes_in(run: Run) -> list[Cause]:
-    """Return the known holes that a run triggered and that can explain its first violation."""
-    broken = run.harm[0].invariant
-    opened = (each for each in CAUSES if each.name in run.opened)
-    return [each for each in opened if broken in each.breaks or broken not in INVARIANTS]
-
-
-def remedies_for(run: Run) -> list[str]:
-    """Return the findings whose remedy, applied to every frontend, removes a run's harm."""
+def remedies_for(run: Run, harm: Harm) -> list[str]:
+    """Return the findings whose remedy, applied to every frontend, removes this harm of a run."""
     calls: dict[tuple[str, ...], dict[str, Any]] = {}
     for op, several in remedied().items():
         for each in several:
@@ -162,9 +160,9 @@ def remedies_for(run: Run) -> list[str]:
 
     def is_harmed(member: Local) -> bool:
         twin = alone(run, member)
-        if run.harm[0].kind in all_invariants():
+        if harm.kind in all_invariants():
             judge_events(twin, [member] * run.schedule.shape.frontends)
-        return bool(twin.harm)
+        return harm.kind in twin.reported if harm in run.isolated else bool(twin.harm)
 
     if run.schedule.shape.repairs or not is_harmed(Local()):
         return []  # the reference does not take the freedom that leads there
@@ -233,6 +231,8 @@ class Campaign:
     departures: dict[tuple[str, str], Failure] = field(default_factory=dict)
     holes: dict[str, Failure] = field(default_factory=dict)
     """The failures that harm clients although every call was allowed, by the kind of harm."""
+    runs_with_holes: int = 0
+    """The number of runs that showed at least one of `holes`."""
     unjudged: set[str] = field(default_factory=set)
     known: Counter[tuple[str, str]] = field(default_factory=Counter)
     """For each known failure, the number of runs that showed it.
@@ -289,14 +289,17 @@ class Campaign:
             if known.damage < (Damage.PROMISE if run.harm else Damage.SERVICE):
                 found = Failure(run, harm_of(run, CONTROLS), known.seeds)
                 self.departures[cause] = max(known, found, key=lambda each: each.damage)
-        elif run.harm and not run.known:
-            self.holes.setdefault(run.harm[0].kind, Failure(run, run.harm[0], 0)).seeds += 1
+        elif run.reported and not run.known:
+            self.runs_with_holes += 1
+            for kind, harm in run.reported.items():
+                self.holes.setdefault(kind, Failure(run, harm, 0)).seeds += 1
 
     def add(self, later: "Campaign") -> None:
         """Merge the counts, coverage and failures of a later range of seeds into these results."""
         self.seed = later.seed
         self.runs += later.runs
         self.calls += later.calls
+        self.runs_with_holes += later.runs_with_holes
         self.judged.update(later.judged)
         self.unjudged |= later.unjudged
         self.known.update(later.known)
@@ -308,43 +311,43 @@ class Campaign:
         for kind, found in later.holes.items():
             self.holes.setdefault(kind, Failure(found.run, found.harm, 0)).seeds += found.seeds
 
-    def shrunk(self, failure: Failure) -> Failure:
-        """Shrink a failure to as few actions and faults as possible, keeping its cause and harm."""
-        cause, kind, best = cause_of(failure.run), failure.harm and failure.harm.kind, failure
+    def shrunk(self, failure: Failure, show: Callable[[str], None] | None = None) -> Failure:
+        """Shrink a failure to as few actions and faults as possible, keeping its cause and harm.
+
+        `show` gets a line of progress after each trial.
+        """
+        best, trials = failure, count(1)
 
         def fails(schedule: Schedule) -> bool:
             nonlocal best
-            run = play(schedule, self.members, until_departure=kind is None)
-            if cause is None and kind in all_invariants():
-                judge_events(run, self.members)
-            if failure.damage is Damage.PROMISE and not run.harm:
-                return False
-            if signature_of(run) != signature_of(failure.run):
-                return False
-            harm = None if kind is None else harm_of(run) if cause else run.harm[0]
-            if (harm and harm.kind) == kind:
-                best = Failure(run, harm, failure.seeds)
-            return best.run is run
+            found = self._shown_again(failure, schedule)
+            best = found or best
+            if show is not None:
+                left = counted(len(best.run.schedule.actions), "action")
+                show(f"shrinking seed {self.seed}: {left} after {counted(next(trials), 'trial')}")
+            return found is not None
 
         self.seed = failure.run.schedule.seed
-        shrink(failure.run.schedule, fails)
+        ScheduleShrinker(failure.run.schedule, fails).shrink()
         return best
 
-
-def shrink(schedule: Schedule, fails: Callable[[Schedule], bool]) -> None:
-    """Search for the smallest schedule that still fails, by calling `fails` on smaller ones.
-
-    The last schedule for which `fails` returns true is the smallest.
-    """
-
-    def with_actions(actions: tuple[Action, ...]) -> bool:
-        return fails(replace(schedule, actions=actions))
-
-    left = TRIALS
-    while left > 0:
-        shrinker = Shrinker(with_actions, left, calmer)
-        schedule = replace(schedule, actions=shrinker.shrink(schedule.actions))
-        smaller = next(filter(fails, simpler(schedule)), None)
-        if smaller is None:
-            return
-        schedule, left = smaller, shrinker.left
+    def _shown_again(self, failure: Failure, schedule: Schedule) -> Failure | None:
+        """Play a schedule, and return its failure if it has the cause and the harm of `failure`."""
+        wanted = failure.harm
+        run = play(schedule, self.members, until_departure=wanted is None)
+        if signature_of(run) != signature_of(failure.run):
+            return None
+        if wanted is None:
+            return Failure(run, None, failure.seeds)
+        if run.departure is None:
+            if wanted.kind in all_invariants():
+                judge_events(run, self.members)
+            harm = run.reported.get(wanted.kind)
+            # Harm that no known hole explains must not shrink to harm that one does explain.
+            if harm and (harm.invariant != wanted.invariant or (harm.holes and not wanted.holes)):
+                return None
+        elif wanted.kind == SERVICE:
+            harm = worse_service(run, alone(run, Local(repairs=schedule.shape.repairs)))
+        else:
+            harm = harm_of(run) if wanted.kind in kinds_in(run) else None
+        return Failure(run, harm, failure.seeds) if harm and harm.kind == wanted.kind else None

@@ -1,6 +1,5 @@
 """Checks the invariants on the events of a simulated run, as `check` and `run` do."""
 
-import re
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 
@@ -12,7 +11,7 @@ from malachi_model.checker.invariants.history import Moment
 from malachi_model.checker.invariants.runs import RunJudge, why_not_judged
 from malachi_model.checker.protocol.events import Event
 from malachi_model.checker.system.events import ABORTED
-from malachi_model.checker.world.causes import cause_of
+from malachi_model.checker.world.causes import CAUSES
 from malachi_model.spec.premises import clause_cited, in_words, is_tempting
 
 NO_EVENT = frozenset({"wait", "store_probe", "failover_candidates"})
@@ -34,14 +33,14 @@ def why_not_in_cluster(name: str) -> str | None:
 def judge_events(run: Run, members: Sequence[Member]) -> None:
     """Check all invariants on a run that has no mismatch and no harm; record the first violation.
 
+    Isolated harm does not count here, because it causes no other violation.
+
     Runs with repairs are skipped, because these invariants describe the documented rules. Such runs
     are judged only by the guarantees to clients.
     """
     if not (run.departure or run.harm or run.schedule.shape.repairs):
         references = [f"f{at}" for at, each in enumerate(members, 1) if not each.own]
         run.harm += islice(violations_in(run, references), 1)
-        named = re.findall(r"\bF\d+", "".join(each.text for each in run.harm))
-        run.opened = frozenset(hole.name for each in named if (hole := cause_of(each)))
 
 
 def violations_in(run: Run, references: Collection[str]) -> Iterator[Harm]:
@@ -59,5 +58,6 @@ def violations_in(run: Run, references: Collection[str]) -> Iterator[Harm]:
                 name, who = invariant.__name__, event.frontend or "somebody"
                 known = f" This is {' and '.join(findings)}." if findings else ""
                 text = f"event {number}, {event.call} of {who}, breaks this: {in_words(invariant)}"
-                yield Harm(name, clause_cited(invariant), text + known, name)
+                holes = tuple(each.name for each in CAUSES if each.variants.keys() & findings)
+                yield Harm(name, clause_cited(invariant), text + known, name, holes)
             before = after

@@ -7,7 +7,7 @@ from malachi_model.checker.cases.calls import run_calls
 from malachi_model.checker.cases.kinds import AnyStep, Broken, CallCase, Heading, Plane
 from malachi_model.checker.cases.transcripts import APPLIED, Played, Transcript
 from malachi_model.checker.cluster.members import Member
-from malachi_model.checker.cluster.trace import Run
+from malachi_model.checker.cluster.trace import Harm, Run
 from malachi_model.checker.conform.scenarios import scenario_of
 from malachi_model.checker.conform.shrinking import Shrinker
 from malachi_model.checker.invariants.subjects import effects_of, heard_in, is_unanswered
@@ -91,16 +91,14 @@ def _seen_by(node: str, event: AnyEvent) -> Iterator[AnyEvent]:
                 yield OuterEvent("store_append", {**where, "records": sent.records})
 
 
-def case_of_hole(run: Run) -> tuple[CallCase, Broken | None]:
+def case_of_hole(run: Run, harm: Harm) -> tuple[CallCase, Broken | None]:
     """Convert a run that harmed clients without a mismatch to a case file.
 
     Return the case, and the invariant that it breaks, if any. The case models each replica's copy
     separately.
     """
     played = (Played([it.event], it.after.plane) for it in run.events if it.event.call not in IDLE)
-    case = _case(
-        run, _heading(run, run.harm[0].text, run.harm[0].clause), played, has_replicas=True
-    )
+    case = _case(run, _heading(run, harm.text, harm.clause), played, has_replicas=True)
     try:
         broken = run_calls(case).broken
     except MalformedError:

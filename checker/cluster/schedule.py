@@ -185,23 +185,3 @@ def jittered(schedule: Schedule, seed: int) -> Schedule:
     dice = Dice(seed)
     actions = [each._replace(at=each.at + dice.below(20)) for each in schedule.actions]
     return replace(schedule, actions=tuple(sorted(actions, key=lambda each: each.at)))
-
-
-def calmer(action: Action) -> Iterator[Action]:
-    """Yield variants of an action with fewer faults, for shrinking."""
-    if action.faults:
-        yield action._replace(faults=frozenset())
-    for fault in sorted(action.faults) if len(action.faults) > 1 else ():
-        yield action._replace(faults=action.faults - {fault})
-
-
-def simpler(schedule: Schedule) -> Iterator[Schedule]:
-    """Yield variants of a schedule with one topic, one replica or no racks, for shrinking."""
-    settings = schedule.settings
-    for each in (
-        settings._replace(topics=1),
-        settings._replace(replicas=1),
-        settings._replace(has_racks=False),
-    ):
-        if each != settings:
-            yield replace(schedule, settings=each)

@@ -14,6 +14,7 @@ from malachi_model.checker.cluster.schedule import Dice, Schedule
 from malachi_model.checker.cluster.trace import Entry, Harm, Note, Run, Seen, Snapshot, Stored
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.invariants.facts import Consuming, Fact, OnDisks, Retaining
+from malachi_model.checker.invariants.findings import Tolerance
 from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
 from malachi_model.checker.invariants.harm import INVARIANTS, broken_by
 from malachi_model.checker.invariants.notes import History  # noqa: TC001 - a plain import
@@ -29,6 +30,7 @@ from malachi_model.checker.system.scripts import task_of
 from malachi_model.checker.system.settings import UNRELIABLE
 from malachi_model.checker.system.state import OTHER, POLICIES, TOPIC, Setup, Task, racks_named
 from malachi_model.checker.system.stepping import configuration_of, first_parts
+from malachi_model.checker.world.causes import CAUSES
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
@@ -75,8 +77,11 @@ KINDS: Mapping[str, str] = {
     "no_record_outlives_its_retention": "unsettled",
     "no_loss_is_told_that_did_not_happen": "false skip",
     "every_loss_is_told": "no skip",
+    "no_batch_goes_back_to_a_sealed_segment": "futile retry",
 }
 """Maps each guarantee to clients to the short name of its violation, such as `lost`."""
+KNOWN = Tolerance(tuple((each.name, each.breaks) for each in CAUSES))
+"""All known holes of the protocol."""
 SHOWN = frozenset({"stop", "isolate", "come_back", "restart", "jump", "hold_topic"})
 """The actions that get their own line in the printed run. Others appear only as their calls."""
 
@@ -118,13 +123,6 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
         first_offset=shape.first_offset,
         most_pages=100 + 8 * shape.actions,
     )
-
-
-DETOUR = "no_batch_goes_back_to_a_sealed_segment"
-"""The invariant that breaks in nine of ten runs because of one known hole of the protocol.
-
-It is ignored once a run has triggered that hole, because it would hide all other harm.
-"""
 
 
 class Simulation(Traced):
@@ -411,12 +409,15 @@ class Simulation(Traced):
         if not answers:
             return
         self.run.judged["answers"] += len(answers)
-        broken = broken_by(answers).difference(each.invariant for each in self.run.harm)
-        if "closed-head" in self.history.holes:
-            broken -= {DETOUR}
+        broken = broken_by(answers)
         for name in filter(broken.__contains__, INVARIANTS if broken else ()):
-            text = ": ".join(filter(None, (words, "; ".join(phrases))))
-            harm = Harm(KINDS.get(name, "wrong answer"), clause_cited(INVARIANTS[name]), text, name)
-            self.run.opened = self.run.opened if self.run.harm else self.history.holes
-            self.run.harm.append(harm)
-            self.note(f"this breaks {name}")
+            self._add_harm(name, ": ".join(filter(None, (words, "; ".join(phrases)))))
+
+    def _add_harm(self, invariant: str, text: str) -> None:
+        """Record the first violation of a guarantee, with the known holes that explain it."""
+        opened = self.history.holes
+        found = self.run.isolated if KNOWN.is_isolated(invariant, opened) else self.run.harm
+        if all(each.invariant != invariant for each in found):
+            kind, clause = KINDS.get(invariant, "wrong answer"), clause_cited(INVARIANTS[invariant])
+            found.append(Harm(kind, clause, text, invariant, KNOWN.holes_of(invariant, opened)))
+            self.note(f"this breaks {invariant}")

@@ -35,7 +35,7 @@ def story_of(run: Run, *, is_whole: bool = True) -> Iterator[str]:
             continue
         said = in_words(step) if step.time else ""
         if is_calm and at > wrong:
-            if not run.harm:
+            if not run.reported:
                 return
             page = said.partition(" ")[2] if getattr(step, "op", "") == "read_consume" else None
             said = said if is_write(step) or (page and page not in pages) else ""

@@ -117,6 +117,8 @@ class Harm(NamedTuple):
 
     It is empty if the harm is a crash, or a request with a worse outcome than with the reference.
     """
+    holes: tuple[str, ...] = ()
+    """The known holes of the protocol that the run had triggered, and that explain this harm."""
 
 
 class Seen(NamedTuple):
@@ -163,12 +165,18 @@ class Run:
     """
     departure: Departure | None = None
     harm: list[Harm] = field(default_factory=list)
+    """The violations other than `isolated`, in order. The first may be the cause of the others."""
+    isolated: list[Harm] = field(default_factory=list)
+    """The violations that are explained by known holes which break no other invariant."""
     known: set[tuple[str, str]] = field(default_factory=set)
     """The known failures that this run showed, each as its call and the field that differs."""
-    opened: frozenset[str] = frozenset()
-    """The known holes of the protocol that the run had triggered when it first harmed clients."""
     unjudged: set[str] = field(default_factory=set)
     """Messages about the parts of the run that could not be played or judged."""
     calls: int = 0
     judged: Counter[str] = field(default_factory=Counter)
     """How many records were `acknowledged` and `delivered`, and how many `answers` were judged."""
+
+    @property
+    def reported(self) -> dict[str, Harm]:
+        """The violations to report, by kind: the isolated ones, and the first of the others."""
+        return {each.kind: each for each in (*self.isolated, *self.harm[:1])}

@@ -16,7 +16,6 @@ from malachi_model.checker.cluster.campaign import (
     Damage,
     Failure,
     Seeds,
-    holes_in,
     ranges_of,
     remedies_for,
 )
@@ -27,7 +26,6 @@ from malachi_model.checker.cluster.runs import history_of
 from malachi_model.checker.cluster.saving import case_of_departure, case_of_hole
 from malachi_model.checker.cluster.schedule import FAULTS, SEED, Shape
 from malachi_model.checker.cluster.stories import story_of
-from malachi_model.checker.cluster.trace import Run
 from malachi_model.checker.commands.conform.run import misspoken, repair_arguments, today, unstarted
 from malachi_model.checker.commands.options import (
     FILE,
@@ -65,6 +63,7 @@ from malachi_model.checker.protocol.operations import OPERATIONS
 from malachi_model.checker.protocol.repairs import OF_PLANE, REPAIRS, with_needs
 from malachi_model.checker.protocol.terms import MalformedError, printable, write_line
 from malachi_model.checker.wording import counted
+from malachi_model.checker.world.causes import CAUSES
 from malachi_model.spec.clauses import sentence_of
 
 RUNS = 100
@@ -272,7 +271,8 @@ def cluster(**given: Any) -> Exit:  # noqa: ANN401 # the fields of Asked
         campaign = Campaign(list(members_of(asked.names, remotes, repairs)), shape)
         try:
             code = played(asked, campaign, kinds)
-            report = report_of(asked, campaign, is_hurried=code is Exit.UNFINISHED)
+            with progress_line() as show:
+                report = report_of(asked, campaign, show, is_hurried=code is Exit.UNFINISHED)
         except (ChannelError, MalformedError) as error:
             outcome = error.outcome if isinstance(error, ChannelError) else "error/protocol"
             said = ChannelError(outcome, f"{error} (seed {campaign.seed})")
@@ -479,7 +479,9 @@ def write_lines(path: Path | None, lines: Iterable[dict[str, Any]]) -> None:
         write_file(path, b"".join(map(write_line, lines)).decode())
 
 
-def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str, Any]:
+def report_of(
+    asked: Asked, campaign: Campaign, show: Show | None, *, is_hurried: bool
+) -> dict[str, Any]:
     """Return the report on all seeds as a dict.
 
     Failures that are shown in full are shrunk first.
@@ -500,14 +502,15 @@ def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str
         "mode": asked.mode,
         "repairs": list(campaign.shape.repairs),
         "runs": campaign.runs,
+        "runs_with_holes": campaign.runs_with_holes,
         "calls": campaign.calls,
         "judged": judged,
         "departures": [
-            content_of(asked, campaign, each, is_told=at < SHRUNK and not is_brief)
+            content_of(asked, campaign, each, show, is_told=at < SHRUNK and not is_brief)
             for at, each in enumerate(wrong)
         ],
         "holes": [
-            content_of(asked, campaign, each, is_told=are_holes_told and not is_brief)
+            content_of(asked, campaign, each, show, is_told=are_holes_told and not is_brief)
             for _, each in sorted(campaign.holes.items())
         ],
         "known": [
@@ -526,10 +529,10 @@ def report_of(asked: Asked, campaign: Campaign, *, is_hurried: bool) -> dict[str
 
 
 def content_of(
-    asked: Asked, campaign: Campaign, found: Failure, *, is_told: bool
+    asked: Asked, campaign: Campaign, found: Failure, show: Show | None, *, is_told: bool
 ) -> dict[str, Any]:
     """Return the report entry for one failure; with `is_told`, shrink and save it first."""
-    failure = campaign.shrunk(found) if is_told else found
+    failure = campaign.shrunk(found, show) if is_told else found
     run, wrong = failure.run, failure.run.departure
     content: dict[str, Any] = {
         "seed": run.schedule.seed,
@@ -539,28 +542,29 @@ def content_of(
         "story": list(story_of(run, is_whole=failure.harm is not None)) if is_told else [],
     }
     if wrong is None:
-        content["holes"] = {each.name: list(each.repairs) for each in holes_in(run)}
+        holes = failure.harm.holes if failure.harm else ()
+        content["holes"] = {each.name: list(each.repairs) for each in CAUSES if each.name in holes}
     else:
         said = {"text": str(wrong.mismatch), "clause": wrong.mismatch.clause}
         content |= {"frontend": wrong.node, "call": wrong.op, **said}
-    return content | saved(asked, campaign, run) if is_told else content
+    return content | saved(asked, campaign, failure) if is_told else content
 
 
-def saved(asked: Asked, campaign: Campaign, run: Run) -> dict[str, Any]:
+def saved(asked: Asked, campaign: Campaign, failure: Failure) -> dict[str, Any]:
     """Convert a failing run to a case file, and return the report fields that describe it.
 
     The file is written only if the user gave a folder.
     """
+    run, harm = failure.run, failure.harm
     content: dict[str, Any] = {}
     if run.departure is None:
-        hole, broken = case_of_hole(run)
-        content = {"finding": broken and broken.finding, "remedies": remedies_for(run)}
+        assert harm is not None, "a failure without a mismatch has harm"
+        name, (case, broken) = f"holes/{harm.kind}", case_of_hole(run, harm)
+        content = {"finding": broken and broken.finding, "remedies": remedies_for(run, harm)}
         content["law"] = broken and broken.law
     if asked.out is None:
         return content
-    if run.departure is None:
-        name, case = f"holes/{run.harm[0].kind}", hole
-    else:
+    if run.departure is not None:
         name = f"departures/{run.departure.op}"
         member = campaign.members[int(run.departure.node[1:]) - 1]
         if (shown := case_of_departure(run, member)) is None:
@@ -610,7 +614,7 @@ def lines_of(report: dict[str, Any], *, is_verbose: bool) -> Iterator[str]:
         f" {counted(judged['acknowledged'], 'record')} acknowledged"
         f" and {judged['delivered']:,} delivered, counting each reader's copy"
     )
-    wrong, harmed = (sum(each["runs"] for each in report[key]) for key in ("departures", "holes"))
+    wrong, harmed = sum(each["runs"] for each in report["departures"]), report["runs_with_holes"]
     yield (
         f"{counted(report['runs'], 'run')}, {counted(report['calls'], 'call')}:"
         f" {wrong or 'none'} with a mismatch, {harmed or 'none'} with a hole of the protocol"

@@ -28,6 +28,7 @@ UNANSWERED: Mapping[str, str] = {
     "no_consumer_is_caught_up_while_records_are_stored": EXPOSURE,
     "nothing_that_was_confirmed_is_forgotten": EXPOSURE,
     "records_are_kept_where_the_operator_asked": EXPOSURE,
+    "no_batch_goes_back_to_a_sealed_segment": EXPOSURE,
     "a_consumer_is_never_stuck": CAUSE,
     "no_request_fails_without_a_cause": CAUSE,
     "a_wrong_request_is_refused": "a case does not say which requests are wrong",

@@ -2,7 +2,8 @@
 
 A scope lists the findings that occur in it, and a search tolerates only those. A search sees a
 state but not the path to it, so it recognises a finding by its effect on the state. In a recorded
-run, facts about the past (`Marks`) identify more findings.
+run, facts about the past (`Marks`) identify more findings. An invariant of harm is attributed to
+the holes that its run has triggered (`Tolerance`).
 
 F36 is not here. It breaks no invariant, but blocks writes to a range for ever: see
 `world/behaviours/progress.py`.
@@ -48,6 +49,29 @@ def findings_in(invariant: str, subject: Subject) -> tuple[str, ...]:
     except NotShownError:
         return ()
     return (found,) if isinstance(found, str) else found or ()
+
+
+class Tolerance(NamedTuple):
+    """Decides which violations are tolerated because a known hole explains them."""
+
+    holes: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """Each hole, with the invariants that it is known to break."""
+
+    def holes_of(self, invariant: str, opened: frozenset[str]) -> tuple[str, ...]:
+        """Return the holes that the run has triggered (`opened`) and that can break `invariant`."""
+        return tuple(it for it, breaks in self.holes if it in opened and invariant in breaks)
+
+    def hole_of(self, invariant: str, opened: frozenset[str]) -> str | None:
+        """Return the first of `holes_of`, or None if there is none."""
+        return next(iter(self.holes_of(invariant, opened)), None)
+
+    def is_isolated(self, invariant: str, opened: frozenset[str]) -> bool:
+        """Return whether known holes explain a violation, and none of them breaks anything else.
+
+        Such a violation is no explanation for other violations in its run.
+        """
+        holes = self.holes_of(invariant, opened)
+        return bool(holes) and all(its == (invariant,) for it, its in self.holes if it in holes)
 
 
 def _edge_in(view: View, segment_id: SegmentId) -> Offset | None:

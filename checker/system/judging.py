@@ -7,6 +7,7 @@ from functools import partial
 from operator import is_
 from typing import Any, NamedTuple
 
+from malachi_model.checker.invariants.findings import Tolerance
 from malachi_model.checker.invariants.harm import INVARIANTS
 from malachi_model.checker.search.model import (
     Guard,
@@ -23,20 +24,6 @@ from malachi_model.checker.system.stepping import Verdict
 from malachi_model.spec.premises import clause_cited, in_words
 
 _CACHE_IGNORES = ("search_of",)  # like the general search, it is no part of a model
-
-
-class Tolerance(NamedTuple):
-    """Decides which violations are tolerated because a known hole explains them."""
-
-    holes: tuple[tuple[str, tuple[str, ...]], ...] = ()
-    """Each hole, with the invariants that it is known to break."""
-
-    def hole_of(self, invariant: str, opened: frozenset[str]) -> str | None:
-        """Return the first hole that the run has triggered and that can break `invariant`.
-
-        `opened` has the triggered holes. Returns None if none of them is known to break it.
-        """
-        return next((it for it, breaks in self.holes if it in opened and invariant in breaks), None)
 
 
 class Way(NamedTuple):

@@ -5,10 +5,11 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from malachi_model.checker.invariants.findings import Tolerance
 from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.search.model import Guard, Model, Step
 from malachi_model.checker.system.events import Happened, events_of_task
-from malachi_model.checker.system.judging import JudgedRule, Tolerance, model_of
+from malachi_model.checker.system.judging import JudgedRule, model_of
 from malachi_model.checker.system.open_search import OpenSpace
 from malachi_model.checker.system.scripts import actors_of
 from malachi_model.checker.system.settings import Script

@@ -5,12 +5,13 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from malachi_model.checker.invariants.facts import Fact
+from malachi_model.checker.invariants.findings import Tolerance
 from malachi_model.checker.invariants.notes import History
 from malachi_model.checker.invariants.observer import observe
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Model
 from malachi_model.checker.search.report import Trace
-from malachi_model.checker.system.judging import JudgedRule, Tolerance
+from malachi_model.checker.system.judging import JudgedRule
 from malachi_model.checker.system.model import scripted
 from malachi_model.checker.system.settings import Script
 from malachi_model.checker.system.state import Task

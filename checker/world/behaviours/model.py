@@ -7,9 +7,9 @@ budgets of faults, restarts and expiries.
 
 from collections.abc import Collection, Hashable
 
+from malachi_model.checker.invariants.findings import Tolerance
 from malachi_model.checker.protocol.rules import NOW, REFERENCE, Rules
 from malachi_model.checker.search.model import Model, Step
-from malachi_model.checker.system.judging import Tolerance
 from malachi_model.checker.system.model import scripted, unmet_faults
 from malachi_model.checker.system.scripts import mistakes_in
 from malachi_model.checker.system.settings import Script
