@@ -25,12 +25,7 @@ class Shrinker(Generic[Item]):
     No candidate is tried twice.
     """
 
-    def __init__(
-        self,
-        fails: Fails[Item],
-        trials: int = TRIALS,
-        simpler: Callable[[Item], Iterator[Item]] | None = None,
-    ) -> None:
+    def __init__(self, fails: Fails[Item], trials: int = TRIALS) -> None:
         self._fails = fails
         self.left = trials
         self._tried: dict[tuple[int, ...], tuple[tuple[Item, ...], bool]] = {}
@@ -38,7 +33,7 @@ class Shrinker(Generic[Item]):
 
         The steps are stored too, so that Python cannot reuse their ids.
         """
-        of: Any = simpler or forms
+        of: Any = forms
         self._forms: Memoized[tuple[Item, ...]] = Memoized(lambda step: tuple(of(step)))
         """The simpler forms of each step, cached so that a repeated trial is recognised."""
 
