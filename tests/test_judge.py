@@ -138,7 +138,7 @@ def test_the_first_call_that_differs_in_an_allowed_way_is_named_and_fails_nothin
 
     first = report.content()["allowed"][0]
     assert (first["first"]["line"], first["by"][:19]) == (differing, "the freedom `reads`")
-    assert any(f"log:{differing} " in each and "is allowed by" in each for each in report.lines())
+    assert any(f"log:{differing} " in each and "is allowed" in each for each in report.lines())
     assert (report.exit(), plain.variations) == (plain.exit(), {})
 
 

@@ -64,6 +64,8 @@ from malachi_model.spec.vocabulary import (
 )
 
 UNSAID = "(absent)"
+SHOWN_EQUAL = 4
+"""If more leading items of two lists agree, a report leaves them out to show the difference."""
 UNANSWERED = Failed("never asked")
 NO_POLICIES: Map[PolicyName, TopicPolicy] = Map()
 WRITERS = {name: reply_writer(call.reply) for name, call in CALLS.items()}
@@ -101,7 +103,15 @@ class Mismatch(NamedTuple):
     clause: str = ""
 
     def __str__(self) -> str:
-        return f"{self.path} is {in_brief(self.observed)}; allowed: {in_brief(self.allowed)}"
+        path, allowed, observed, _ = self
+        if isinstance(allowed, list) and isinstance(observed, list):
+            pairs = enumerate(zip(allowed, observed, strict=False))
+            shorter = min(len(allowed), len(observed))
+            equal = next((at for at, pair in pairs if mismatch(path, *pair)), shorter)
+            if equal > SHOWN_EQUAL:
+                path = f"{path}, after {equal:,} items that agree,"
+                allowed, observed = allowed[equal:] or UNSAID, observed[equal:] or UNSAID
+        return f"{path} is {in_brief(observed)}; allowed: {in_brief(allowed)}"
 
 
 StateCheck = Callable[[Frontend], Mismatch | None]
@@ -346,10 +356,12 @@ def of_effects(way: Way, seen: Observed) -> Mismatch | None:
             allowed, observed = (
                 UNSAID if each is None else REQUESTS[type(each)](each) for each in (one, other)
             )
+            if one is not None and other is not None and type(one) is not type(other):
+                allowed = {KINDS[type(one)]: allowed}
             if isinstance(other, CommandEffect) and is_out_of_place(other.command, due, seen.op):
                 return unasked(other.command, allowed, observed, seen.op)
             clause = outcomes.clause_of_effect(seen.op, one, "")
-            return Mismatch(f"effect ({KINDS[type(one or other)]})", allowed, observed, clause)
+            return Mismatch(f"effect ({KINDS[type(other or one)]})", allowed, observed, clause)
     return None
 
 

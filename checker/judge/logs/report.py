@@ -269,9 +269,9 @@ class Report:
                 "No judged event is impossible. The documented protocol can do such harm by"
                 " itself: see `malachi-model findings`."
             )
-        for first, times, allowance in sorted(self.variations.values()):
+        for first, times, _ in sorted(self.variations.values()):
             more = f" (and {times - 1:,} more)" if times > 1 else ""
-            yield f"{first}: differs from the reference, and is allowed by {allowance}{more}"
+            yield f"{first}: differs from the reference in a way that is allowed{more}"
         yield from self.notes()
         if self.events and not self.impossible:
             yield from self._checks(required)
