@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -310,3 +311,10 @@ def test_a_case_of_a_world_is_no_scenario(golden) -> None:
         of_text("w", text)
 
     golden("conform run", raised.value)
+
+
+def test_the_released_names_of_random_scenarios_are_still_in_their_module():
+    module = import_module("malachi_model.checker.conform.walks")
+
+    assert (module.TOPICS, module.DRAWN["produce"]) == (("t", "u"), module.a_batch)
+    assert not hasattr(module, "a_bath")

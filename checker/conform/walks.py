@@ -5,467 +5,36 @@ seed gives the same steps for every broker, and a walk that is played twice is i
 byte.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import lru_cache
 from random import Random
-from typing import Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 
+from malachi_model.checker.conform import arguments, drawing
+from malachi_model.checker.conform.arguments import drawn
+from malachi_model.checker.conform.drawing import Walker
 from malachi_model.checker.conform.scenarios import Scenario
-from malachi_model.checker.conform.state import BLANK
 from malachi_model.checker.conform.steps import (
     Call,
     Step,
-    ViewOf,
-    WorldOfRun,
     by_others,
 )
-from malachi_model.checker.conform.ways import Asked, foreseen
 from malachi_model.checker.protocol.calls import PROFILES, Kind, Profile
-from malachi_model.checker.protocol.environment import MODES, Fault, World, world_of
+from malachi_model.checker.protocol.environment import MODES, Fault, world_of
 from malachi_model.checker.protocol.operations import OPERATIONS
-from malachi_model.reference import rolling
-from malachi_model.reference.controlplane import Metadata
-from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.vnodes import merged
 from malachi_model.spec import commands, replies
-from malachi_model.spec.commands import Command, CommittedPosition
 from malachi_model.spec.maps import Map
 from malachi_model.spec.vocabulary import (
-    DONE,
-    START,
-    Attributes,
-    Broker,
     ByteSize,
     Count,
-    Cursor,
-    Group,
-    Millis,
     Offset,
     PolicyName,
-    RangeId,
-    Record,
-    Roll,
-    Segment,
     SegmentId,
     Sequence,
     TopicName,
     TopicPolicy,
     VnodeId,
 )
-
-Value = TypeVar("Value")
-
-TOPICS = (TopicName("t"), TopicName("u"))
-KEYS = (None, b"a", b"b", b"c", b"d", b"e")
-BROKERS = tuple(Broker(name) for name in ("b1", "b2", "b3", "b4"))
-RACKS = ("east", "west")
-GROUPS = (Group("g"), Group("h"))
-POLICY_NAMES = (PolicyName("racks"), PolicyName("plain"), PolicyName("unknown"))
-
-
-class Walker:
-    """Generates one random scenario, and runs each new step on the reference.
-
-    The next step is chosen from the state that results.
-    """
-
-    def __init__(self, chance: Random, begun: World) -> None:
-        self.chance = chance
-        self.steps: list[Step] = []
-        self.brokers: list[str] = []
-        self.remembered: set[str] = set()
-        self.clock = 100
-        self._outside = WorldOfRun(begun)
-        self._fronts: dict[str, Frontend] = {}
-        self.taken: tuple[Command, ...] = ()
-        """The commands that the last `take_journal` returned, until they are replayed."""
-        self.cursors: dict[RangeId, Any] = {}
-        """For each range, the cursor that its last read returned."""
-
-    @property
-    def now(self) -> Millis:
-        """The simulated time, in milliseconds."""
-        return Millis(self.clock)
-
-    def rarely(self) -> bool:
-        """Return True with probability 1/15."""
-        return self.chance.randrange(15) == 0
-
-    def evenly(self) -> bool:
-        """Return True with probability 1/2."""
-        return self.chance.randrange(2) == 0
-
-    def mostly(self) -> bool:
-        """Return True with probability 4/5."""
-        return self.chance.randrange(5) > 0
-
-    @property
-    def mode(self) -> str:
-        """The mode of the control plane, such as `raft` or `memory`."""
-        return self._outside.world.mode
-
-    def front(self, broker: str) -> Frontend:
-        """Return the reference's frontend for the named broker."""
-        return self._fronts[broker]
-
-    def take(self, step: Step) -> None:
-        """Execute a step on the reference, and append it to the random scenario."""
-        self.steps.append(step)
-        if not isinstance(step, Call):
-            self._outside.take(step)
-            return
-        _, ours = self._outside.arguments(step.args, is_logged=False)
-        asked = Asked(OPERATIONS[step.op], ours, step.faults, step.now)
-        front = BLANK if step.op == "open" else self._fronts[step.broker]
-        found = foreseen(asked, front, self._outside.world)
-        if found.exchanges:
-            self._outside.world = found.exchanges[-1].world
-        self._fronts[step.broker] = found.front
-        self._remember(step, found.reply)
-
-    def _remember(self, step: Call, reply: object) -> None:
-        """Save the journal or the cursor in a reply, for use by later calls."""
-        if step.op == "take_journal" and isinstance(reply, tuple):
-            self.taken = reply
-        cursor = getattr(reply, "cursor", None)
-        if cursor is not None:
-            self.cursors[step.args["range"]] = cursor
-
-    def listed(self, broker: str | None = None) -> Metadata:
-        """Return the control plane's metadata or, if a broker is named, that of its view."""
-        if not self.brokers or (broker is None and self.mode != "memory"):
-            return merged(self._outside.world.authority)
-        return merged(self._fronts[broker or self.brokers[0]].view)
-
-    def one(self, some: Iterable[Value], other: Value) -> Value:
-        """Choose one element of `some` at random; return `other` if there is none."""
-        found = sorted(some)  # type: ignore[type-var] # ids compare
-        return self.chance.choice(found) if found else other
-
-    def range_id(self, broker: str) -> RangeId:
-        """Pick a random range id, usually one that the broker's view lists."""
-        if self.rarely():
-            return RangeId(self.topic(), Sequence(self.chance.randrange(9)))
-        return self.one(self.listed(broker).ranges, RangeId(TOPICS[0], Sequence(0)))
-
-    def active_ranges(self) -> list[RangeId]:
-        """Return the sorted ids of the ranges that are active in the control plane."""
-        listed = self.listed().ranges.items()
-        return sorted(key for key, one in listed if one.state.value == "active")
-
-    def active_range(self, broker: str) -> RangeId:
-        """Draw the id of an active range, if there is one."""
-        listed = self.listed(broker).ranges.items()
-        active = [key for key, one in listed if one.state.value == "active"]
-        return self.one(active, RangeId(TOPICS[0], Sequence(0)))
-
-    def segment_id(self, broker: str | None = None) -> SegmentId:
-        """Pick a random segment id, usually one that is listed in a view or cached as a head."""
-        if self.rarely():
-            root = RangeId(self.topic(), Sequence(0))
-            return SegmentId(root, Sequence(self.chance.randrange(5)))
-        known = set(self.listed(broker).segments)
-        if broker is not None:
-            known |= {head.id for head in self._fronts[broker].heads.values()}
-        return self.one(known, SegmentId(RangeId(TOPICS[0], Sequence(0)), Sequence(0)))
-
-    def head_id(self, broker: str) -> SegmentId:
-        """Pick a random segment id, usually one that the broker appends to or is fencing."""
-        front = self._fronts[broker]
-        known = {head.id for head in front.heads.values()}
-        known |= {fencing.segment_id for fencing in front.fencing.values()}
-        return (
-            self.one(known, self.segment_id(broker)) if self.mostly() else self.segment_id(broker)
-        )
-
-    def segment_and_start(self) -> tuple[SegmentId, Offset]:
-        """Draw a segment id from the control plane, and return it with its start offset."""
-        segment_id = self.segment_id()
-        known = self.listed().segments.get(segment_id)
-        return segment_id, Offset(0) if known is None else known.start_offset
-
-    def end_of(self, segment_id: SegmentId, start: Offset) -> Offset:
-        """Return the end offset of a segment's log, or `start` if it has no log."""
-        log = self._outside.world.logs.get(segment_id)
-        return start if log is None else log.end
-
-    def topic(self) -> TopicName:
-        """Draw a topic name, usually of the topic that exists from the start."""
-        return self.chance.choices(TOPICS, (5, 1))[0]
-
-    def offset(self) -> Offset:
-        """Pick a random offset from 0 to 7."""
-        return Offset(self.chance.randrange(8))
-
-    def records(self) -> tuple[Record, ...]:
-        """Draw one to four records; some are long, so that segments fill up."""
-        return tuple(
-            Record(self.chance.choice(KEYS), b"v" * self.chance.choice((0, 1, 1, 90)))
-            for _ in range(self.chance.choice((1, 1, 2, 4)))
-        )
-
-    def some_brokers(self) -> tuple[Broker, ...]:
-        """Draw one to three brokers on which to place segments."""
-        return tuple(self.chance.sample(BROKERS, self.chance.choice((1, 2, 3, 3))))
-
-    def attributes(self) -> Map[Broker, Attributes]:
-        """Draw a rack for some of the brokers; the others get no attributes."""
-        return Map({one: Map({"rack": self.chance.choice(RACKS)}) for one in self.some_brokers()})
-
-    def options(self) -> dict[str, Any]:
-        """Pick random arguments for the call `open`."""
-        return {
-            "brokers": self.some_brokers(),
-            "replication_factor": self.chance.choice((1, 2, 3)),
-            "segment_max_bytes": ByteSize(self.chance.choice((100, 200, 1000))),
-            "spread_by": self.chance.choice((None, None, "rack")),
-            "broker_attributes": self.attributes(),
-            "min_domains": self.chance.choice((None, None, 1, 2)),
-            "placement_policy": self.chance.choice(("hard", "soft", "soft")),
-            "view": ViewOf(),
-        }
-
-    def roll(self, broker: str) -> Roll:
-        """Pick a random roll (a request to close a segment), usually a pending one.
-
-        Otherwise the roll is for the segment that the broker appends to, or for any other segment.
-        """
-        front = self._fronts[broker]
-        owed = rolling.due_rolls(front)
-        if owed and self.mostly():
-            return self.chance.choice(owed)
-        found = rolling.active_roll(front, self.range_id(broker))
-        if found is not None:
-            return found
-        segment_id = self.segment_id(broker)
-        return Roll(segment_id.range_id, segment_id, BROKERS[0], self.offset())
-
-    def command(self) -> Command:
-        """Pick a random command that another party could send to the control plane."""
-        segment_id, range_id = self.segment_id(), self.active_range(self.brokers[0])
-        listed = self.listed().segments.get(segment_id)
-        start = Offset(0) if listed is None else listed.start_offset
-        length = Count(self.chance.randrange(4))
-        new = SegmentId(range_id, Sequence(self.chance.randrange(5)))
-        return self.chance.choice(
-            (
-                commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now),
-                commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now),
-                commands.RegisterSegment(range_id, new, self.some_brokers(), self.offset()),
-                commands.SetSegmentReplicas(segment_id, self.some_brokers()),
-                commands.DeleteSegment(segment_id),
-                commands.SplitRange(range_id),
-                commands.CreateTopic(TOPICS[1], 2),
-                commands.SealTopic(self.topic()),
-                commands.DeleteTopic(TOPICS[1]),
-                commands.BeginMigration(TOPICS[1]),
-                commands.EndMigration(TOPICS[1]),
-                commands.CommitOffset(GROUPS[0], TOPICS[0], self.positions(self.brokers[0])),
-                commands.RegisterSegment(range_id, new, self.some_brokers(), start),
-            )
-        )
-
-    def heal_command(self) -> Command:
-        """Draw a command of the heal coordinator, which moves replicas and seals segments."""
-        segment_id = self.segment_id()
-        length = Count(self.chance.randrange(4))
-        if self.evenly():
-            return commands.SetSegmentReplicas(segment_id, self.some_brokers())
-        return commands.SealSegment(segment_id, length, ByteSize(length * 40), self.now)
-
-    def positions(self, broker: str) -> Map[RangeId, CommittedPosition]:
-        """Pick random positions, in one or two ranges, for a consumer group to commit."""
-        ranges = {self.range_id(broker) for _ in range(self.chance.choice((1, 2)))}
-        return Map({one: self.position(one) for one in sorted(ranges)})
-
-    def position(self, range_id: RangeId) -> CommittedPosition:
-        """Pick a random cursor for a consumer: where it last stopped, the start, or anywhere."""
-        last = self.cursors.get(range_id)
-        if last is not None and last != DONE and self.evenly():
-            found: CommittedPosition = last
-            return found
-        if self.evenly():
-            return START
-        return Cursor(self.chance.randrange(3), self.offset())
-
-    def segments(self, broker: str) -> tuple[tuple[SegmentId, Segment], ...]:
-        """Pick one or two random segments with their ids, as the argument of `request_rolls`."""
-        known = self.listed(self.chance.choice((None, broker))).segments
-        ids = sorted(known)
-        chosen = sorted(self.chance.sample(ids, min(len(ids), self.chance.choice((1, 2)))))
-        return tuple((one, known[one]) for one in chosen)
-
-
-Drawn = dict[str, Any]
-Draw = Callable[[Walker, str], Any]
-"""A function that picks random arguments for a call of the named broker: one, or all."""
-
-
-def some_brokers(walker: Walker, _broker: str) -> tuple[Broker, ...]:
-    """Pick a random list of one to three storage brokers; occasionally an empty list."""
-    return () if walker.rarely() else walker.some_brokers()
-
-
-def some_time(walker: Walker, _broker: str = "") -> Millis:
-    """Draw a short duration in milliseconds."""
-    return Millis(walker.chance.choice((0, 5, 20)))
-
-
-def some_plan(walker: Walker, _broker: str) -> tuple[Command, ...]:
-    """Draw one or two commands of the heal coordinator, which moves replicas and seals segments."""
-    return tuple(walker.heal_command() for _ in range(walker.chance.choice((1, 1, 2))))
-
-
-ARGUMENTS: Mapping[str, Draw] = {
-    "attributes": lambda walker, _: walker.attributes(),
-    "brokers": some_brokers,
-    "commands": some_plan,
-    "group": lambda walker, _: walker.chance.choice(GROUPS),
-    "max": lambda walker, _: Count(walker.chance.choice((0, 1, 2, 2, 5, 50))),
-    "min_seq": lambda walker, _: Sequence(walker.chance.randrange(4)),
-    "now": lambda walker, _: walker.now,
-    "offset": lambda walker, _: walker.offset(),
-    "policy": lambda walker, _: walker.chance.choice(POLICY_NAMES),
-    "positions": Walker.positions,
-    "range": Walker.range_id,
-    "retry_after": some_time,
-    "roll": Walker.roll,
-    "segment": Walker.segment_id,
-    "segments": Walker.segments,
-    "topic": lambda walker, _: walker.topic(),
-    "view": lambda _walker, _: ViewOf(),
-}
-"""Maps the name of an argument to the function that picks a random value for it."""
-
-
-def a_new_topic(walker: Walker, _broker: str) -> Drawn:
-    """Draw the name and size of a topic to create; some are invalid on purpose."""
-    name = walker.chance.choice((*TOPICS, TOPICS[1], "", "no spaces"))
-    return {"topic": name, "bits": walker.chance.choice((0, 1, 2, 3, 33))}
-
-
-def a_binding(walker: Walker, _broker: str) -> Drawn:
-    """Pick a random topic and policy name (or None) for `bind_topic_policy`."""
-    return {"topic": walker.topic(), "policy": walker.chance.choice((None, "", *POLICY_NAMES))}
-
-
-def a_batch(walker: Walker, _broker: str) -> Drawn:
-    """Draw a topic and records to produce, occasionally no records."""
-    records = () if walker.rarely() else walker.records()
-    return {"topic": walker.topic(), "records": records}
-
-
-def an_answer(walker: Walker, broker: str) -> Drawn:
-    """Draw the arguments of `adopt_offsets`: a segment, and the last offset of a batch in it."""
-    segment_id = walker.head_id(broker)
-    return {"range": segment_id.range_id, "segment": segment_id, "last": walker.offset()}
-
-
-def a_refusal(walker: Walker, broker: str) -> Drawn:
-    """Pick random arguments for `forget_sealed`: a segment, its range and its end offset."""
-    segment_id = walker.head_id(broker)
-    return {"range": segment_id.range_id, "segment": segment_id, "end_offset": walker.offset()}
-
-
-def a_wait(walker: Walker, broker: str) -> Drawn:
-    """Pick random arguments for `awaiting_fence`: a range, a segment and a time window."""
-    segment_id = walker.head_id(broker)
-    found = {"range": segment_id.range_id, "segment": segment_id}
-    return {**found, "now": walker.now, "window": some_time(walker)}
-
-
-def a_wait_of_a_topic(walker: Walker, _broker: str) -> Drawn:
-    """Pick random arguments for `range_awaiting_fence`: a topic and a time window."""
-    window = some_time(walker)
-    return {"topic": walker.topic(), "now": walker.now, "window": window}
-
-
-def a_fence_answered(walker: Walker, broker: str) -> Drawn:
-    """Pick a random roll and an answer to its fence, for `record_fence` or `record_seal`.
-
-    Usually this also adds a step that really fences the segment.
-    """
-    roll = walker.roll(broker)
-    if walker.mostly():
-        walker.take(
-            by_others("store_fence", segment=roll.segment_id, start_offset=roll.start_offset)
-        )
-    end = walker.end_of(roll.segment_id, roll.start_offset)
-    if walker.rarely():
-        end = Offset(end + 1)
-    size = ByteSize(40 * max(0, end - roll.start_offset))
-    return {"roll": roll, "end_offset": end, "byte_size": size, "sealed_at": walker.now}
-
-
-def a_read_view(walker: Walker, _broker: str) -> Drawn:
-    """Draw a current or older view of the control plane, possibly with an unreadable vnode."""
-    names = [None, None, *sorted(walker.remembered)]
-    blank = (VnodeId("vnode_1"),) if walker.rarely() else ()
-    return {"view": ViewOf(walker.chance.choice(names), blank), "unreachable": blank}
-
-
-def a_journal(walker: Walker, _broker: str) -> Drawn:
-    """Pick commands for `replay_journal`: usually the last journal, else random commands."""
-    taken, walker.taken = walker.taken, ()
-    if taken and walker.mostly():
-        return {"commands": taken}
-    return {"commands": tuple(walker.command() for _ in range(2))}
-
-
-def a_recovery(walker: Walker, broker: str) -> Drawn:
-    """Pick random arguments for `seed_range_state`: a range, an offset and a sequence."""
-    sequence = Sequence(walker.chance.randrange(4))
-    range_id = walker.range_id(broker)
-    return {"range": range_id, "next_offset": walker.offset(), "min_seq": sequence}
-
-
-def a_page(walker: Walker, broker: str) -> Drawn:
-    """Pick random arguments for `read_consume`: a range, a cursor and a page size."""
-    range_id = walker.range_id(broker)
-    cursor = walker.position(range_id)
-    return {"range": range_id, "cursor": cursor, "max": ARGUMENTS["max"](walker, broker)}
-
-
-def a_history_page(walker: Walker, broker: str) -> Drawn:
-    """Pick random arguments for `stream_history`; occasionally the cursor is `DONE`."""
-    drawn = a_page(walker, broker)
-    return drawn | {"cursor": DONE} if walker.rarely() else drawn
-
-
-DRAWN: Mapping[str, Draw] = {
-    "create_topic": a_new_topic,
-    "split_range": lambda walker, broker: {"range": walker.active_range(broker)},
-    "merge_ranges": lambda walker, broker: {
-        name: walker.active_range(broker) for name in ("first", "second")
-    },
-    "bind_topic_policy": a_binding,
-    "produce": a_batch,
-    "produce_plan": a_batch,
-    "adopt_offsets": an_answer,
-    "awaiting_fence": a_wait,
-    "range_awaiting_fence": a_wait_of_a_topic,
-    "record_fence": a_fence_answered,
-    "record_seal": a_fence_answered,
-    "forget_sealed": a_refusal,
-    "put_cache": a_read_view,
-    "replay_journal": a_journal,
-    "seed_range_state": a_recovery,
-    "read_consume": a_page,
-    "stream_history": a_history_page,
-}
-"""Maps a call to a function that picks all its random arguments together.
-
-The arguments of other calls are picked one by one.
-"""
-
-
-def drawn(walker: Walker, broker: str, op: str) -> Drawn:
-    """Pick random arguments for the call `op` of a broker."""
-    if op in DRAWN:
-        found: Drawn = DRAWN[op](walker, broker)
-        return found
-    return {name: ARGUMENTS[name](walker, broker) for name in OPERATIONS[op].arguments}
-
 
 OFTEN_MADE: Mapping[int, str] = {
     10: "produce",
@@ -724,3 +293,13 @@ def around(walker: Walker) -> None:
             )
         case _:
             walker.take(by_others("authority_command", command=walker.command()))
+
+
+if not TYPE_CHECKING:  # the type checker should still report a misspelt name
+
+    def __getattr__(name: str) -> object:
+        """Find a name of `drawing` or `arguments`: releases offer them in this module too."""
+        for module in (drawing, arguments):
+            if name in vars(module) and not name.startswith("_"):
+                return vars(module)[name]
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
