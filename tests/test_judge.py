@@ -112,6 +112,12 @@ def test_the_call_that_departs_is_named_with_the_recommended_kinds(name):
     assert (first.time, first.node, first.name) == (step.time, "f1", step.op)
 
 
+def test_a_page_over_its_budget_breaks_the_clause_of_the_budget():
+    run = departing(faulty_broker_named("P1"), actions=30)
+
+    assert judged(log_of(run, RECOMMENDED)).impossible[0].clause == "RDG-9"
+
+
 def with_a_free_reader(*faults):
     """Return the first run whose log a free reader changes, with that log and the correct one."""
     for seed in range(50):

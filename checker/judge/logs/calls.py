@@ -391,6 +391,9 @@ def of_reply(reply: object, seen: Observed) -> Mismatch | None:
     for index, name in enumerate(parts):
         path = path.replace(f"reply.ok[{index}]", f"reply.{name}")
     clause = outcomes.clause_of_refusal(seen.op, [reply]) or outcomes.clause_of_reply(seen.op, path)
+    is_page = path == ("reply.ok" if seen.op == "read" else "reply.records")
+    if is_page and isinstance(found.observed, list) and len(found.observed) > seen.args["max"]:
+        clause = "RDG-9"
     return found._replace(path=path, clause=clause)
 
 
