@@ -93,6 +93,14 @@ def instrumented() -> tuple[list[Branch], dict[FunctionType, CodeType]]:
     return branches, codes
 
 
+def bits_in(number: int) -> Iterator[int]:
+    """Yield the powers of two that add up to a number."""
+    while number:
+        lowest = number & -number
+        yield lowest
+        number -= lowest
+
+
 class Coverage:
     """The branches, clauses and pairs of clauses of the reference that all runs have reached."""
 
@@ -155,10 +163,9 @@ class Coverage:
         last = self._last.get(node, 0)
         if clauses & ~(known := self._after_call.get(last, 0)):
             self._after_call[last] = known | clauses
-            for bit, after in self._after_clause.items():
-                if bit & last and (new := clauses & ~after):
-                    self._after_clause[bit] = after | new
-                    self.pairs += new.bit_count()
+            for bit in bits_in(last):
+                self.pairs += (clauses & ~self._after_clause[bit]).bit_count()
+                self._after_clause[bit] |= clauses
         if not is_query:
             self._last[node] = clauses
 

@@ -18,7 +18,7 @@ from malachi_model.checker.invariants.findings import Tolerance
 from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
 from malachi_model.checker.invariants.harm import INVARIANTS, broken_by
 from malachi_model.checker.invariants.notes import History  # noqa: TC001 - a plain import
-from malachi_model.checker.invariants.observer import observe
+from malachi_model.checker.invariants.observer import Observer, editable
 from malachi_model.checker.protocol.calls import Answered, Arguments, Call
 from malachi_model.checker.protocol.environment import commanded, world_of
 from malachi_model.checker.protocol.events import Functions
@@ -82,6 +82,7 @@ KINDS: Mapping[str, str] = {
 """Maps each guarantee to clients to the short name of its violation, such as `lost`."""
 KNOWN = Tolerance(tuple((each.name, each.breaks) for each in CAUSES))
 """All known holes of the protocol."""
+HOLES = frozenset(each.name for each in CAUSES)
 SHOWN = frozenset({"stop", "isolate", "come_back", "restart", "jump", "hold_topic"})
 """The actions that get their own line in the printed run. Others appear only as their calls."""
 
@@ -136,7 +137,9 @@ class Simulation(Traced):
         *parts, history = first_parts(setup)
         rules = repaired(RAFT if mode == "raft" else REFERENCE, schedule.shape.repairs)
         super().__init__(setup, rules, parts)
-        self.history: History = history
+        own, self._exposures = editable(history)
+        self.history: History = own
+        """What clients were told so far. The observer changes it in place."""
         self.happenings: list[Happening] = []
         self._configuration = configuration_of(setup)
         self.world = world_of(mode, setup.ring, POLICIES)
@@ -402,10 +405,12 @@ class Simulation(Traced):
         if len(facts) <= 1:  # only who acts
             return
         self.run.seen.append(Seen(facts, self.time, action, len(self.run.steps), self.is_final))
-        configuration = self._configuration
-        self.history, answers, phrases = observe(
-            configuration, self.history, facts, is_wrong=is_wrong
-        )
+        observer = Observer(self._configuration, self.history, self._exposures, is_wrong=is_wrong)
+        triggered = self.history.holes
+        observer.take(facts)
+        if self.history.holes is not triggered:  # a hole need not be detected twice
+            self.setup = replace(self.setup, holes=HOLES - self.history.holes)
+        answers, phrases = observer.answers, observer.phrases
         if not answers:
             return
         self.run.judged["answers"] += len(answers)

@@ -36,4 +36,6 @@ def verdicts_on(answers: Iterable[Answer]) -> tuple[frozenset[str], frozenset[st
 
 def broken_by(answers: Iterable[Answer]) -> frozenset[str]:
     """Return the names of the invariants that some answer breaks."""
-    return verdicts_on(answers)[0]
+    return frozenset(
+        [each.__name__ for answer in answers for each in JUDGES[type(answer)] if not each(answer)]
+    )

@@ -76,16 +76,23 @@ def observe(
 
     `is_wrong` says that the step's request has to be refused.
     """
-    own = _editable(OF_HISTORY, VALUES_OF_HISTORY(history))
-    before = {name: VALUES_OF_EXPOSURE(each) for name, each in sorted(history.exposures.items())}
-    exposures = {name: _editable(OF_EXPOSURE, values) for name, values in before.items()}
+    own, exposures = editable(history)
     observer = Observer(configuration, own, exposures, is_wrong=is_wrong)
     observer.take(happened)
     told = history.exposures
     for name, each in exposures.items():
-        if VALUES_OF_EXPOSURE(each) != before[name]:
+        if VALUES_OF_EXPOSURE(each) != VALUES_OF_EXPOSURE(told[name]):
             told = told.set(name, Exposure(**vars(each)))
     return Observed(History(told, **vars(own)), tuple(observer.answers), tuple(observer.phrases))
+
+
+def editable(history: History) -> tuple[Any, dict[str, Any]]:
+    """Return copies of a history and of its exposures that an `Observer` can change in place."""
+    exposures = {
+        name: _editable(OF_EXPOSURE, VALUES_OF_EXPOSURE(each))
+        for name, each in sorted(history.exposures.items())
+    }
+    return _editable(OF_HISTORY, VALUES_OF_HISTORY(history)), exposures
 
 
 def _editable(names: Iterable[str], values: Iterable[object]) -> SimpleNamespace:
