@@ -10,6 +10,7 @@ from pathlib import Path
 from random import Random
 
 from malachi_model.checker.cluster.actions import Actions
+from malachi_model.checker.cluster.detailed import DetailedSimulation
 from malachi_model.checker.cluster.members import BROKERS, Local
 from malachi_model.checker.cluster.recording import Unlogged, log_of
 from malachi_model.checker.cluster.runs import (
@@ -20,7 +21,6 @@ from malachi_model.checker.cluster.runs import (
     play,
 )
 from malachi_model.checker.cluster.schedule import Dice, Settings, Shape, drawn, schedule_of
-from malachi_model.checker.cluster.simulation import Simulation
 from malachi_model.checker.cluster.trace import Called, Entry, Stored
 from malachi_model.checker.judge import history
 from malachi_model.checker.judge.logs.events import KINDS
@@ -245,7 +245,7 @@ def endless_log(segments):
     """The log of one cluster that never ends. Retention keeps so many segments, near 2^63."""
     shape = Shape(faults=("delay", "lose", "restart"))
     schedule = replace(schedule_of("1", shape), settings=Settings(1, 3, 40, False, 0.04))
-    cluster, root = Simulation(schedule, [Local()] * 3), RangeId("t", 0)
+    cluster, root = DetailedSimulation(schedule, [Local()] * 3), RangeId("t", 0)
     create_topics(cluster)
     for number in range(segments):
         one, start = SegmentId(root, number), HIGH + number

@@ -16,7 +16,7 @@ from malachi_model.checker.cluster import simulation
 from malachi_model.checker.cluster.actions import ACTIONS
 from malachi_model.checker.cluster.campaign import SERVICE, Campaign, Damage, harm_of, kinds_in
 from malachi_model.checker.cluster.coverage import Coverage
-from malachi_model.checker.cluster.judging import violations_in
+from malachi_model.checker.cluster.judging import judge_events, violations_in
 from malachi_model.checker.cluster.members import Local, Remote
 from malachi_model.checker.cluster.recording import log_of
 from malachi_model.checker.cluster.runs import history_of, play
@@ -34,6 +34,7 @@ from malachi_model.checker.conform.session import KEY
 from malachi_model.checker.conform.ways import remedied
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.invariants.findings import Tolerance
+from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.system import consuming, producing
 from malachi_model.checker.system.cluster import TIMEOUT
 from malachi_model.reference import controlplane, rolling
@@ -321,6 +322,26 @@ def test_a_correct_adapter_that_shows_no_state_plays_the_run_of_the_reference(mo
         assert list(history_of(played)) == list(history_of(twin))
 
 
+@pytest.mark.slow_except("raft")
+@pytest.mark.parametrize(
+    "shape",
+    [Shape(), Shape(mode="authoritative"), Shape(repairs=tuple(REPAIRS))],
+    ids=["raft", "authoritative", "repaired"],
+)
+def test_a_run_without_steps_is_judged_as_the_detailed_run_is(shape):
+    def essence(seed, *, needs_steps):
+        members = [Local(repairs=shape.repairs)] * 3
+        played = play(schedule_of(seed, shape), members, needs_steps=needs_steps)
+        judge_events(played, members)
+        assert bool(played.steps) == needs_steps
+        events = [(each.event.call, each.after) for each in played.events]
+        facts = [each.facts for each in played.seen]
+        return played.calls, events, facts, played.harm, played.isolated, played.judged
+
+    for seed in "12":
+        assert essence(seed, needs_steps=False) == essence(seed, needs_steps=True)
+
+
 @pytest.mark.slow
 def test_the_summary_says_how_much_was_judged(capsys, golden):
     code, report = reported(capsys, "--runs", 2, "--actions", 20)
@@ -379,7 +400,7 @@ def test_a_long_run_judges_less_often_and_still_finds_harm_that_lasts(monkeypatc
 def test_steering_mutates_seeds_and_tells_what_it_never_reached():
     code, campaign = rolling.record_seal.__code__, Campaign([Local()] * 3, Shape(actions=15))
 
-    last = list(campaign.played("1", 10))[-1]
+    last = list(campaign.played("1", 10, needs_steps=True))[-1]
 
     assert "." in last.schedule.seed
     assert list(log_of(last)) == list(log_of(run_of(last.schedule.seed, actions=15)))

@@ -95,7 +95,9 @@ def signature_of(run: Run) -> tuple[object, ...]:
 def alone(run: Run, member: Local, schedule: Schedule | None = None) -> Run:
     """Replay a run's schedule, or `schedule`, with one implementation for all frontends."""
     member.blank = run.blank
-    return play(schedule or run.schedule, [member] * run.schedule.shape.frontends)
+    return play(
+        schedule or run.schedule, [member] * run.schedule.shape.frontends, needs_steps=False
+    )
 
 
 def kinds_in(run: Run) -> set[str]:
@@ -245,11 +247,13 @@ class Campaign:
         """The worst effect of any mismatch on clients; None if there was no mismatch."""
         return max((each.damage for each in self.departures.values()), default=None)
 
-    def played(self, first: str, number: int, *, is_steered: bool = True) -> Iterator[Run]:
+    def played(
+        self, first: str, number: int, *, is_steered: bool = True, needs_steps: bool = False
+    ) -> Iterator[Run]:
         """Play `number` seeds, and yield each run.
 
         With `is_steered`, every second seed is a mutation of an earlier seed that reached new
-        coverage.
+        coverage. `needs_steps` says that the caller reads `Run.steps`, as an event log does.
         """
         corpus: list[Parent] = []
         fresh = int(first.partition(".")[0])
@@ -267,7 +271,8 @@ class Campaign:
                 self.seed = str(fresh)
             score = self.coverage.score
             with self.coverage.taken():
-                run = play(schedule_of(self.seed, self.shape), self.members, self.coverage)
+                schedule = schedule_of(self.seed, self.shape)
+                run = play(schedule, self.members, self.coverage, needs_steps=needs_steps)
             judge_events(run, self.members)
             # What is new after many runs is rare, and worth more than what the first ones reach.
             departs = share_before_departure(run)
@@ -329,12 +334,14 @@ class Campaign:
 
         self.seed = failure.run.schedule.seed
         ScheduleShrinker(failure.run.schedule, fails).shrink()
-        return best
+        return self._shown_again(failure, best.run.schedule, needs_steps=True) or best
 
-    def _shown_again(self, failure: Failure, schedule: Schedule) -> Failure | None:
+    def _shown_again(
+        self, failure: Failure, schedule: Schedule, *, needs_steps: bool = False
+    ) -> Failure | None:
         """Play a schedule, and return its failure if it has the cause and the harm of `failure`."""
         wanted = failure.harm
-        run = play(schedule, self.members, until_departure=wanted is None)
+        run = play(schedule, self.members, until_departure=wanted is None, needs_steps=needs_steps)
         if signature_of(run) != signature_of(failure.run):
             return None
         if wanted is None:

@@ -9,6 +9,7 @@ from typing import Any
 from malachi_model.checker.cluster.actions import ACTIONS, CONSUMERS, Actions, Lines
 from malachi_model.checker.cluster.clients import Clients
 from malachi_model.checker.cluster.coverage import Coverage
+from malachi_model.checker.cluster.detailed import DetailedSimulation
 from malachi_model.checker.cluster.frontends import AbortedError
 from malachi_model.checker.cluster.members import BROKERS, Member
 from malachi_model.checker.cluster.schedule import Action, Dice, Schedule
@@ -32,9 +33,14 @@ def play(
     coverage: Coverage | None = None,
     *,
     until_departure: bool = False,
+    needs_steps: bool = True,
 ) -> Run:
-    """Play a schedule with these implementations as its frontends."""
-    cluster = Simulation(schedule, members, coverage)
+    """Play a schedule with these implementations as its frontends.
+
+    Without `needs_steps`, a run of the reference alone leaves `Run.steps` empty, which is faster.
+    """
+    is_detailed = needs_steps or any(each.own for each in members)
+    cluster = (DetailedSimulation if is_detailed else Simulation)(schedule, members, coverage)
     _play(Actions(cluster), until_departure=until_departure)
     cluster.close_down()
     return cluster.run

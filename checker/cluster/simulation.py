@@ -8,20 +8,19 @@ from itertools import count
 from typing import NamedTuple
 
 from malachi_model.checker.cluster.coverage import Coverage
-from malachi_model.checker.cluster.frontends import AbortedError, Node
 from malachi_model.checker.cluster.members import BROKERS, Member
 from malachi_model.checker.cluster.schedule import Dice, Schedule
-from malachi_model.checker.cluster.trace import Entry, Harm, Note, Run, Seen, Snapshot, Stored
+from malachi_model.checker.cluster.trace import Harm, Run, Seen
 from malachi_model.checker.conform.oracles import BLANK
 from malachi_model.checker.invariants.facts import Consuming, Fact, OnDisks, Retaining
 from malachi_model.checker.invariants.findings import Tolerance
-from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
+from malachi_model.checker.invariants.happenings import Copied
 from malachi_model.checker.invariants.harm import INVARIANTS, broken_by
 from malachi_model.checker.invariants.notes import History  # noqa: TC001 - a plain import
 from malachi_model.checker.invariants.observer import Observer, editable
 from malachi_model.checker.protocol.calls import Answered, Arguments, Call
-from malachi_model.checker.protocol.environment import commanded, world_of
-from malachi_model.checker.protocol.events import Functions
+from malachi_model.checker.protocol.environment import world_of
+from malachi_model.checker.protocol.events import Functions, run
 from malachi_model.checker.protocol.repairs import repaired
 from malachi_model.checker.protocol.rules import RAFT, REFERENCE
 from malachi_model.checker.system import producing
@@ -33,10 +32,8 @@ from malachi_model.checker.system.stepping import configuration_of, first_parts
 from malachi_model.checker.world.causes import CAUSES
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
-from malachi_model.reference.vnodes import View
 from malachi_model.spec.maps import Map
 from malachi_model.spec.premises import clause_cited
-from malachi_model.spec.replies import Appended
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import ByteSize, Millis, VnodeId
 
@@ -127,7 +124,10 @@ def setup_of(schedule: Schedule, blank: Frontend) -> Setup:
 
 
 class Simulation(Traced):
-    """The simulated cluster during one run: its clock, its message queue and its frontends."""
+    """The simulated cluster during one run: its clock, its message queue and its faults.
+
+    Every frontend is the reference, with the schedule's repairs. `DetailedSimulation` runs others.
+    """
 
     def __init__(
         self, schedule: Schedule, members: Sequence[Member], coverage: Coverage | None = None
@@ -140,18 +140,10 @@ class Simulation(Traced):
         own, self._exposures = editable(history)
         self.history: History = own
         """What clients were told so far. The observer changes it in place."""
-        self.happenings: list[Happening] = []
         self._configuration = configuration_of(setup)
-        self.world = world_of(mode, setup.ring, POLICIES)
-        """The state of the control plane, with the commands that led to it."""
-        self.control = self.world.authority
-        self.run = Run(schedule, self.world, blank)
-        self.nodes = {
-            name: Node(name, one) for name, one in zip(setup.frontends, members, strict=True)
-        }
+        self.run = Run(schedule, world_of(mode, setup.ring, POLICIES), blank)
+        self.control = self.run.begun.authority
         self.time = 0
-        self.indexes = dict.fromkeys(sorted(self.control.vnodes), 0)
-        """The number of log entries of each vnode (shard of the control plane)."""
         self.is_final = False
         """Whether the run is in its final phase, after all faults and writes."""
         self._dice, self._coverage = Dice(0), coverage
@@ -160,9 +152,6 @@ class Simulation(Traced):
         self._held: Map[bytes, int] = Map()
         """For each record value, the number of stored copies that hold it."""
         self._waited: Counter[str] = Counter()
-        self._reads: dict[int, tuple[View, Snapshot]] = {}
-        for member in members:
-            member.begin()
 
     def close_down(self) -> None:
         """End the run, and break reference cycles so that its memory is freed at once."""
@@ -206,10 +195,9 @@ class Simulation(Traced):
         pending = [task]
         while pending:
             self.following = []
-            self._perform(pending.pop())
+            self.perform(pending.pop())
             pending += self.following[::-1] if task.is_whole else ()
-        if self.happenings:
-            self.write_down(is_in_call=False)
+        self.end_step()
         self.time = self.surroundings.now
         for each in () if task.is_whole else self.following:
             own = dice.fork()
@@ -220,20 +208,6 @@ class Simulation(Traced):
         if self.callers.held:
             self._set_timers()
         self.judge(task.words, action, is_wrong=task.is_wrong)
-
-    def _perform(self, task: Task) -> None:
-        earlier = len(self.run.steps)
-        try:
-            self.perform(task)
-        except AbortedError:
-            return
-        is_heard = (
-            task.name == producing.batch_is_answered.__name__ and len(self.run.steps) > earlier
-        )
-        if is_heard and isinstance(reply := task.given[2], Appended):
-            self.run.acknowledged.append(
-                (task.given[1].segment_id, reply.last, task.given[1].records)
-            )
 
     def _delay(self, dice: Dice) -> int:
         """Choose a random delay for a message.
@@ -311,93 +285,35 @@ class Simulation(Traced):
             return False
         if phrase.endswith("garbled answer") and not self.run.schedule.shape.is_defensive:
             return False
-        self.write_down(is_in_call=self._is_in_call)
         self.note(f"at {self.name}, {phrase}")
         self.scripted.append(phrase)
         self.say(phrase)
         return super().goes_wrong(kind, phrase)
 
-    # What is written down
-
-    _is_in_call = False
-
-    def note(self, text: str) -> None:
-        """Add a line of text to the run's description."""
-        self.run.steps.append(Note(self.time, text))
-
-    def was_read(self, view: View) -> View:
-        """Record a read of the control plane, and return a new copy of the view that was read.
-
-        The copy's Python `id` later links a call's argument to this read.
-        """
-        self.write_down(is_in_call=False)
-        own, read = (
-            replace(view),
-            Snapshot(self.time, next(self._numbers), self.world, {**self.indexes}),
-        )
-        self._reads[id(own)] = own, read
-        self.run.steps.append(read)
-        return own
-
-    def happen(self, happening: Happening) -> None:
-        """Buffer a change of the control plane or a store, to be added to the run's steps."""
-        super().happen(happening)
-        if isinstance(happening, Applied | Replied | Copied):
-            self.happenings.append(happening)
-
-    def write_down(self, *, is_in_call: bool) -> list[Happening]:
-        """Add the buffered changes of control plane and stores to the run, and return them."""
-        if not self.happenings:
-            return []
-        happened, self.happenings = self.happenings, []
-        for each in happened:
-            if isinstance(each, Applied):
-                self._enter(each)
-            elif isinstance(each, Copied):
-                self.run.steps += self._stored(each, is_in_call=is_in_call)
-        return happened
-
-    def _enter(self, applied: Applied) -> None:
-        command = applied.command
-        self.world = commanded(self.world, applied.after, command, Millis(self.time))
-        topic = getattr(command, "topic", None) or vnodes.topic_of(command)
-        vnode = None if topic is None else vnodes.route(applied.after, topic)
-        if vnode is not None:
-            self.indexes[vnode] += 1
-            entry = (self.indexes[vnode], command, applied.reply, applied.caller)
-            self.run.steps.append(Entry(self.time, vnode, *entry))
-
-    def _stored(self, change: Copied, *, is_in_call: bool) -> list[Stored]:
-        """Return the steps that a store logs when its copy of a segment changes.
-
-        Creating or truncating a fenced copy also logs a fence. A new copy replaces what the broker
-        had of the segment, so a drop comes first.
-        """
-        action, log, sent = change.action, change.log, change.dispatch
-        step = Stored(self.time, change.broker, action, change.segment_id, log, change.reply)
-        if sent is not None:
-            planned = sent if action == "append" and not is_in_call else None
-            return [step._replace(records=sent.records, dispatch=planned, reached=change.reached)]
-        is_closed = action != "fence" and log is not None and log.fenced
-        is_replaced = action == "copy" and change.before is not None
-        dropped = [step._replace(name="drop", log=None)] if is_replaced else []
-        return [*dropped, step, *([step._replace(name="fence")] if is_closed else [])]
+    # Calls and steps
 
     def make(self, call: Call, front: Frontend, args: Arguments, functions: Functions) -> Answered:
-        """Make a call on the implementation that runs the current frontend, and judge the call."""
-        node = self.nodes[self.name]
-        read = self._reads.pop(id(args["view"]), (None, None))[1] if "view" in args else None
-        node.incarnation, self._is_in_call = self.incarnation, True
-        if self._coverage is not None:
-            self._coverage.calling()
+        """Make a call on the current frontend, and measure what it reaches of the reference."""
+        if self._coverage is None:
+            return self.answer(call, front, args, functions)
+        self._coverage.calling()
         try:
-            return node.call(self, call.name, front, args, functions, read)
+            return self.answer(call, front, args, functions)
         finally:
-            self._is_in_call = False
-            if self.run.departure and not self.run.events_until_departure:
-                self.run.events_until_departure = len(self.events) + 1
-            if self._coverage is not None:
-                self._coverage.called(node.name, is_query=call.is_query)
+            self._coverage.called(self.name, is_query=call.is_query)
+
+    def answer(
+        self, call: Call, front: Frontend, args: Arguments, functions: Functions
+    ) -> Answered:
+        """Return the current frontend after a call, and its reply."""
+        self.run.calls += 1
+        return run(self.plain, call, front, args, functions)
+
+    def note(self, text: str) -> None:
+        """Take a line for the run's description. Only `DetailedSimulation` keeps one."""
+
+    def end_step(self) -> None:
+        """Do nothing; this hook is called after the tasks of each step."""
 
     def judge(self, words: str, action: int = 0, *, is_wrong: bool = False) -> None:
         """Check what clients saw in a step against their guarantees, and record each violation."""

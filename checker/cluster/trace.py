@@ -152,6 +152,7 @@ class Run:
     begun: World
     blank: Frontend
     steps: list[Step] = field(default_factory=list)
+    """The calls, commands and store changes in order. Only `DetailedSimulation` records them."""
     events: list[Happened] = field(default_factory=list)
     """The run's events, in the form in which the invariants are checked on them."""
     events_until_departure: int = 0

@@ -411,7 +411,7 @@ def play_here(asked: Asked, campaign: Campaign, kinds: Collection[str], show: Sh
     for seeds in asked.ranges:
         own = Campaign(campaign.members, campaign.shape)
         try:
-            for run in own.played(*seeds):
+            for run in own.played(*seeds, needs_steps=asked.events is not None):
                 write_lines(asked.events, log_of(run, kinds, asked.skew_ms))
                 write_lines(asked.history, history_of(run))
                 if show is not None:
