@@ -171,12 +171,17 @@ def loss_of(run: Run) -> str:
     return "destroyed" if destroyed else "duplicate" if misplaced else "none"
 
 
+def is_harmless(run: Run) -> bool:
+    """Whether a run loses no record, and tells no consumer of a loss that did not happen."""
+    return loss_of(run) == "none" and all(each.kind != "false skip" for each in run.harm)
+
+
 def alarms_in(seed: int) -> tuple[int, str]:
     """How many events the log of a correct run has, and the first false alarm or claim of harm."""
     run, lines = run_with_holes(seed)
     report = judged(lines)
     is_wrong = report.impossible or report.variations or "malformed" in report.flaws
-    is_wrong = is_wrong or (bool(report.harm) and loss_of(run) == "none")
+    is_wrong = is_wrong or (bool(report.harm) and is_harmless(run))
     return report.events, "\n".join(report.lines(1)) if is_wrong else ""
 
 
@@ -207,7 +212,7 @@ def count_alarms(
 def cuts_in(seed: int) -> tuple[int, str]:
     """At how many places the logs of a run without a loss are cut, and the first false alarm."""
     run, logs = logs_to_cut(seed)
-    if loss_of(run) != "none":
+    if not is_harmless(run):
         return 0, ""
     alarming = (judged(lines[:at]) for lines in logs if (at := first_alarming_cut(lines)))
     said = next(("\n".join(report.lines(1)) for report in alarming), "")

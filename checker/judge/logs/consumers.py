@@ -116,17 +116,16 @@ class Consumers:
                         )
                     source.block = block, event.place
 
-    def paged(self, event: Event, seen: Observed) -> None:
+    def paged(self, event: Event, seen: Observed, parents: tuple[RangeId, ...]) -> None:
         """Note how far a page of `read_consume` read each ancestor range before it moved on."""
         cursor = seen.args["cursor"]
         first, offset = cursor if isinstance(cursor, Cursor) else (0, 0)
         match event.fields:
-            case {"reply": {"ok": [_, [int(last), _], list(skips)]}, "before": _} if last > first:
-                stamp = first_stamp(event).ranges.get(seen.args["range"])
+            case {"reply": {"ok": [_, [int(last), _], list(skips)]}} if last > first:
+                passed = parents[first:last]
             case _:
                 return
-        is_shown = "effects" in event.fields
-        for each in stamp.block.parents[first:last] if is_shown and stamp and stamp.block else ():
+        for each in passed:
             source, left = self._of(each), (reached(offset, each, seen, skips), event.place)
             source.left, offset = min(source.left or left, left), 0
 
@@ -157,14 +156,19 @@ class Consumers:
         self._report.doubt("passed", Sign(place, range_id, text))
 
 
-def reached(offset: float, source: RangeId, seen: Observed, skips: list[object]) -> float:
-    """Return the first offset of a range, from `offset` on, that a page neither reads nor skips."""
-    stretches: list[tuple[int, float]] = [
+def stretches_read(seen: Observed, source: RangeId) -> list[tuple[int, int]]:
+    """Return the first offset and the end of each read by which a page got records of a range."""
+    return [
         (got.records[0].offset or 0, (got.records[-1].offset or 0) + 1)
         for effect, got in seen.effects
         if isinstance(effect, ReadEffect) and effect.segment.range_id == source
         if isinstance(got, Records) and got.records
     ]
+
+
+def reached(offset: float, source: RangeId, seen: Observed, skips: list[object]) -> float:
+    """Return the first offset of a range, from `offset` on, that a page neither reads nor skips."""
+    stretches: list[tuple[int, float]] = [*stretches_read(seen, source)]
     for skip in skips:
         match skip:
             case {"source_range_id": [source.topic, source.seq], "from": int(at), "offsets": many}:

@@ -6,7 +6,7 @@ from math import inf
 from typing import NamedTuple
 
 from malachi_model.checker.judge.logs.events import Place
-from malachi_model.spec.vocabulary import VnodeId
+from malachi_model.spec.vocabulary import RangeId, VnodeId
 
 
 class Loss(NamedTuple):
@@ -16,6 +16,36 @@ class Loss(NamedTuple):
     acknowledged: Place
     why: str
     cause: Place
+
+
+class Omission(NamedTuple):
+    """Consecutive offsets of a range that a page passes unread, or says to be empty."""
+
+    page: Place
+    until: float
+    range_id: RangeId
+    start: float
+    stop: float
+    is_passed: bool
+    """Whether a consumer's cursor moves past the offsets, so that no later page delivers them."""
+    is_certain: bool
+    """Whether every record at these offsets is known to belong to the page's stream."""
+
+    def has(self, offset: int) -> bool:
+        """Return whether an offset is one of these."""
+        return self.start <= offset < self.stop
+
+    def may_follow(self, event: Place | None, margin: float) -> bool:
+        """Return whether the page may have ended after an event, if clocks differ by `margin`."""
+        return event is not None and event.time <= self.until + margin
+
+
+class Omitted(NamedTuple):
+    """An acknowledged offset that a page omits."""
+
+    offset: int
+    acknowledged: Place
+    omission: Omission
 
 
 @dataclass(slots=True)
@@ -76,6 +106,8 @@ class Facts:
     """The lowest and the highest offset that a consumer's page has read."""
     unanswered: tuple[int, Place] | None = None
     """The first offset at which the primary answered `eof` though it should hold a record."""
+    omitted: dict[bool, Omitted] = field(default_factory=dict)
+    """The first page that omits a record, by whether it certainly had to deliver it if stored."""
     appended: dict[str, Place] = field(default_factory=dict)
     """The event of the last batch that each store accepted."""
     rewritten: Place | None = None

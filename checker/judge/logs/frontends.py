@@ -7,6 +7,7 @@ no stamps, the state is derived from the earlier events. That works as long as e
 
 from collections.abc import Mapping
 from functools import partial
+from math import inf
 
 from malachi_model.checker.conform.outcomes import clause_of_call, clause_of_state
 from malachi_model.checker.conform.ways import planned_after
@@ -25,6 +26,7 @@ from malachi_model.checker.judge.logs.calls import (
 )
 from malachi_model.checker.judge.logs.continuity import RANGES, SETS, LastStamps, unseen
 from malachi_model.checker.judge.logs.controlplane import Version
+from malachi_model.checker.judge.logs.delivery import Duties
 from malachi_model.checker.judge.logs.effects import placing_as_seen
 from malachi_model.checker.judge.logs.events import (
     KIND_OF,
@@ -85,6 +87,9 @@ class FrontendLog:
     def __init__(self, report: Report) -> None:
         self._report = report
         self._incarnation: object = None
+        self.duties = Duties()
+        self.time = -inf
+        """The time of the frontend's previous event."""
         self.forget()
 
     def forget(self) -> None:
@@ -113,6 +118,7 @@ class FrontendLog:
         is_traced = incarnation is not None or "start" in event.header.kinds
         if event.is_behind_gap or op == "open" or incarnation != self._incarnation or not is_traced:
             self.forget()
+            self.duties = Duties()
         self._incarnation = incarnation
         if op in LEAST and not is_documented(op, seen.args):
             self.pass_over(event, "an argument is outside its documented type")

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.calls import Mismatch, Observed
 from malachi_model.checker.judge.logs.controlplane import CommandLog
+from malachi_model.checker.judge.logs.delivery import PAGES, Duties, omissions_of, shows_reads
 from malachi_model.checker.judge.logs.effects import observed_in
 from malachi_model.checker.judge.logs.events import (
     KIND_OF,
@@ -34,7 +35,7 @@ from malachi_model.checker.judge.logs.stamped import (
     first_stamp,
     prepare,
 )
-from malachi_model.checker.judge.logs.stamps import read_stamp
+from malachi_model.checker.judge.logs.stamps import NOTHING, read_stamp
 from malachi_model.checker.judge.logs.stores import Store
 from malachi_model.checker.judge.logs.views import Views
 from malachi_model.checker.protocol.environment import CommandEffect, ReadEffect, ReplicateEffect
@@ -50,6 +51,7 @@ WAITING = 10_000
 NODES = 1024
 """The most frontends that the judge tracks. The same limit applies to stores."""
 ROUTING = frozenset({"produce", "produce_plan", "read_consume"})
+SEEDS = frozenset({"seed_range_state", "seed_unrecovered_range"})
 Indexes = list[tuple[VnodeId, int]]
 
 
@@ -177,6 +179,7 @@ class Judge:
                 self._frontends.popitem(last=False)
         if "args" not in event.fields and ARGUMENTS[op]:
             frontend.pass_over(event, "an event does not give the arguments of its call")
+            frontend.duties = Duties()  # the call may be a restart
             return
         seen = event.prepared.seen if type(event.prepared) is Stamped else observed_in(event)
         read = self._read_by(event, seen) if op in INSTALLS else None
@@ -188,12 +191,46 @@ class Judge:
             self.report.produces += 1
         if op in ROUTING:
             self.segments.consumers.routed(event)
-        if op == "read_consume":
-            self.segments.consumers.paged(event, seen)
+        self._note_duties(event, seen, frontend)
+        if op in PAGES and shows_reads(event):
+            self._take_page(event, seen, frontend.duties)
         if seen.effects:
             self._compare_replies(event)
         if seen.effects or "segment" in seen.args or "roll" in seen.args:
-            self._claim(event, seen)
+            self._claim(event, seen, frontend.duties)
+
+    def _note_duties(self, event: Event, seen: Observed, frontend: FrontendLog) -> None:
+        """Note a refresh or a recovery, after which a frontend has to deliver more records."""
+        if seen.op in INSTALLS:
+            indexes, entries = indexes_read(event), {}
+            for vnode in {*event.header.ring.vnodes} - {*seen.args.get("unreachable", ())}:
+                log, index = self._logs.get(vnode), dict(indexes).get(vnode, -1)
+                version = log.versions.get(index) if log else None
+                entries[vnode] = version.place if version else None
+            frontend.duties.installed(event, entries, frontend.time)
+        elif seen.op in SEEDS:
+            frontend.duties.recovered(event, seen.args["range"], seen.args.get("next_offset"))
+        frontend.time = event.place.time
+
+    def _take_page(self, event: Event, seen: Observed, duties: Duties) -> None:
+        """Note which offsets a consumer's page omits.
+
+        The range's ancestors come from the stamp, or else from the control plane's log.
+        """
+        range_id, is_stamped = seen.args["range"], "before" in event.fields
+        if is_stamped:
+            block = first_stamp(event).ranges.get(range_id, NOTHING).block
+        else:
+            log = self._logs.get(vnodes.route(event.header.ring, range_id.topic) or VnodeId(""))
+            version = log.versions.get(log.index) if log else None
+            block = version.metadata.ranges.get(range_id) if version and version.metadata else None
+        if block is None:
+            return
+        if seen.op == "read_consume":
+            self.segments.consumers.paged(event, seen, block.parents)
+        is_certain = (is_stamped or not block.parents) and event.header.skew is not None
+        for each in omissions_of(event, seen, block.parents, is_certain=is_certain):
+            self.segments.delivery.omitted(each, duties.of(each.range_id))
 
     def _read_by(self, event: Event, seen: Observed) -> Read | None:
         """Return the state of each control plane shard that a call read; None if one is unknown."""
@@ -227,7 +264,7 @@ class Judge:
                     Violation(event.place, "replies", "RNG-43", said, (version.place,), about)
                 )
 
-    def _claim(self, event: Event, seen: Observed) -> None:
+    def _claim(self, event: Event, seen: Observed, duties: Duties) -> None:
         """Collect the answers that a logged call got from stores and the control plane.
 
         `Segments` compares them with what those nodes logged themselves.
@@ -237,7 +274,7 @@ class Judge:
             if isinstance(effect, CommandEffect):
                 segments.asked(event, effect.command, got.reply)
             elif isinstance(effect, ReplicateEffect) and isinstance(got, Appended):
-                segments.acknowledge(event, effect.segment, got.last, len(effect.records))
+                segments.acknowledge(event, duties, effect.segment, got.last, len(effect.records))
             elif isinstance(effect, ReplicateEffect) and isinstance(got, Sealed):
                 segments.claim(event, effect.segment, "refused", got.end_offset)
             elif isinstance(effect, ReadEffect) and isinstance(got, Eof):
@@ -250,7 +287,7 @@ class Judge:
             ):
                 segments.found(event, effect, got.records)
         if seen.op == "adopt_offsets":
-            segments.acknowledge(event, args["segment"], args["last"])
+            segments.acknowledge(event, duties, args["segment"], args["last"])
         elif seen.op == "forget_sealed":
             segments.claim(event, args["segment"], "refused", args["end_offset"])
         elif KIND_OF[seen.op] == "seal":

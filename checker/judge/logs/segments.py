@@ -13,11 +13,13 @@ from typing import Literal, NamedTuple
 
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge.logs.consumers import Consumers, Top
+from malachi_model.checker.judge.logs.delivery import Delivery, Duties, omission_text, undelivered
 from malachi_model.checker.judge.logs.events import KIND_OF, Event, Header, Place
 from malachi_model.checker.judge.logs.facts import (
     Batch,
     Facts,
     Loss,
+    Omission,
     lasting_losses,
     open_losses,
     signs_of_loss,
@@ -84,6 +86,7 @@ class Segments:
         self._report = report
         self._stores = stores
         self.consumers = Consumers(report)
+        self.delivery = Delivery(report)
         self._facts: OrderedDict[SegmentId, Facts] = OrderedDict()
         self._claims: deque[Claim] = deque()
         self._forgotten = -inf
@@ -136,6 +139,7 @@ class Segments:
                 oldest = self._facts.popitem(last=False)
                 self._forgotten = max(self._forgotten, oldest[1].latest)
                 self._close(*oldest)
+                self.delivery.forget(oldest[0])
         self._facts.move_to_end(segment_id)
         facts.latest = max(facts.latest, time)
         return facts
@@ -251,7 +255,9 @@ class Segments:
             facts.latches.setdefault((copy.end, place.node), place)
         self.settle()
 
-    def acknowledge(self, event: Event, segment_id: SegmentId, last: int, count: int = 1) -> None:
+    def acknowledge(
+        self, event: Event, duties: Duties, segment_id: SegmentId, last: int, count: int = 1
+    ) -> None:
         """Record that a frontend learned that a batch of at least `count` records is stored."""
         facts, place = self.of(segment_id, event.until), event.place
         self._report.acknowledged += 1
@@ -268,7 +274,10 @@ class Segments:
         if is_new and not facts.overwritten and other.time > self._forgotten:
             earlier, later = sorted((other, place))
             facts.overwritten = Loss(last, earlier, "and once more for another batch", later)
-        self.consumers.acknowledged(segment_id.range_id, Top(last, place, facts))
+        top = Top(last, place, facts)
+        self.consumers.acknowledged(segment_id.range_id, top)
+        self.delivery.acknowledged(segment_id, top)
+        duties.acknowledged(segment_id.range_id, top)
         self.claim(event, segment_id, "stored", last + 1)
 
     def found_nothing(self, event: Event, read: ReadEffect) -> None:
@@ -434,6 +443,7 @@ class Segments:
         """At the end of the log, decide all unconfirmed store answers and all suspected losses."""
         self.settle(is_last=True)
         self.consumers.end()
+        self.delivery.end()
         for pair in self._facts.items():
             self._close(*pair)
 
@@ -520,9 +530,8 @@ class Segments:
         self._suspects.discard(segment_id)
         margin = self._report.margin
         loss = next(chain(lasting_losses(facts, margin), open_losses(facts)), None)
-        if not loss and (sign := next(signs_of_loss(facts, margin), None)):
-            said = f"in segment {key_text(segment_id)}, {sign[1]}"
-            self._report.doubt("sign", Sign(sign[0], segment_id.range_id, said))
+        if not loss:
+            self._judge_readers(segment_id, facts)
         if facts.acknowledged is None:
             return
         reason = "" if facts.is_told else self._unknown(segment_id, facts, loss)
@@ -534,6 +543,44 @@ class Segments:
             self._report.flawed("loss", Exit.OK, said)
         else:
             self._tell(segment_id, facts, loss)
+
+    def _judge_readers(self, segment_id: SegmentId, facts: Facts) -> None:
+        """Report a page that omits a stored record of a segment, or else the first sign of loss."""
+        report, name = self._report, key_text(segment_id)
+        signs = [
+            (at, f"in segment {name}, {why}") for at, why in signs_of_loss(facts, report.margin)
+        ]
+        # If the registration is not logged, the deletion may not be; `durability` then says so.
+        found = sorted(facts.omitted.items(), reverse=True) if facts.registered else []
+        for is_due, omitted in found:
+            omission = omitted.omission
+            if is_due and self._is_listed(facts, omission):
+                # One page may omit records of several segments.
+                if not facts.is_told and all(each.place != omission.page for each in report.harm):
+                    report.harmed(undelivered(segment_id, omitted))
+                return
+            if not omission.may_follow(facts.deleted, report.margin):
+                said = f"{omission_text(segment_id, omitted)} at {omitted.acknowledged}"
+                signs.append((omission.page, said))
+        for place, text in signs[:1]:
+            report.doubt("sign", Sign(place, segment_id.range_id, text))
+
+    def _is_listed(self, facts: Facts, omission: Omission) -> bool:
+        """Return whether the log proves that a segment had not expired when a page was read.
+
+        The replica that logs commands may learn of a deletion later than a frontend does.
+        """
+        last, margin = self._newest_entry(facts), self._report.margin + LAG
+        if not last or not facts.registered or facts.is_reused or last.header.skew is None:
+            return False
+        header, until = last.header, omission.until + margin
+        is_over = header.is_ended and not header.has_gap and header.until >= omission.until
+        return (
+            "command" in header.kinds
+            and (is_over or last.place.time > until)
+            and not self._has_gap(facts.registered[1].time, until)
+            and not omission.may_follow(facts.deleted, margin)
+        )
 
     def _tell(self, segment_id: SegmentId, facts: Facts, loss: Loss) -> None:
         facts.is_told = True
