@@ -154,9 +154,9 @@ def test_a_page_is_found_before_its_records_leave_the_windows(monkeypatch):
     more = [each for last in range(2, 40) for each in (append(1, {"ok": last}), adopted(last))]
     bound = entry(3, "bind_topic_policy", "t", "p")
     page = bound, refreshed(3), recovered(12), empty("g", 9)
-    other = entry(4, "seal_segment", S0, 40, 9, 0), fence(0, segment=S1, time=90_000)
+    later = bound | {"index": 4, "time": 80_000}, fence(0, segment=S1, time=90_000)
 
-    report = log(*WRITTEN, *more[:20], *page, *more[20:], other[0] | {"time": 80_000}, other[1])
+    report = log(*WRITTEN, *more[:20], *page, *more[20:], *later, kinds=KINDS)
 
     assert [each.text.split(", ")[1] for each in report.harm] == [
         "but offset 9 is acknowledged in segment t.0.0"

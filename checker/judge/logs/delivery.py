@@ -247,7 +247,8 @@ def omissions_of(
     """
     sources, cursor = (*parents, seen.args["range"]), seen.args.get("cursor")
     first, start = cursor if isinstance(cursor, Cursor) else (0, 0)
-    is_stream, skips = seen.op == "read_consume", []
+    is_stream = seen.op == "read_consume"
+    skips: list[object] = []
     match seen.op, seen.reply:
         case "read_consume", {"ok": [list(records), [int(last), int(stop)], list(skips)]}:
             is_end = not records
@@ -271,10 +272,12 @@ def omissions_of(
         if is_own and is_end:
             found.append((max(unread, passed), inf, False))
         # An ancestor also holds records of other keys, which the page does not have to deliver.
-        is_sure = is_certain and is_own
+        is_sure = is_certain and is_own and event.header.skew is not None
         for low, high, is_passed in found:
             if low < high:
-                yield Omission(event.place, event.until, source, low, high, is_passed, is_sure)
+                yield Omission(
+                    event.place, event.until, event.header, source, low, high, is_passed, is_sure
+                )
 
 
 def omission_text(segment_id: SegmentId, omitted: Omitted) -> str:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import NamedTuple
 
-from malachi_model.checker.judge.logs.events import Place
+from malachi_model.checker.judge.logs.events import Header, Place
 from malachi_model.spec.vocabulary import RangeId, VnodeId
 
 
@@ -23,6 +23,7 @@ class Omission(NamedTuple):
 
     page: Place
     until: float
+    header: Header
     range_id: RangeId
     start: float
     stop: float

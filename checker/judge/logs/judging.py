@@ -228,7 +228,7 @@ class Judge:
             return
         if seen.op == "read_consume":
             self.segments.consumers.paged(event, seen, block.parents)
-        is_certain = (is_stamped or not block.parents) and event.header.skew is not None
+        is_certain = is_stamped or not block.parents
         for each in omissions_of(event, seen, block.parents, is_certain=is_certain):
             self.segments.delivery.omitted(each, duties.of(each.range_id))
 

@@ -574,7 +574,8 @@ class Segments:
         if not last or not facts.registered or facts.is_reused or last.header.skew is None:
             return False
         header, until = last.header, omission.until + margin
-        is_over = header.is_ended and not header.has_gap and header.until >= omission.until
+        is_covered = header is omission.header or header.until >= omission.until
+        is_over = is_covered and header.is_ended and not header.has_gap
         return (
             "command" in header.kinds
             and (is_over or last.place.time > until)
