@@ -98,7 +98,14 @@ WAITING = Freedom(
     frozenset({"read_consume"}),
     ("RDG-19", "RDG-41"),
 )
-FREEDOMS = (READS, ORDER, TYPES, PLANS, REFUSED, FENCES, LATE, SEATING, STALE, WAITING)
+EXPIRED = Freedom(
+    "expired",
+    "A page that leaves an ancestor without reading it, because the counter is too low, may list"
+    " a skip for the offsets below the ancestor's earliest listed segment.",
+    frozenset({"read_consume"}),
+    ("RDG-20", "RDG-21", "RDG-22"),
+)
+FREEDOMS = (READS, ORDER, TYPES, PLANS, REFUSED, FENCES, LATE, SEATING, STALE, WAITING, EXPIRED)
 
 LEAST: Mapping[str, Mapping[str, int]] = MappingProxyType(
     {

@@ -31,7 +31,6 @@ PATIENT = ("--start-ms", "120000", "--turn-ms", "60000")
 STARTING = ("checkout = Conform.Checkout.look()", "Conform.Serve.run(checkout)")
 """The lines of the adapter that define no module."""
 FAULTS = {
-    "history-an-empty-segment-behind-an-expired-one": "RDG-20",
     "cross-a-consumer-waits-for-an-unrecovered-ancestor": "RDG-16",
     "core-a-read-without-replicas-fails": "RDG-36",
     "history-without-replicas-nothing-is-an-end": "RDG-36",

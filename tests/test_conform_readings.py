@@ -71,6 +71,11 @@ RUNS = {
         "refresh",
         'read_consume range = ["t", 1], cursor = "start", max = 2',
     ],
+    "expired_start_listed": [
+        *told(SEAL, successor(), f'["seal_segment", {S1}, 1, 40, 8]', SPLIT, DELETE),
+        "restart",
+        consume(1),
+    ],
     "cursor_left": [*EXPIRED, consume(0)],
     "waiting_for_ancestors": [*told(SEAL, SPLIT, DELETE), "restart", MUTE, consume(1)],
 }

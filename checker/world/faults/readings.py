@@ -11,7 +11,7 @@ from itertools import combinations
 from typing import Any
 
 from malachi_model.reference import rolling, vnodes
-from malachi_model.reference.controlplane import active_segment
+from malachi_model.reference.controlplane import active_segment, segments_of
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.vnodes import metadata_of
 from malachi_model.spec import freedoms
@@ -31,15 +31,18 @@ from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Broker,
+    ConsumeCursor,
     Count,
     Cursor,
     Offset,
+    Origin,
     Page,
     RangeId,
     Record,
     Roll,
     Segment,
     SegmentId,
+    Skip,
     Source,
     State,
 )
@@ -237,6 +240,50 @@ def whole_pages_asked(
     return replace(page, cursor=Cursor(page.cursor.source, Offset((left[-1].offset or 0) + 1)))
 
 
+def expired_starts(front: Frontend, range_id: RangeId) -> Iterator[tuple[int, RangeId, Offset]]:
+    """Yield each ancestor whose first offsets have expired, and whose counter is not above them.
+
+    An item holds the ancestor's index among the sources, its id, and its earliest listed start.
+    """
+    view = metadata_of(front.view, range_id.topic)
+    block = view.ranges.get(range_id)
+    for index, ancestor in enumerate(block.parents if block else ()):
+        starts = (each.start_offset for _, each in segments_of(view, ancestor))
+        start = min(starts, default=Offset(0))
+        if start and front.offsets.get(ancestor, 0) <= start:
+            yield index, ancestor, start
+
+
+def expired_start_listed(
+    original: Paging, front: Frontend, range_id: RangeId, cursor: ConsumeCursor, *given: object
+) -> Page | Refusal:
+    """[RDG-20] List the expired first offsets of an ancestor, even if none of its records is read.
+
+    The reference lists them only when it reads the record after them.
+    """
+    page = original(front, range_id, cursor, *given)
+    if not isinstance(page, Page) or not isinstance(page.cursor, Cursor):
+        return page
+    asked = cursor if isinstance(cursor, Cursor) else Cursor(0, Offset(0))
+    origin = Origin.CURSOR if isinstance(cursor, Cursor) else Origin.START
+    skips = {(each.source_range_id, each.from_offset): each for each in page.skips}
+    for index, ancestor, start in expired_starts(front, range_id):
+        at = asked.offset if index == asked.source else Offset(0)
+        if asked.source <= index < page.cursor.source and at < start:
+            skip = Skip(range_id, ancestor, at, Count(start - at), origin, Source.ANCESTOR)
+            skips.setdefault((ancestor, at), skip)
+    sources = (*metadata_of(front.view, range_id.topic).ranges[range_id].parents, range_id)
+    places = sorted(skips, key=lambda place: (sources.index(place[0]), place[1]))
+    return replace(page, skips=tuple(skips[each] for each in places))
+
+
+def has_expired_starts(front: Frontend) -> bool:
+    """Return whether `expired_start_listed` may change any page of this frontend."""
+    return any(
+        any(expired_starts(front, range_id)) for range_id in vnodes.merged(front.view).ranges
+    )
+
+
 def waiting_for_ancestors(
     original: Paging, front: Frontend, range_id: RangeId, *given: object
 ) -> Page | Refusal:
@@ -254,8 +301,16 @@ class Reading:
     freedom: freedoms.Freedom
     calls: tuple[str, ...]
     function: Function
-    needs: str = ""
-    """The field of `Frontend` that must not be empty for this behaviour to have any effect."""
+    needs: str | Callable[[Frontend], bool] = ""
+    """A field of `Frontend` that must not be empty, or a predicate, for this to have any effect."""
+
+    def may_affect(self, call: str, front: Frontend) -> bool:
+        """Return whether this behaviour can change the result of a call on this frontend."""
+        if call not in self.calls:
+            return False
+        if callable(self.needs):
+            return self.needs(front)
+        return not self.needs or bool(getattr(front, self.needs))
 
 
 HEALS = ("apply_heal", "apply_heal_reply")
@@ -274,6 +329,7 @@ READINGS = (
     Reading(freedoms.STALE, DROP, no_head_without_replicas, "rolling"),
     Reading(freedoms.STALE, DROP, heads_follow_the_listing, "heads"),
     Reading(freedoms.READS, ("read_consume",), whole_pages_asked),
+    Reading(freedoms.EXPIRED, ("read_consume",), expired_start_listed, has_expired_starts),
     Reading(freedoms.WAITING, ("read_consume",), cursor_left),
     Reading(freedoms.WAITING, ("read_consume",), waiting_for_ancestors, "unrecovered"),
 )
@@ -282,11 +338,7 @@ READINGS = (
 
 def choices(call: str, front: Frontend) -> Iterator[tuple[Function, ...]]:
     """Yield every combination of allowed alternatives that may affect a call on this frontend."""
-    found = [
-        each.function
-        for each in READINGS
-        if call in each.calls and (not each.needs or getattr(front, each.needs))
-    ]
+    found = [each.function for each in READINGS if each.may_affect(call, front)]
     for count in range(len(found)):
         yield from combinations(found, count + 1)
 

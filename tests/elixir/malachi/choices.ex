@@ -38,6 +38,9 @@ defmodule Malachi.Broker.Choices do
          do: read.(primary, segment.id, from, min(wanted, Metadata.stored(segment, from)))
   end
 
+  @doc "[RDG-20] Up to which offset the start of an ancestor that was not read counts as lost."
+  def below(_earliest, _held), do: 0
+
   @doc "[RDG-20, RDG-23] What a page says of a stretch that it passed."
   def told(skip), do: [skip]
 end

@@ -122,7 +122,8 @@ defmodule Malachi.Broker.Reading do
     else
       from = Enum.max([offset | held])
       last = Enum.max([Map.get(stream.broker.offsets, range, 0) | edges])
-      skip(stream, source, from, last - from)
+      passed = Choices.below(earliest(stream, source), held) - offset
+      skip(stream, source, offset, passed) ++ skip(stream, source, from, last - from)
     end
   end
 

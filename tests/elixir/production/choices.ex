@@ -47,6 +47,10 @@ defmodule Malachi.Broker.Choices do
     end)
   end
 
+  # Free: the expired start of an ancestor is listed, even if none of its records was read.
+  def below(_earliest, []), do: 0
+  def below(earliest, _held), do: earliest
+
   # Faulty: a loss of unknown size is not told.
   def told(%{offsets: :unknown}), do: []
   def told(skip), do: [skip]
