@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from malachi_model.checker.cluster.known import CRASH, place_in
+from malachi_model.checker.cluster.known import CRASH, key_of
 from malachi_model.checker.cluster.members import Crashed, Made, Member
 from malachi_model.checker.cluster.trace import Called, Departure, Exchanged, Harm, Run, Snapshot
 from malachi_model.checker.conform.oracles import BLANK
@@ -134,7 +134,7 @@ class Node:
         run.calls += 1
         allowed = self.allowed
         if found := self._judge(run, called, made, effects.authorities):
-            key = op, CRASH if is_crashed else place_in(found.path)
+            key = (op, CRASH) if is_crashed else key_of(op, found, run.schedule.shape.known)
             if key in run.schedule.shape.known:
                 run.known.add(key)
                 self._go_on(run, op, allowed, made)

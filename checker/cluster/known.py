@@ -6,6 +6,8 @@ from datetime import date
 
 from malachi_model.checker.conform.known import Known
 from malachi_model.checker.conform.outcomes import REPLY_PARTS
+from malachi_model.checker.judge.logs.calls import UNSAID, Mismatch
+from malachi_model.spec.freedoms import READS
 
 CRASH = "crash"
 PLACE = re.compile(r"state\.\w+|reply(\.\w+)?|effect")
@@ -21,6 +23,18 @@ def place_in(path: str) -> str:
     if found is None or (found[0].startswith("reply") and found[0] not in PARTS):
         return "reply"
     return found[0]
+
+
+def key_of(op: str, found: Mismatch, known: frozenset[tuple[str, str]]) -> tuple[str, str]:
+    """Return the call and the field under which a mismatch is looked up in the known failures.
+
+    If a frontend does not ask a store for records that it must return, `conform run` reports the
+    reply that lacks them, and `cluster` reports the missing request. Both get the same key.
+    """
+    key = op, place_in(found.path)
+    if op in READS.calls and key[1] == "effect" and found.observed == UNSAID:
+        return next((each for each in ((op, "reply.records"), (op, "reply")) if each in known), key)
+    return key
 
 
 def departures_of(entries: Iterable[Known], today: date) -> frozenset[tuple[str, str]]:

@@ -390,7 +390,11 @@ def of_reply(reply: object, seen: Observed) -> Mismatch | None:
     parts = outcomes.REPLY_PARTS.get("read_consume" if seen.op == "stream_history" else seen.op, ())
     for index, name in enumerate(parts):
         path = path.replace(f"reply.ok[{index}]", f"reply.{name}")
-    clause = outcomes.clause_of_refusal(seen.op, [reply]) or outcomes.clause_of_reply(seen.op, path)
+    clause = outcomes.clause_of_refusal(seen.op, [reply])
+    match seen.reply:
+        case {"error": str(error)} if not clause:
+            clause = outcomes.refused_by(seen.op, error)
+    clause = clause or outcomes.clause_of_reply(seen.op, path)
     is_page = path == ("reply.ok" if seen.op == "read" else "reply.records")
     if is_page and isinstance(found.observed, list) and len(found.observed) > seen.args["max"]:
         clause = "RDG-9"
