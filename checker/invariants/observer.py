@@ -586,7 +586,7 @@ class Observer:
             return
         history = self.history
         due, written, expired = (
-            frozenset(each for each in records if each.range_id.topic == fact.topic)
+            records.difference([each for each in records if each.range_id.topic != fact.topic])
             for records in (self.exposure.due, history.written, history.expired)
         )
         given = {record.value for each in streams for record in each.records}

@@ -97,7 +97,8 @@ def run(rules: Rules, made: Call, front: Frontend, args: Arguments, effects: Eff
     if made.name not in RULE_OF:
         return made.run(front, args, effects)
     given = [args[name] for name in made.arguments if name in args]
-    given += [getattr(effects, kind) for kind in _effects_of(made)]
+    for _, kind in made.reached:
+        given.append(getattr(effects, kind))
     return made.sort(front, getattr(rules, RULE_OF[made.name])(front, *given))
 
 
@@ -137,14 +138,9 @@ def observed(rules: Rules, listener: Callable[[Event], None]) -> Rules:
     return routed(rules, make)
 
 
-def _effects_of(made: Call) -> list[Kind]:
-    """Return the kinds of requests that a call may send, in the order of its parameters."""
-    return [kind for _, kind in made.reached]
-
-
 def _as_rule(made: Call, make: Make) -> Function:
     """Return a replacement for a call's reference function, which forwards to `make`."""
-    names, kinds, none = tuple(made.arguments), _effects_of(made), Functions({})
+    names, kinds, none = tuple(made.arguments), [kind for _, kind in made.reached], Functions({})
     listed = [name for name in names if get_origin(made.arguments[name]) in {Iterable, Sequence}]
 
     def rule(front: Frontend, *given: Any) -> Any:  # noqa: ANN401 # of any call

@@ -150,8 +150,9 @@ class Cluster:
     @front.setter
     def front(self, front: Frontend) -> None:
         before = self.front
-        self.parts[self._own] = front
-        self.happen(Turned(before, front))
+        if front is not before:
+            self.parts[self._own] = front
+            self.happen(Turned(before, front))
 
     @property
     def control(self) -> View:

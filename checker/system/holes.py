@@ -415,7 +415,9 @@ def _layout(view: View, range_id: RangeId) -> list[tuple[Any, ...]]:
 
 def _is_like(one: View, other: View, topic: TopicName | None) -> bool:
     """Return whether two views agree on a topic, ignoring timestamps."""
-    return topic is None or _copy_of(one, topic) == _copy_of(other, topic)
+    if topic is None or metadata_of(one, topic) == metadata_of(other, topic):
+        return True
+    return _copy_of(one, topic) == _copy_of(other, topic)
 
 
 def _copy_of(view: View, topic: TopicName) -> tuple[Hashable, object, object]:

@@ -45,8 +45,9 @@ def _patterns() -> tuple[tuple[str, re.Pattern[str]], ...]:
 def task_of(line: str, *, is_whole: bool) -> Task:
     """Parse a script line into a `Task`. Raises a ValueError if it matches no known act."""
     said = LINE.fullmatch(" ".join(line.split()))
+    act = said["act"] if said else ""
     for name, pattern in _patterns():
-        if said and (found := pattern.fullmatch(said["act"])):
+        if said and (found := pattern.fullmatch(act)):
             at = pattern.groupindex.get("front")
             given = tuple(each for place, each in enumerate(found.groups(), 1) if place != at)
             return Task(
@@ -54,7 +55,7 @@ def task_of(line: str, *, is_whole: bool) -> Task:
                 "f1" if at is None else found[at],
                 given,
                 said[0].replace(" at once", ""),
-                is_whole or said["act"] != said[0],
+                is_whole or act != said[0],
                 said["fault"] or "",
                 bool(said["wrong"]),
             )
