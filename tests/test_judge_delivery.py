@@ -54,6 +54,13 @@ def done(node, range_id=ROOT, cursor="start"):
     return page | {"reply": {"ok": [[], "done"]}}
 
 
+def read_whole(offset):
+    asked = {"primary": "b", "segment": S0, "offset": 0, "max": 9}
+    got = {"ok": [{"key": "k", "value": "v", "offset": each} for each in range(offset + 1)]}
+    effects = [{"kind": "read", "request": asked, "reply": got}]
+    return call("read_history", "h", range=ROOT) | {"reply": got, "effects": effects}
+
+
 def verdict(*events, **more):
     """The exit code that `durability` alone gives; the calls need not be those of the reference."""
     report = log(*events, kinds=KINDS, **more)
@@ -108,6 +115,12 @@ CASES = {
     "commands are missing": ([*CLOSED, empty("f", 0), SPLIT | {"index": 9}], UNDECIDED),
     "a skip of stored records": ([*ROLLED, empty("g", 0, 2)], HARM),
     "a skip of expired records": ([*ROLLED, EXPIRED | {"index": 5}, empty("g", 0, 2)], PASS),
+    "only read, then cut off": ([*WRITTEN, read_whole(2), fence(2), SEALED], UNDECIDED),
+    "only read, then omitted": (
+        [*WRITTEN, read_whole(2), refreshed(2), recovered(3), empty("g", 2)],
+        UNDECIDED,
+    ),
+    "only read, and a stale view": ([*WRITTEN, read_whole(2), empty("f", 2)], PASS),
     "an ancestor may hold other keys": ([*CLOSED, SPLIT, done("f", CHILD)], UNDECIDED),
     "an ancestor that was read": ([*CLOSED, SPLIT, done("f", CHILD, [0, 2])], PASS),
 }

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from math import inf
 from operator import attrgetter
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from malachi_model.checker.judge.logs.calls import Observed
 from malachi_model.checker.judge.logs.consumers import RANGES, RECORDS, Top, reached, stretches_read
@@ -139,7 +139,7 @@ class Delivery:
         self._count = 0
 
     def acknowledged(self, segment_id: SegmentId, new: Top) -> None:
-        """Note an acknowledged offset."""
+        """[RDG-37] Note an acknowledged offset, or one that a page read before that."""
         if (known := self._segments.get(segment_id)) is None:
             known = self._segments[segment_id] = Acknowledged(new.offset, new.facts, [])
             insort(self._ranges.setdefault(segment_id.range_id, []), known, key=FIRST)
@@ -197,7 +197,8 @@ class Delivery:
 
 def note(record: Top, omission: Omission, *, is_due: bool) -> bool:
     """Keep an omitted record in its segment's facts; return False if that adds nothing."""
-    is_certain = is_due and omission.is_certain
+    # The page that read a record may have failed, or dropped it for its key.
+    is_certain = is_due and omission.is_certain and record.place.name not in PAGES
     new = Omitted(record.offset, record.place, omission)
     old = record.facts.omitted.get(is_certain)
     if old is None or omission.page < old.omission.page:
@@ -248,7 +249,7 @@ def omissions_of(
     sources, cursor = (*parents, seen.args["range"]), seen.args.get("cursor")
     first, start = cursor if isinstance(cursor, Cursor) else (0, 0)
     is_stream = seen.op == "read_consume"
-    skips: list[object] = []
+    skips: list[Any] = []
     match seen.op, seen.reply:
         case "read_consume", {"ok": [list(records), [int(last), int(stop)], list(skips)]}:
             is_end = not records
@@ -285,7 +286,8 @@ def omission_text(segment_id: SegmentId, omitted: Omitted) -> str:
     start, stop = omitted.omission.start, omitted.omission.stop
     name = key_text(segment_id.range_id)
     told = f"told that {name} ends at {start}" if stop == inf else f"moved from {start} to {stop}"
-    record = f"offset {omitted.offset} is acknowledged in segment {key_text(segment_id)}"
+    verb = "read" if omitted.acknowledged.name in PAGES else "acknowledged"
+    record = f"offset {omitted.offset} is {verb} in segment {key_text(segment_id)}"
     return f"a consumer is {told}, but {record}"
 
 

@@ -269,7 +269,7 @@ class Judge:
 
         `Segments` compares them with what those nodes logged themselves.
         """
-        segments, args, is_page = self.segments, seen.args, seen.op == "read_consume"
+        segments, args, is_page = self.segments, seen.args, seen.op in PAGES
         for effect, got in seen.effects:
             if isinstance(effect, CommandEffect):
                 segments.asked(event, effect.command, got.reply)

@@ -303,6 +303,8 @@ class Segments:
         lowest, highest = facts.read or (first, last)
         facts.read = min(lowest, first), max(highest, last)
         self.consumers.delivered(read.segment.range_id, records, Top(*last, facts))
+        if not facts.acknowledged or facts.acknowledged[0] <= last[0]:
+            self.delivery.acknowledged(read.segment, Top(*last, facts))
 
     def _batch(self, segment_id: SegmentId, last: int) -> Batch:
         if len(self._batches) > CLAIMS:
