@@ -103,6 +103,8 @@ def leaving(offset):
         ([append(3, {"ok": 2}), OPENED[1], adopted(2), fence(2, node="c"), SEALED], 3),
         ([*WRITTEN, append(1, {"ok": 2}), fence(2, node="c"), SEALED, DROP], 0),
         ([*CLOSED, entry(4, "set_segment_replicas", S0, ["c"]), DROP, append(1, {"ok": 0})], 0),
+        ([*OPENED, append(3, {"ok": 2}), append(2, {"ok": 1}, node="c"), adopted(1)], 3),
+        ([*OPENED, append(3, {"ok": 2}, node="c"), *WRITTEN[2:]], 0),
     ],
 )
 def test_acknowledged_records_are_followed_through_the_log(events, code, golden):

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import product
 from math import inf
 from typing import NamedTuple
 
@@ -47,6 +48,20 @@ class Omitted(NamedTuple):
     offset: int
     acknowledged: Place
     omission: Omission
+
+
+class Span(NamedTuple):
+    """The offsets from the lowest to the highest of some batches, with the latest append."""
+
+    start: int
+    end: int
+    place: Place
+
+
+def widen(spans: dict[str, Span], new: Span) -> None:
+    """Add a batch to the span of the store that took it."""
+    old = spans.get(new.place.node, new)
+    spans[new.place.node] = Span(min(old.start, new.start), max(old.end, new.end), new.place)
 
 
 @dataclass(slots=True)
@@ -109,8 +124,10 @@ class Facts:
     """The first offset at which the primary answered `eof` though it should hold a record."""
     omitted: dict[bool, Omitted] = field(default_factory=dict)
     """The first page that omits a record, by whether it certainly had to deliver it if stored."""
-    appended: dict[str, Place] = field(default_factory=dict)
-    """The event of the last batch that each store accepted."""
+    appended: dict[str, Span] = field(default_factory=dict)
+    """The batches that each store accepted."""
+    confirmed: dict[str, Span] = field(default_factory=dict)
+    """The batches that each store accepted, and that were then acknowledged."""
     rewritten: Place | None = None
     """The first read from a store that had accepted a batch after the segment was sealed."""
     doubled: tuple[int, Place] | None = None
@@ -162,6 +179,7 @@ def signs_of_loss(facts: Facts, margin: float) -> Iterator[tuple[Place, str]]:
         yield facts.unanswered[1], f"its primary answers eof for offset {facts.unanswered[0]}"
     if facts.doubled:
         yield facts.doubled[1], f"two batches are stored at acknowledged offset {facts.doubled[0]}"
+    yield from forks(facts)
     if facts.rewritten:
         yield facts.rewritten, "a page is read from a store that took batches behind the seal"
     start = facts.registered[0] if facts.registered else -inf
@@ -174,6 +192,14 @@ def signs_of_loss(facts: Facts, margin: float) -> Iterator[tuple[Place, str]]:
             yield place, f"offset {offset} is read, and the seal is at {facts.sealed[0]}"
         elif facts.refused and not facts.registered:
             yield place, f"offset {offset} is read, and the registration was refused"
+
+
+def forks(facts: Facts) -> Iterator[tuple[Place, str]]:
+    """Yield each acknowledged append at whose offsets the primary may have other records."""
+    for (store, own), (other, span) in product(facts.confirmed.items(), facts.appended.items()):
+        is_shared = store != other and max(own.start, span.start) < min(own.end, span.end)
+        if is_shared and facts.listed and store != facts.listed[0]:
+            yield own.place, f"{store} is not the primary, and {other} took the same offsets"
 
 
 def open_losses(facts: Facts) -> Iterator[Loss]:

@@ -20,9 +20,11 @@ from malachi_model.checker.judge.logs.facts import (
     Facts,
     Loss,
     Omission,
+    Span,
     lasting_losses,
     open_losses,
     signs_of_loss,
+    widen,
 )
 from malachi_model.checker.judge.logs.report import Report, Sign, Violation
 from malachi_model.checker.judge.logs.stores import GROWING, Copy, Store
@@ -232,7 +234,7 @@ class Segments:
         facts, place = self.of(copy.segment_id, event.until), event.place
         is_taken = place.name == "append" and not copy.is_fenced
         if is_taken:
-            facts.appended[place.node] = place
+            widen(facts.appended, Span(copy.end - event.fields["count"], copy.end, place))
             is_highest = facts.stored is None or facts.stored[0] < copy.end
             facts.stored = (copy.end, place) if is_highest else facts.stored
             facts.is_rising &= is_highest and len(facts.appended) == 1
@@ -297,7 +299,7 @@ class Segments:
         """Record that a store returned records for a consumer's page."""
         facts, place = self.of(read.segment, event.until), event.place
         taken = facts.appended.get(read.primary)
-        if taken and facts.sealed and facts.sealed[1].time + self._report.margin < taken.time:
+        if taken and facts.sealed and facts.sealed[1].time + self._report.margin < taken.place.time:
             facts.rewritten = facts.rewritten or place
         first, last = (records[0].offset or 0, place), (records[-1].offset or 0, place)
         lowest, highest = facts.read or (first, last)
@@ -320,6 +322,7 @@ class Segments:
             facts.doubled = facts.doubled or (last, batch.again)
         if appended.time <= told.time + margin:
             begun = last - batch.count + 1, appended
+            widen(facts.confirmed, Span(begun[0], last + 1, appended))
             facts.begun = min(facts.begun or begun, begun)
             if not facts.newest or facts.newest[0] <= appended:
                 facts.newest = appended, last, told
