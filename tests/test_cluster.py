@@ -154,12 +154,20 @@ def test_an_invariant_that_breaks_without_harm_to_clients_is_a_hole_too(capsys):
 
 
 @pytest.mark.slow
-def test_a_commit_that_an_old_view_drops_is_attributed_to_its_hole(capsys):
-    _, report = reported(capsys, "--seed", 4)
+@pytest.mark.parametrize(
+    ("seed", "invariant", "finding", "cause"),
+    [
+        (4, "a_group_resumes_where_it_committed", "F78", "stale-replay"),
+        (139, "a_group_resumes_where_it_committed", "F79", "partial-view"),
+        (105, "a_page_with_room_has_read_to_the_known_end", "F14", "missing-copy"),
+    ],
+)
+def test_a_broken_invariant_is_attributed_to_its_hole(capsys, seed, invariant, finding, cause):
+    _, report = reported(capsys, "--seed", seed)
 
-    hole = hole_in(report, "a_group_resumes_where_it_committed")
-    assert "F78" in json.dumps(hole)
-    assert "stale-replay" in json.dumps(hole["holes"])
+    hole = hole_in(report, invariant)
+    assert finding in json.dumps(hole)
+    assert cause in json.dumps(hole["holes"])
 
 
 @pytest.mark.slow

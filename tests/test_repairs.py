@@ -175,6 +175,13 @@ def test_a_commit_for_a_range_that_the_view_lacked_outlasts_an_older_read():
     assert "g in r1 of t: 0.2" in run.last
 
 
+def test_a_commit_shows_in_a_view_that_was_read_during_a_migration():
+    """[REP-1]"""
+    script = world_named("client-held-view").script
+
+    assert "g in r0 of t: 0.1" in Played(*script.first, last=script.last).last
+
+
 def test_a_topic_stays_when_its_new_vnode_is_silent():
     """[REP-3]"""
     script = world_named("client-new-vnode").script

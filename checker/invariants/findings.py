@@ -16,7 +16,7 @@ from typing import NamedTuple
 from malachi_model.checker.invariants.projection import block_in, listing_in
 from malachi_model.checker.invariants.states import Need, NotShownError, State, place_of
 from malachi_model.checker.invariants.subjects import Subject, effects_of
-from malachi_model.reference.vnodes import View
+from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.laws.producing import acknowledged_records_lie_below_the_edge
 from malachi_model.spec.replies import Eof, Records
 from malachi_model.spec.truth import Acknowledged, Expired, edge_of, entry_of, is_sealed_in
@@ -298,8 +298,20 @@ def lost_after_delivery(it: Subject) -> Found:
 
 
 def dropped_commit(it: Subject) -> Found:
-    """Return the finding F78 if the frontend's view lacks the range of a confirmed commit."""
-    return "F78" if block_in(it.event.before.view, it.range_id) is None else None
+    """Return the finding that explains why a frontend's view lacks a confirmed commit.
+
+    Either the view marks the topic as migrating, or it lacks the range.
+    """
+    view, topic = it.event.before.view, it.range_id.topic
+    if topic in metadata_of(view, topic).migrating:
+        return "F79"
+    return "F78" if block_in(view, it.range_id) is None else None
+
+
+def short_page(it: Subject) -> Found:
+    """Return the finding F14 if a page ends early because a store has deleted an expired copy."""
+    empty = (each for each in effects_of(it.event, "read") if each.answer == Eof())
+    return "F14" if any(each.asked[1] in it.before.gone for each in empty) else None
 
 
 OF_REGISTRATIONS: tuple[tuple[str, ...], tuple[Need, ...]] = ("F6", "F7"), ("control", "copies")
@@ -314,6 +326,7 @@ RECOGNISERS: Mapping[str, Recogniser] = {
     "a_record_lies_in_the_range_that_owns_its_key": Recogniser(other_owner),
     "a_sealed_segment_is_led_by_a_copy_that_holds_it": Recogniser(short_leader),
     "a_page_delivers_what_is_stored_between_its_cursors": Recogniser(passed_records),
+    "a_page_with_room_has_read_to_the_known_end": Recogniser(short_page),
     "a_page_lists_what_it_passed_and_is_no_longer_stored": Recogniser(untold_loss),
     "a_page_lists_every_loss_that_it_passed": Recogniser(untold_loss),
     "a_group_resumes_where_it_committed": Recogniser(dropped_commit),

@@ -269,6 +269,12 @@ class Observer:
         newest = frozenset(each for each in history.newest | added if each[2] not in followed)
         self.note(acknowledged=history.acknowledged | values, newest=newest)
         heard = {each.range_id for each in stored} - told.ends
+        if waiting := {each for each in self.awaiting_an_end() if each.range_id in heard}:
+            self.postpone(
+                each
+                for each in waiting
+                if all(each.offset > one.offset for one in stored if one.range_id == each.range_id)
+            )
         if fact.is_closed:
             self.expose(self.name, due=told.due | stored, old_ends=told.old_ends | heard)
         else:
@@ -545,7 +551,8 @@ class Observer:
     def on_recovery_began(self, fact: facts.RecoveryBegan) -> None:
         """Record which records the frontend must deliver once it learns where its ranges end."""
         told = self.exposure
-        self.expose(self.name, recoveries=told.recoveries.set(fact.number, told.listed))
+        asked_for = told.listed | self.awaiting_an_end()
+        self.expose(self.name, recoveries=told.recoveries.set(fact.number, asked_for))
 
     def on_recovery_ended(self, fact: facts.RecoveryEnded) -> None:
         """Require the frontend to deliver the records up to the range ends that it just learned.
@@ -556,6 +563,9 @@ class Observer:
         told = self.exposure
         stale = (told.ends | told.old_ends) & fact.mute
         covered = {each for each in told.recoveries[fact.number] if each.range_id not in stale}
+        self.postpone(
+            each for each in self.awaiting_an_end() - covered if each.range_id in fact.answered
+        )
         self.expose(
             self.name,
             due=told.due | covered,
@@ -563,6 +573,25 @@ class Observer:
             ends=told.ends | fact.answered,
             recoveries=told.recoveries.delete(fact.number),
         )
+
+    def awaiting_an_end(self) -> frozenset[Written]:
+        """[RFR-22] Return the records that are due in ranges whose end the frontend never learned.
+
+        The primaries did not answer, so the frontend must refuse reads instead of leaving them out.
+        """
+        told = self.exposure
+        known = told.ends | told.old_ends
+        return frozenset(each for each in told.due if each.range_id not in known)
+
+    def postpone(self, records: Iterable[Written]) -> None:
+        """[RFR-23] Make records that were awaiting an end due only after the next recovery.
+
+        The first end that the frontend learns may be older than the unanswered question. It keeps
+        that end, exactly as if the answer had come first.
+        """
+        if later := frozenset(records):
+            told = self.exposure
+            self.expose(self.name, due=told.due - later, listed=told.listed | later)
 
     def on_restarted(self, fact: facts.Restarted) -> None:
         """Reset the observer's record of what a frontend knows, after the frontend restarts.

@@ -24,7 +24,7 @@ from malachi_model.checker.invariants.happenings import (
 from malachi_model.checker.protocol.rules import Copies, Rules
 from malachi_model.checker.system.state import Callers, Setup
 from malachi_model.reference import vnodes
-from malachi_model.reference.controlplane import sealed_edge, segments_of
+from malachi_model.reference.controlplane import is_held_by_migration, sealed_edge, segments_of
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec import commands
@@ -152,6 +152,16 @@ def view_has_a_gap(it: Replied, cluster: Cluster) -> bool:
 def view_lacks_the_parent(it: Replied, _cluster: Cluster) -> bool:
     """Return whether a split or merge succeeded, but could not be applied to its sender's view."""
     return isinstance(it.command, RESHAPES) and isinstance(it.reply, Created) and it.came == it.held
+
+
+@opens("partial-view", "fetch-topic")
+def view_is_still_held(it: Replied, _cluster: Cluster) -> bool:
+    """Return whether a command succeeded, but its sender's view refuses it as `migrating`."""
+    topic = vnodes.topic_of(it.command)
+    is_done = it.reply == Ok() or isinstance(it.reply, Created)
+    if topic is None or not is_done:
+        return False
+    return is_held_by_migration(metadata_of(it.held, topic), it.command)
 
 
 @opens("stale-replay", "no-replay")

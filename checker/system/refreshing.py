@@ -156,11 +156,13 @@ def probes_are_answered(cluster: Cluster, number: int, ends: Ends, marks: Ends) 
 def ends_are_answered(cluster: Cluster, number: int, ends: Ends) -> None:
     """Set each range's offset counter to the end that its primary answered.
 
-    A range without segments gets 0.
+    A range without segments gets 0. If the view has gained a range's first segment since the
+    question, the answer says nothing about that range.
     """
     cluster.detail(f"{cluster.name} hears where its ranges ended")
     cluster.remember(recoveries=cluster.callers.recoveries - {(cluster.name, number)})
-    listed = {each.range_id for each, _ in ends}
+    segments = (*dict(ends), *ranges.metadata(cluster.front).segments)
+    listed = {each.range_id for each in segments}
     empty = [each for each in ranges.active_range_ids(cluster.front, TOPIC) if each not in listed]
     _seed(cluster, number, ends, empty)
     for range_id in empty:
