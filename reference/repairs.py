@@ -23,6 +23,7 @@ from malachi_model.reference.refreshing import never_back
 from malachi_model.reference.store import Log
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import (
+    WHILE_ACTIVE,
     Command,
     CommitOffset,
     CreateTopic,
@@ -487,13 +488,12 @@ def replace_only_the_expected(
     if not isinstance(request, SetSegmentReplicas):
         return decide(view, request)
     old = _listed(view, request.segment_id)
-    found = ((), 0) if old is None else (old.replica_set, _moves(old))
-    if (
-        old
-        and isinstance(request, ReplaceSegmentReplicas)
-        and (request.expected, request.moves) != found
-    ):
-        return view, SET_CHANGED
+    if old and isinstance(request, ReplaceSegmentReplicas):
+        is_as_seen = request.moves == _moves(old) or (
+            old.length is None and request.moves == WHILE_ACTIVE
+        )
+        if request.expected != old.replica_set or not is_as_seen:
+            return view, SET_CHANGED
     after, reply = decide(view, request)
     if old is None or reply != Ok():
         return after, reply
@@ -548,18 +548,23 @@ def heal_to_the_listed_replicas(
 def heal_naming_the_old_set(
     heal: Callable[..., Reply], front: Frontend, commands: Iterable[Command], tell: CommandFun
 ) -> Reply:
-    """[REP-15] Send repairs. New replicas name the set that they replace."""
+    """[REP-15] Send repairs. New replicas name the set that they replace.
+
+    Those for an active segment hold only while it is active, unless the same plan seals it.
+    """
+    plan = tuple(commands)
+    sealed = [each.segment_id for each in plan if isinstance(each, SealSegment)]
 
     def named(command: Command) -> Command:
         if not isinstance(command, SetSegmentReplicas):
             return command
         segment = _listed(front.view, command.segment_id)
         expected = () if segment is None else segment.replica_set
-        return ReplaceSegmentReplicas(
-            command.segment_id, command.replica_set, expected, _moves(segment)
-        )
+        is_active = segment is not None and segment.length is None
+        moves = WHILE_ACTIVE if is_active and command.segment_id not in sealed else _moves(segment)
+        return ReplaceSegmentReplicas(command.segment_id, command.replica_set, expected, moves)
 
-    return heal(front, tuple(map(named, commands)), tell)
+    return heal(front, tuple(map(named, plan)), tell)
 
 
 def is_follower_fenced(replica_set: tuple[Broker, ...], held: Copies) -> bool:

@@ -136,7 +136,11 @@ class ReplaceSegmentReplicas(SetSegmentReplicas):
 
     expected: tuple[Broker, ...]
     moves: int
-    """How often the segment had been given other replicas before."""
+    """How often the segment had been given other replicas before, or `WHILE_ACTIVE`."""
+
+
+WHILE_ACTIVE = -1
+"""The `moves` of a command that is meant for an active segment, and is refused after its seal."""
 
 
 @dataclass(frozen=True, slots=True)

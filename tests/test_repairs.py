@@ -310,6 +310,33 @@ def test_a_late_move_is_refused_even_if_the_replica_has_moved_back():
     assert run.listed() == [(0, 0, 0, 1, "b1")]
 
 
+def test_a_late_move_of_a_head_is_refused_after_its_seal():
+    """[REP-13, REP-15]"""
+    late = "f1 tries to move r0.s0 to b1 b3, but set_segment_replicas is late"
+
+    run = Played("f1 produces p0", late, "f1 rolls", brokers=3, replicas=2)
+
+    assert run.said[-1] == "a late set_segment_replicas is refused"
+    assert run.listed() == [(0, 0, 0, 1, "b1 b2")]
+
+
+@pytest.mark.parametrize("deletes", ["f1 deletes t", "f1 deletes t and creates it again"])
+def test_a_frontend_may_tell_of_expired_records_until_it_hears_that_the_topic_is_deleted(deletes):
+    expired = "f1 produces p0", "f1 rolls", "f2 expires what is more than 0 records"
+
+    run = Played(*expired, deletes, "the consumer reads through f2")
+
+    assert run.last == "r0 gives nothing, skips 1 of r0"
+
+
+def test_a_failed_fence_excuses_produces_if_an_earlier_one_has_closed_the_segment():
+    """[PRD-29]"""
+    again = "f1 rolls, but the fence fails", "f1 produces b0"
+    script = Script(("f1 produces p0",), (("f1 produces a0",), ("f1 rolls",), again))
+
+    assert search(scripted("", script, 0, repaired(RAFT))).verdict == "holds"
+
+
 def test_a_head_with_a_fenced_follower_is_sealed():
     """[REP-16]"""
     broken_off = "f1 fails over from b1, but the fence does not reach b3"

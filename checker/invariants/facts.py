@@ -286,6 +286,8 @@ class FenceEnded:
     who: str
     segment_id: SegmentId
     is_recorded: bool = True
+    is_given_up: bool = False
+    """Whether the sender hears that the fence failed, and so no longer holds produces for it."""
 
 
 # Refreshes and recoveries. A number tells apart those that are under way at one frontend.

@@ -50,6 +50,7 @@ from malachi_model.spec.vocabulary import (
     Millis,
     Offset,
     PolicyName,
+    RangeId,
     Record,
     SegmentId,
     Skip,
@@ -474,8 +475,14 @@ class Observer:
         self.excuse()
 
     def on_fence_ended(self, fact: facts.FenceEnded) -> None:
-        """Record that a fence is no longer under way."""
+        """Record that a fence is no longer under way.
+
+        If it fails after an earlier fence of the sender has closed the segment, the fault lasts:
+        the segment refuses batches, and the sender waits for no answer.
+        """
         history, own = self.history, {(fact.who, fact.segment_id)}
+        if fact.is_given_up and own <= history.closing:
+            self.on_disturbed(facts.Disturbed())
         closing = history.closing - own if fact.is_recorded else history.closing
         self.note(fencing=history.fencing - own, closing=closing)
 
@@ -637,6 +644,7 @@ class Observer:
         records = [one for page in got.pages for one in page.records]
         new = tuple(self.told_apart(records, mark)) if records else ()
         skips = tuple(self.above_the_start(one for page in got.pages for one in page.skips))
+        skips = tuple(each for each in skips if not self.is_deleted(each.source_range_id))
         cursor = got.pages[-1].cursor if got.pages else mark.cursor
         mark = Bookmark(cursor, mark.records + new, mark.skips + skips)
         if fact.consumer:
@@ -656,6 +664,15 @@ class Observer:
             "never" if got.is_endless else ended,
             self.may_fail or is_unheard,
         )
+
+    def is_deleted(self, range_id: RangeId) -> bool:
+        """Return whether this frontend serves a range that was deleted, and has not heard of that.
+
+        The observer has forgotten which of its records had expired, so it cannot check a skip.
+        """
+        key, history = (range_id.topic, "keys"), self.history
+        unheard = history.settings.get(key, ())[self.exposure.versions.get(key, 0) + 1 :]
+        return None in unheard and all(each.range_id != range_id for each in history.written)
 
     def told_apart(self, records: Iterable[Record], mark: Bookmark) -> Iterator[Record]:
         """Yield the delivered records, with a suffix on the value of each network duplicate."""

@@ -8,6 +8,7 @@ from malachi_model.checker.system.refreshing import refresh, refresh_quietly
 from malachi_model.checker.system.state import TOPIC, place, range_named
 from malachi_model.reference import coordinating, vnodes
 from malachi_model.spec.replies import Refusal
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import ByteSize, Millis, Offset, Roll, TopicName
 
 OPERATOR = "the operator"
@@ -35,7 +36,7 @@ def fence_arrives(cluster: Cluster, roll: Roll) -> None:
     ended = facts.FenceEnded(cluster.name, roll.segment_id, is_recorded=False)
     if not cluster.is_up(roll.primary) or cluster.goes_wrong("fences", "the fence fails"):
         cluster.detail(f"{cluster.name} hears that {place(roll.segment_id)} was not fenced")
-        cluster.report(ended)
+        cluster.report(replace(ended, is_given_up=True))
         if not cluster.is_stale:
             cluster.front = cluster.rules.forget_fence(cluster.front, roll)
             release(cluster)
