@@ -19,7 +19,13 @@ from malachi_model.checker.world.scopes import scope_named
 from malachi_model.reference import repairs
 from malachi_model.reference.vnodes import merged
 from malachi_model.spec.clauses import clause_of, page
-from malachi_model.spec.replies import Refusal
+from malachi_model.spec.commands import (
+    WHILE_ACTIVE,
+    ReplaceSegmentReplicas,
+    SealSegment,
+    SetSegmentReplicas,
+)
+from malachi_model.spec.replies import Ok, Refusal
 
 WATCHFUL = Tolerance(tuple((each.name, ()) for each in CAUSES))
 """It notes which holes open, and lets nothing pass."""
@@ -318,6 +324,34 @@ def test_a_late_move_of_a_head_is_refused_after_its_seal():
 
     assert run.said[-1] == "a late set_segment_replicas is refused"
     assert run.listed() == [(0, 0, 0, 1, "b1 b2")]
+
+
+@pytest.mark.parametrize(
+    ("is_sealed", "moves", "is_taken"),
+    [(False, WHILE_ACTIVE, True), (False, 1, False), (True, WHILE_ACTIVE, False), (True, 0, True)],
+)
+def test_a_move_is_taken_only_for_the_segment_that_its_sender_saw(is_sealed, moves, is_taken):
+    """[REP-15]"""
+    view = Played("f1 produces p0", *["f1 rolls"][:is_sealed]).parts["control"]
+    (segment,) = merged(view).segments
+    command = ReplaceSegmentReplicas(segment, ("b2",), ("b1",), moves)
+
+    assert (repairs.replace_only_the_expected(RAFT.command, view, command)[1] == Ok()) is is_taken
+
+
+@pytest.mark.parametrize(
+    ("acts", "seals", "moves"),
+    [((), False, WHILE_ACTIVE), ((), True, 0), (("f1 rolls",), False, 0)],
+)
+def test_a_move_is_meant_for_the_active_segment_unless_its_plan_seals_it(acts, seals, moves):
+    """[REP-15]"""
+    front = Played("f1 produces p0", *acts).parts["f1"]
+    (segment,) = merged(front.view).segments
+    plan = *[SealSegment(segment, 1, 52, 0)][:seals], SetSegmentReplicas(segment, ("b2",))
+
+    sent = repairs.heal_naming_the_old_set(lambda _, commands, __: commands, front, plan, None)
+
+    assert sent[-1] == ReplaceSegmentReplicas(segment, ("b2",), ("b1",), moves)
 
 
 @pytest.mark.parametrize("deletes", ["f1 deletes t", "f1 deletes t and creates it again"])
