@@ -121,7 +121,8 @@ def findings(
     for line in () if names else overview(is_whole=is_whole):
         say(line)
     write_text([each for each in searched.caught if names or each.problem], is_told=bool(names))
-    say(f"{counted(len(searched.caught), 'finding')}, {len(searched.missed)} gone")
+    gone = f", {len(searched.missed)} no longer found" if searched.missed else ""
+    say(f"{counted(len(searched.caught), 'finding')} reproduced{gone}")
     return code
 
 

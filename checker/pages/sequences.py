@@ -120,7 +120,9 @@ class Participants:
         every component of the state.
         """
         if task.words and task.front not in task.words:
-            return Event("does", self.model.name, self.model.name, text)
+            planes = [shown(name) for name in moved if self.roles[name] == "plane"]
+            place = next(iter(planes), self.model.name)
+            return Event("does", place, place, text)
         for name in reversed(moved):
             if self.roles[name] in {"store", "plane"}:
                 return Event("says", task.front, shown(name), text)

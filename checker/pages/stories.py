@@ -34,6 +34,10 @@ NAMES = (
 )
 """The legend for the run of a script."""
 
+POSITIONS = (
+    "(t is a topic with 4 keys, and g a consumer group. `commits r0 at 0.1` saves the group's"
+    " position in range 0. `is asked` shows what a frontend answers about both.)"
+)
 SETTLING = "(When `things settle`, time passes, and each frontend sends its fences and refreshes.)"
 
 WIDTH = 110
@@ -239,6 +243,7 @@ def told_of(found: Explanation, record: Record, trace: Trace) -> Told:
     is_listed = record.kind != "defect" or found.shown_by in DEFECTS
     again = f"{record.kind}s {record.name}" if is_listed else f"explain {found.name}"
     legend = [NAMES] if is_scripted(record.scope) else []
+    legend += [POSITIONS] if any("is asked" in move.label for move in trace.moves) else []
     legend += [SETTLING] if any("things settle" in move.label for move in trace.moves) else []
     return Told(
         words=f"{caption}, in the scope {record.scope}",

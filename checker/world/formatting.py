@@ -228,7 +228,13 @@ def _entries(name: str, view: View) -> Words:
     yield f"{name} calls active", _some(active, "no range")
     listed = merged(view).segments.items()
     said = ((place(each), f"{_span(one)} on {' '.join(one.replica_set)}") for each, one in listed)
-    yield f"{name} lists", Map(said)
+    marks = ((topic, "migrating") for topic in merged(view).migrating)
+    positions = (
+        (f"{group} in r{range_id.seq} of {topic}", f"at {where(cursor)}")
+        for (group, topic), committed in merged(view).committed.items()
+        for range_id, cursor in committed.items()
+    )
+    yield f"{name} lists", Map((*said, *marks, *positions))
 
 
 def of_one_range(parts: Parts) -> Parts:

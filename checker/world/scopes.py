@@ -240,7 +240,9 @@ def no_such_scope(name: str) -> str:
             f"there is no scope {name!r}: {_wrong_setting(base, given)}{_settings_of_script(base)}"
         )
     if not colon or scope_named(base) is None:
-        return unknown("scope", base, [each.name for each in SCOPES], "malachi-model scopes")
+        scripts = [each for each in listed() if is_scripted(each)]
+        names = dict.fromkeys([*(each.name for each in SCOPES), *scripts])
+        return unknown("scope", base, [*names], "malachi-model scopes")
     if re.search(r"[:,]batches=0(\+0)+(,|$)", name):
         return f"there is no scope {name!r}: no frontend would send a batch; give one at least 1"
     settings = settings_of(base)
