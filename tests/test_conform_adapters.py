@@ -158,16 +158,15 @@ def test_a_skeleton_hears_and_says_any_text(language: str, text: str, tmp_path: 
         {"type": "bye"},
     ]
 
-    done = subprocess.run(
-        skeleton.program,
-        cwd=tmp_path,
-        input=b"".join(map(write_line, lines)),
-        check=True,
-        capture_output=True,
-        timeout=300,
-    )
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+    with subprocess.Popen(skeleton.program, cwd=tmp_path, **pipes) as adapter:
+        # As in a real run, text comes after a first answer: OTP 27 decodes what it reads earlier.
+        adapter.stdin.write(write_line(lines[0]))
+        adapter.stdout.readline()
+        said, _ = adapter.communicate(b"".join(map(write_line, lines[1:])), timeout=300)
 
-    _, effect, answer = map(json.loads, done.stdout.split(b"\n")[:-1])
+    assert adapter.returncode == 0
+    effect, answer = map(json.loads, said.split(b"\n")[:-1])
     assert effect["args"]["command"]["value"]["topic"] == text
     assert answer["value"] == reply
 

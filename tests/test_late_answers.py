@@ -64,3 +64,19 @@ def test_a_frontend_that_serves_a_range_without_an_end_is_caught():
     rules = exchanged(RAFT, {"seed_unrecovered_range": lambda _, front, *__: front})
 
     assert broken(rules, "f1 produces a0", MUTE) == CAUGHT_UP
+
+
+def test_a_frontend_that_takes_the_end_of_a_closed_segment_for_that_of_the_range_is_caught():
+    """[PRD-24]"""
+
+    def from_any_segment(adopt, front, range_id, segment_id, last):
+        return RAFT.seed_range_state(
+            adopt(front, range_id, segment_id, last), range_id, last + 1, 0
+        )
+
+    first = "f1 produces a0", "f2 restarts, but the primary of r0 is mute"
+    together = ("f2 produces c0",), ("f1 rolls at once", "f1 produces b0 at once", MUTE)
+    rules = exchanged(RAFT, {"adopt_offsets": from_any_segment})
+
+    assert broken(RAFT, *first, together=together) is None
+    assert broken(rules, *first, together=together) == CAUGHT_UP

@@ -126,8 +126,8 @@ class Acknowledged:
 
     records: tuple[Record, ...]
     placements: tuple[Placement, ...]
-    is_closed: bool
-    """Whether the records' segment is already fenced."""
+    closed_at: Offset | None
+    """Where the first record's segment ends, if it is already fenced."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -415,6 +415,8 @@ class HoleOpened:
     """The run has just triggered the named hole, a known flaw of the documented protocol."""
 
     name: str
+    unless_heard: RangeId | None = None
+    """The hole stays closed if an answer has told the frontend where this range ends."""
 
 
 Fact = object

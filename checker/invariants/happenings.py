@@ -79,6 +79,12 @@ class Paged(NamedTuple):
     range_id: RangeId
 
 
+class Unanswered(NamedTuple):
+    """A frontend has finished a recovery in which the primary of a range did not answer."""
+
+    range_id: RangeId
+
+
 class Served(NamedTuple):
     """A broker has answered a read."""
 
@@ -103,6 +109,7 @@ Happening = (
     | TurnedAway
     | Promised
     | Paged
+    | Unanswered
     | Served
     | Passed
 )

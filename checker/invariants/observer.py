@@ -275,8 +275,9 @@ class Observer:
                 each
                 for each in waiting
                 if all(each.offset > one.offset for one in stored if one.range_id == each.range_id)
+                if fact.closed_at is None or each.offset < fact.closed_at
             )
-        if fact.is_closed:
+        if fact.closed_at is not None:
             self.expose(self.name, due=told.due | stored, old_ends=told.old_ends | heard)
         else:
             self.expose(self.name, due=told.due | stored, ends=told.ends | heard)
@@ -594,7 +595,8 @@ class Observer:
         """[RFR-23] Make records that were awaiting an end due only after the next recovery.
 
         The first end that the frontend learns may be older than the unanswered question. It keeps
-        that end, exactly as if the answer had come first.
+        that end, exactly as if the answer had come first. Records in later segments stay due,
+        because an answer from a closed segment is not the end of the range (PRD-24).
         """
         if later := frozenset(records):
             told = self.exposure
@@ -708,6 +710,8 @@ class Observer:
 
     def on_hole_opened(self, fact: facts.HoleOpened) -> None:
         """Record that a known hole was triggered, so that it may explain later violations."""
+        if fact.unless_heard and fact.unless_heard in self.exposure.ends | self.exposure.old_ends:
+            return
         if fact.name not in self.history.holes:
             self.note(holes=self.history.holes | {fact.name})
 

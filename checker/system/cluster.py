@@ -11,7 +11,14 @@ from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
 
 from malachi_model.checker.invariants import facts
 from malachi_model.checker.invariants.facts import Fact
-from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied, Turned
+from malachi_model.checker.invariants.happenings import (
+    Applied,
+    Copied,
+    Happening,
+    Replied,
+    Turned,
+    Unanswered,
+)
 from malachi_model.checker.protocol.rules import NOW, Copies, Rules
 from malachi_model.checker.system.holes import opened_in
 from malachi_model.checker.system.state import (
@@ -255,8 +262,9 @@ class Cluster:
 
     def happen(self, happening: Happening) -> None:
         """Report to the observer each known hole that an internal event triggers."""
+        unless_heard = happening.range_id if isinstance(happening, Unanswered) else None
         for hole in opened_in(self, happening):
-            self.report(facts.HoleOpened(hole))
+            self.report(facts.HoleOpened(hole, unless_heard))
 
     def disturb(self) -> None:
         """Report a fault with a lasting effect; requests may fail until the cluster settles."""
@@ -419,13 +427,15 @@ class Cluster:
         )
         self.report(facts.OnDisks(Map(held)))
 
-    def is_in_fenced_copy(self, record: Record) -> bool:
-        """Return whether a fenced copy holds a record."""
-        return any(
-            log.fenced and any(each.value == record.value for each in log.records)
+    def fenced_end(self, record: Record) -> Offset | None:
+        """Return where the longest fenced copy that holds a record ends; None if there is none."""
+        ends = (
+            log.end
             for copies in self.disks.values()
             for log in copies.values()
+            if log.fenced and any(each.value == record.value for each in log.records)
         )
+        return max(ends, default=None)
 
     def is_up(self, broker: Broker) -> bool:
         """Return whether a broker answers."""

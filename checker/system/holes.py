@@ -20,6 +20,7 @@ from malachi_model.checker.invariants.happenings import (
     Served,
     Turned,
     TurnedAway,
+    Unanswered,
 )
 from malachi_model.checker.protocol.rules import Copies, Rules
 from malachi_model.checker.system.state import Callers, Setup
@@ -293,6 +294,15 @@ def end_is_not_known(it: Paged, cluster: Cluster) -> bool:
 def counter_stays_behind(it: Promised, cluster: Cluster) -> bool:
     """Return whether a frontend acknowledges a record at or above its own offset counter."""
     return any(cluster.front.offsets.get(each.range_id, 0) <= each.last for each in it.placements)
+
+
+@opens("stale-end", "steady-horizon")
+def plan_counts_as_an_end(it: Unanswered, cluster: Cluster) -> bool:
+    """Return whether a frontend with a cached head still serves a range whose primary is mute.
+
+    The observer ignores this if an answer has told the frontend an end, which it may keep (RFR-23).
+    """
+    return it.range_id in cluster.front.heads and it.range_id not in cluster.front.unrecovered
 
 
 @opens("uncommitted-read", "read-horizon")

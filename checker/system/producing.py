@@ -303,7 +303,7 @@ def _acknowledge(
     cluster: Cluster, records: tuple[Record, ...], placements: tuple[Placement, ...]
 ) -> None:
     cluster.say(f"{cluster.name} acknowledges {values_of(records)}")
-    cluster.report(facts.Acknowledged(records, placements, cluster.is_in_fenced_copy(records[0])))
+    cluster.report(facts.Acknowledged(records, placements, cluster.fenced_end(records[0])))
     cluster.count_copies()
     cluster.happen(Promised(placements))
 

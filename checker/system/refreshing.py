@@ -4,7 +4,7 @@ from collections.abc import Collection
 from itertools import count
 
 from malachi_model.checker.invariants import facts
-from malachi_model.checker.invariants.happenings import Installed
+from malachi_model.checker.invariants.happenings import Installed, Unanswered
 from malachi_model.checker.system.cluster import Cluster, act, message
 from malachi_model.checker.system.leading import leader_of
 from malachi_model.checker.system.state import OTHER, TOPIC, Refresh
@@ -270,5 +270,6 @@ def _seed(cluster: Cluster, number: int, ends: Ends, empty: Collection[RangeId] 
     answered = frozenset(each.range_id for each, end in ends if end is not None)
     cluster.report(facts.RecoveryEnded(number, answered.union(empty), frozenset(mute)))
     for range_id in mute:
+        cluster.happen(Unanswered(range_id))
         if range_id in cluster.front.unrecovered:
             cluster.say(f"r{range_id.seq} is unrecovered")

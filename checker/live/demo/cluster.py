@@ -183,9 +183,8 @@ class RunningCluster(Cluster):
         """Do nothing: counting each record's copies is slow, and only invariant checks need it."""
         self._has_lost = False
 
-    def is_in_fenced_copy(self, _record: Record) -> bool:
-        """Return False without scanning the records; only invariant checks need the real answer."""
-        return False
+    def fenced_end(self, _record: Record) -> None:
+        """Return None without scanning the records; only invariant checks need the real answer."""
 
     # Requests
 
