@@ -8,7 +8,7 @@ from copy import deepcopy
 from pathlib import Path
 
 DATA = Path(__file__).parent / "data" / "released"
-RELEASES = ("b3ba119", "9734c5a")
+RELEASES = ("b3ba119", "9734c5a", "2ce192f1")
 DIFFERENCES = tomllib.loads((DATA / "differences.toml").read_text("utf-8"))["difference"]
 REWORDED = [pair for each in DIFFERENCES for pair in each.get("reworded", ())]
 GONE = object()
@@ -55,11 +55,11 @@ def value_at(data, keys):
 
 def listed_values(differences):
     """Yield each listed place with its new value, in the order of the list."""
-    latest = rows_of(RELEASES[1])
+    second = rows_of(RELEASES[1])
     for each in differences:
         yield from ((place, GONE) for place in each.get("gone", ()))
         for place in each.get("as_in_9734c5a", ()):
-            yield place, deepcopy(value_at(latest, place.split("/")))
+            yield place, deepcopy(value_at(second, place.split("/")))
         yield from deepcopy(each.get("now", {})).items()
 
 

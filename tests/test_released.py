@@ -1,8 +1,9 @@
-"""What the releases b3ba119 and 9734c5a offered still works: today's program meets their data.
+"""What the releases offered still works: today's program meets their data.
 
 An intended difference is listed in `differences.toml`, with its reason and its new value.
 """
 
+import asyncio
 import importlib
 import inspect
 import json
@@ -17,13 +18,19 @@ from enum import Enum
 
 import click
 import pytest
+import yaml
 
 from malachi_model.checker.commands.main import cli, run
 from malachi_model.checker.commands.spec import schema_text
 from malachi_model.checker.exits import Exit
+from malachi_model.checker.live.faults import read_plan
 from malachi_model.checker.pages.explorer.links import link_of
 from malachi_model.checker.pages.explorer.screens import Request, screen_for
 from malachi_model.checker.pages.explorer.subjects import catalog
+from malachi_model.checker.protocol.repairs import REPAIRS
+from malachi_model.checker.system.scripts import task_of
+from malachi_model.checker.system.settings import KINDS_OF_ACTS, UNRELIABLE, Script
+from malachi_model.checker.world.today import HOLES
 from tests.releases import (
     DATA,
     DIFFERENCES,
@@ -40,7 +47,7 @@ from tests.releases import (
 from tests.schemas import validator
 from tests.searched import shared_with_commands
 
-FIRST, SECOND = RELEASES
+FIRST, SECOND, THIRD = RELEASES
 KEYS = {"reason", "gone", "now", "as_in_9734c5a", "reworded", "wrong"}
 each_release = pytest.mark.parametrize("release", RELEASES)
 
@@ -67,7 +74,7 @@ def test_every_listed_difference_has_a_reason_and_changes_a_released_value():
 
 
 def test_a_listed_place_is_still_compared_and_the_printed_entry_lists_its_change():
-    today = expected(SECOND)["scopes"]
+    today = expected(THIRD)["scopes"]
     today["roll"]["states"] += 1
     today["faults"]["needs"] = "null"
     del today["restart"]
@@ -192,7 +199,7 @@ def test_a_program_that_was_written_against_the_release_prints_the_same(first, t
 
 @pytest.mark.slow_except("scopes")
 @pytest.mark.parametrize("command", ["scopes", "defects", "findings"])
-def test_every_scope_defect_and_finding_is_reported_as_in_both_releases(command, capsys):
+def test_every_scope_defect_and_finding_is_reported_as_in_the_releases(command, capsys):
     with shared_with_commands():
         run([command, "--format", "json"])
 
@@ -205,14 +212,62 @@ def test_every_released_name_is_still_offered_by_the_explorer():
     """These are the lessons, scopes, defects, findings and assumptions."""
     gone = {place.partition("/")[2] for each in DIFFERENCES for place in each.get("gone", ())}
 
-    assert {*released(SECOND, "catalog")} - gone - {each.name for each in catalog()} == set()
+    names = {*released(SECOND, "catalog"), *released(THIRD, "catalog")}
+
+    assert names - gone - {each.name for each in catalog()} == set()
+
+
+def test_every_released_hole_repair_setting_and_input_keeps_its_name():
+    action = yaml.safe_load((DATA.parents[2] / "action.yml").read_text("utf-8"))
+    today = {
+        "holes": [each.name for each in HOLES],
+        "repairs": REPAIRS,
+        "settings of scripts": [each.name for each in fields(Script)],
+        "kinds of faults": UNRELIABLE,
+        "kinds of acts": KINDS_OF_ACTS,
+        "inputs of the action": action["inputs"],
+    }
+
+    gone = {kind: {*old} - {*today[kind]} for kind, old in released(THIRD, "vocabulary").items()}
+
+    assert gone == {kind: set() for kind in today}
+
+
+def test_every_line_of_a_released_script_is_the_same_act():
+    acts = released(THIRD, "acts")
+
+    tasks = {line: task_of(line, is_whole=False) for line in acts}
+
+    assert {line: [it.front, *it.given] for line, it in tasks.items()} == acts
+
+
+@pytest.mark.parametrize("name", ["compose.toml", "kubernetes.toml"])
+def test_the_fault_files_of_a_released_manual_run_the_same_commands(name, tmp_path, monkeypatch):
+    """Programs that note their arguments take the place of `docker` and `kubectl`."""
+    old = released(THIRD, "faults")[name]
+    (tmp_path / name).write_text(old["text"], "utf-8")
+    for program in ("docker", "kubectl"):
+        (tmp_path / program).write_text(f'#!/bin/sh\necho {program} "$@" >> {tmp_path}/ran\n')
+        (tmp_path / program).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    plan = read_plan(tmp_path / name)
+    for fault in plan.faults:
+        variables = {"NODE": plan.nodes[0], "TOPIC": "t"} | (
+            {"RANGE": "7"} if fault.needs_range else {}
+        )
+        for action in filter(None, (fault.do, fault.undo)):
+            asyncio.run(action(variables))
+
+    assert [plan.every, plan.lasts] == old["times"]
+    assert (tmp_path / "ran").read_text("utf-8").splitlines() == old["ran"]
 
 
 @pytest.mark.slow
 def test_every_released_link_leads_to_the_same_state():
     """The links are of lessons, random walks in scopes, counterexamples, cases and an event log."""
     today = {}
-    for name, row in expected(SECOND)["links"].items():
+    for name, row in (expected(SECOND)["links"] | expected(THIRD)["links"]).items():
         screen = screen_for(Request(row["link"]))
         today[name] = {
             "link": row["link"],
@@ -266,6 +321,19 @@ def files(tmp_path_factory):
     folder = tmp_path_factory.mktemp(SECOND)
     unpack(DATA / SECOND / "files.tgz", folder)
     return folder
+
+
+@pytest.mark.slow
+def test_the_cases_and_logs_of_the_third_release_pass(tmp_path, monkeypatch, capsys):
+    unpack(DATA / THIRD / "files.tgz", tmp_path)
+    monkeypatch.chdir(tmp_path)
+    logs = sorted(each.name for each in (tmp_path / "logs").iterdir())
+
+    assert run(["run", "defects", "findings", "walks"]) == Exit.OK, capsys.readouterr()
+    assert "214 cases" in capsys.readouterr().out
+    codes = {name: run(["judge", f"logs/{name}"]) for name in logs}
+    assert codes == dict.fromkeys(logs, Exit.OK), capsys.readouterr()
+    assert len(logs) == 12
 
 
 @pytest.mark.slow
