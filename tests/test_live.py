@@ -497,6 +497,24 @@ def test_a_command_that_fails_is_still_undone_and_fails_the_run(
     assert (tmp_path / "undone").exists()
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("undo", "wanted"), [("test ! -e half", 2), ("rm -f half", 0)])
+def test_a_half_done_fault_passes_only_if_it_is_undone(
+    undo, wanted, against, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    do = "if test -e once; then touch half; exit 1; fi; touch once"
+    path = fault_file(tmp_path, f"[cut]\ndo = '{do}'\nundo = '{undo}'")
+    with demo() as cluster:
+        code, _, err = against(cluster, "--faults", path)
+    errors = [each.get("error") for each in history_in(tmp_path) if each.get("phase") == "end"]
+
+    assert code == wanted
+    assert ("undo it by hand" in err) == (tmp_path / "half").exists() == bool(wanted)
+    assert errors[:2] == [None, "exit code 1" + "; undo: exit code 1" * bool(wanted)]
+    assert len(errors) == 2 or not wanted
+
+
 @pytest.mark.parametrize(
     "text",
     [
@@ -520,7 +538,8 @@ def test_a_wrong_fault_file_gets_one_line(text, capsys, tmp_path, golden):
 
 
 @pytest.mark.slow
-def test_ctrl_c_undoes_the_fault_and_judges_what_was_seen(tmp_path):
+@pytest.mark.parametrize("names", ["SIGINT", "SIGQUIT SIGUSR1 SIGUSR2 SIGALRM SIGXCPU SIGABRT"])
+def test_a_signal_undoes_the_fault_and_judges_what_was_seen(names, tmp_path):
     tables = (
         "[pause]\ndo = 'touch paused; until test -e sent; do sleep 0.05; done; touch whole'\n"
         "undo = 'rm whole && touch undone'"
@@ -542,11 +561,14 @@ def test_ctrl_c_undoes_the_fault_and_judges_what_was_seen(tmp_path):
         with subprocess.Popen(command, cwd=tmp_path, start_new_session=True, **pipes) as process:
             while process.poll() is None and not (tmp_path / "paused").exists():
                 time.sleep(0.01)
-            os.killpg(process.pid, signal.SIGINT)
+            written = next(tmp_path.glob("*.jsonl")).read_text()
+            for name in names.split():
+                os.killpg(process.pid, signal.Signals[name])
             (tmp_path / "sent").touch()
             out, err = process.communicate()
 
     assert (process.returncode, err) == (4, "")
+    assert '"phase":"begin"' in written
     assert "judged: " in out
     assert out.endswith("interrupted\n")
     assert (tmp_path / "undone").exists()

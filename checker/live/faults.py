@@ -226,6 +226,7 @@ class Faults:
             variables["RANGE"], about["range"] = str(ranges[0]), ranges[0]
         self.now = f"{fault.name} {turn.node}"
         self._client.recorder.note(**about, phase="begin")
+        self._client.recorder.flush()  # if this process is killed, the history names the fault
         error = ""
         try:
             error = await self._try(fault.do, variables, self.now)
@@ -235,12 +236,12 @@ class Faults:
                 self.done[fault.name] += 1
                 await is_set_within(stop, turn.lasts if fault.undo else 0)
         finally:  # also after a failure, since a command may fail when half of its work is done
-            left = await self._undo(fault, variables, UNDO_TRIES if not error else 1)
-            if left and not error:
+            if left := await self._undo(fault, variables):
                 self.left = f"{self.now} could not be undone ({left}): undo it by hand"
             self.now = ""
-            failure = {"error": error or f"undo: {left}"} if error or left else {}
-            self._client.recorder.note(**about, phase="end", **failure)
+            if error or left:
+                about["error"] = "; ".join(filter(None, [error, left and f"undo: {left}"]))
+            self._client.recorder.note(**about, phase="end")
 
     async def _active_ranges(self) -> list[int]:
         """Return the topic's active ranges, or an empty list if several attempts fail.
@@ -254,9 +255,9 @@ class Faults:
                     return ranges
         return []
 
-    async def _undo(self, fault: Fault, variables: Mapping[str, str], tries: int) -> str:
+    async def _undo(self, fault: Fault, variables: Mapping[str, str]) -> str:
         error = ""
-        for number in range(tries) if fault.undo else ():
+        for number in range(UNDO_TRIES) if fault.undo else ():
             assert fault.undo is not None, "there is no try without it"
             await asyncio.sleep(number / 2)
             if not (error := await self._try(fault.undo, variables, f"the undo of {self.now}")):

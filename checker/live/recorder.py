@@ -40,6 +40,10 @@ class Recorder:
     def end(self) -> None:
         """Write the footer line, which marks the history as complete."""
         self._write({"footer": {"events": self._events}})
+        self.flush()
+
+    def flush(self) -> None:
+        """Write the buffered lines to the file."""
         self._file.flush()
 
     def note(self, **fields: object) -> None:

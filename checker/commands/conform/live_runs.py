@@ -3,8 +3,10 @@
 import asyncio
 import os
 import re
+import signal
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -32,6 +34,7 @@ from malachi_model.checker.output import (
     write_file,
     write_json,
 )
+from malachi_model.checker.processes import interrupt
 from malachi_model.checker.protocol.terms import printable
 from malachi_model.checker.search.report import REQUEST
 
@@ -46,6 +49,11 @@ It is long, because each new segment makes the routes of a slow client of protoc
 """
 LONGEST_TEXT = 1000
 """The maximum length of `--text`. A reply with records of all ranges must fit into one frame."""
+OTHER_SIGNALS = (
+    *("SIGCHLD", "SIGCONT", "SIGINFO", "SIGURG", "SIGWINCH", "SIGTSTP", "SIGTTIN", "SIGTTOU"),
+    *("SIGKILL", "SIGSTOP", "SIGBUS", "SIGFPE", "SIGILL", "SIGSEGV", "SIGSYS", "SIGTRAP"),
+)
+"""The signals that do not end a process, that cannot be caught, or that mean it has crashed."""
 Run = Callable[[BinaryIO, Watcher], Awaitable[Ran]]
 
 
@@ -187,7 +195,8 @@ def test(asked: Asked) -> Exit:
             raise CommandError(f"{each} cannot be written: there is no folder {each.parent}")
     history = writable(asked.out) / f"{settings.topic}.jsonl"
     with REQUEST:
-        ran = _recorded(run, history)
+        with _signals_as_interrupts():
+            ran = _recorded(run, history)
         verdict = judge(events(history))
         # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
         verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
@@ -198,6 +207,20 @@ def test(asked: Asked) -> Exit:
     if ran.problems:
         raise CommandError("; ".join(ran.problems), result.exit)
     return result.exit
+
+
+@contextmanager
+def _signals_as_interrupts() -> Iterator[None]:
+    """Treat each signal that would end the process as Ctrl-C, so that a fault is undone."""
+    numbers = signal.valid_signals() - {getattr(signal, name, None) for name in OTHER_SIGNALS}
+    fatal = [each for each in numbers if signal.getsignal(each) is signal.SIG_DFL]
+    for each in fatal:
+        signal.signal(each, interrupt)
+    try:
+        yield
+    finally:
+        for each in fatal:
+            signal.signal(each, signal.SIG_DFL)
 
 
 def _recorded(run: Run, history: Path) -> Ran:
