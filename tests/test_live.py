@@ -464,6 +464,18 @@ def test_a_seed_gives_one_schedule_in_which_each_fault_has_its_turn():
     assert {each.fault.name for each in first[:3]} == set("abc")
 
 
+def test_a_fault_may_have_its_own_nodes_and_times(tmp_path):
+    own = "nodes = ['z']\nevery = 100\nlasts = 1000\ntimeout = 7"
+    tables = f"[a]\ndo = 'x'\nundo = 'y'\n[b]\ndo = 'x'\nundo = 'y'\n{own}"
+    plan = faults.read_plan(fault_file(tmp_path, tables))
+
+    for after, fault, node, lasts in islice(faults.schedule(plan, 1), 20):
+        nodes, *wanted = (["z"], 100, 1000) if fault.name == "b" else (plan.nodes, 0.01, 0.01)
+        assert node in nodes
+        assert [after, lasts] == pytest.approx(wanted, rel=0.5)
+    assert [each.undo.args[1] for each in plan.faults] == [120, 7]
+
+
 def test_a_fault_whose_turn_never_came_leaves_the_run_undecided(against, tmp_path, golden):
     tables = "".join(f"[{each}]\ndo = 'true'\nundo = 'true'\n" for each in "ab")
     with demo() as cluster:
@@ -526,6 +538,8 @@ def test_a_half_done_fault_passes_only_if_it_is_undone(
         "nodes = ['a']\n[kill]\ndo = 'x'",
         "nodes = ['a']\n[slow]\ndo = ['x']",
         "nodes = ['a']\n[slow]\ndo = 'x'\nund = 'y'",
+        "nodes = ['a']\n[slow]\ndo = 'x'\nlasts = 1",
+        "nodes = ['a']\n[slow]\ndo = 'x'\nevery = true",
     ],
 )
 def test_a_wrong_fault_file_gets_one_line(text, capsys, tmp_path, golden):

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryFile
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from malachi_model.checker.exits import CommandError
 from malachi_model.checker.inputs import UnreadableError, read_toml
@@ -23,12 +23,15 @@ from malachi_model.checker.wording import unknown
 
 TIMES: Mapping[str, float] = {"every": 10, "lasts": 5, "timeout": 120}
 """The settings of a fault file that are durations in seconds, with their defaults."""
+SETTINGS = ("nodes", *TIMES)
+"""The settings that the top of a fault file gives to all faults, and a table to its own."""
 LONGEST = 86_400
 LASTING = frozenset({"kill", "pause", "cut", "cut-off", "cut_off"})
 """The names of the faults that last until they are undone, and so need an `undo` command."""
 RANGE = re.compile(r"\bRANGE\b")
 MOST_RANGES = 8
 """The `split` fault stops at this many active ranges, the number of keys in the workload."""
+NO_NODES = '`nodes` has to list the names that $NODE takes, such as ["n1", "n2"]'
 UNDO_TRIES, RANGE_TRIES = 3, 6
 
 Action = Callable[[Mapping[str, str]], Awaitable[None]]
@@ -50,6 +53,10 @@ class Fault:
     do: Action
     undo: Action | None = None
     needs_range: bool = False
+    nodes: Sequence[str] = ()
+    every: float = 0
+    lasts: float = 0
+    """`nodes`, `every` and `lasts` replace those of the plan, unless they are empty or 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,8 +84,9 @@ def schedule(plan: Plan, seed: int) -> Iterator[Turn]:
     random = Random(seed)  # noqa: S311 - the same seed has to give the same schedule
     while True:
         for fault in random.sample(plan.faults, len(plan.faults)):
-            after, lasts = (each * random.uniform(0.5, 1.5) for each in (plan.every, plan.lasts))
-            yield Turn(after, fault, random.choice(plan.nodes), lasts)
+            means = fault.every or plan.every, fault.lasts or plan.lasts
+            after, lasts = (each * random.uniform(0.5, 1.5) for each in means)
+            yield Turn(after, fault, random.choice(fault.nodes or plan.nodes), lasts)
 
 
 # The file
@@ -96,33 +104,34 @@ def read_plan(path: Path) -> Plan:
         raise CommandError(f"{path}: {error} (docs/reference/live.md has examples)") from None
 
 
-def _plan_of(content: Mapping[str, object]) -> Plan:
+def _plan_of(content: Mapping[str, Any]) -> Plan:
     tables = {name: each for name, each in content.items() if isinstance(each, dict)}
-    for name in sorted(content.keys() - tables.keys() - {"nodes", *TIMES}):
-        raise ValueError(unknown("setting", name, ["nodes", *TIMES]))
-    times = {}
-    for name, default in TIMES.items():
-        value = content.get(name, default)
-        if (
-            isinstance(value, bool)
-            or not isinstance(value, int | float)
-            or not 0 < value <= LONGEST
-        ):
-            raise ValueError(f"`{name}` has to be seconds, above 0 and up to a day")
-        times[name] = value
-    nodes = content.get("nodes")
-    if not isinstance(nodes, list) or not nodes or not all(map(_is_text, nodes)):
-        raise ValueError('`nodes` has to list the names that $NODE takes, such as ["n1", "n2"]')
+    shared = {**TIMES, **{name: each for name, each in content.items() if name not in tables}}
+    _check(shared, SETTINGS)
     if not tables:
         raise ValueError("there is no fault: add a table such as [kill], with `do` and `undo`")
-    faults = [_fault_of(name, table, times["timeout"]) for name, table in tables.items()]
-    return Plan(faults, nodes, times["every"], times["lasts"])
+    faults = [_fault_of(name, table, shared) for name, table in tables.items()]
+    return Plan(faults, shared.get("nodes", ()), shared["every"], shared["lasts"])
 
 
-def _fault_of(name: str, table: Mapping[str, object], timeout: float) -> Fault:
-    for each in sorted(table.keys() - {"do", "undo"}):
-        raise ValueError(f"in [{name}], {unknown('setting', each, ['do', 'undo'])}")
-    for each in ("do", "undo") if name in LASTING or "undo" in table else ("do",):
+def _check(settings: Mapping[str, Any], known: Sequence[str], where: str = "") -> None:
+    """Raise ValueError for an unknown setting, or a wrong value of one of `SETTINGS`."""
+    for name, value in settings.items():
+        if name not in known:
+            raise ValueError(where + unknown("setting", name, known))
+        if name in TIMES and not (type(value) in {int, float} and 0 < value <= LONGEST):
+            raise ValueError(f"{where}`{name}` has to be seconds, above 0 and up to a day")
+        if name == "nodes" and not (value and type(value) is list and all(map(_is_text, value))):
+            raise ValueError(where + NO_NODES)
+
+
+def _fault_of(name: str, table: Mapping[str, Any], shared: Mapping[str, Any]) -> Fault:
+    _check(table, ("do", "undo", *SETTINGS), f"in [{name}], ")
+    nodes, every, lasts, timeout = (table.get(each, shared.get(each)) for each in SETTINGS)
+    if not nodes:
+        raise ValueError(NO_NODES)
+    is_lasting = name in LASTING or "undo" in table or "lasts" in table
+    for each in ("do", "undo") if is_lasting else ("do",):
         if not _is_text(table.get(each)):
             raise ValueError(f"[{name}] needs `{each}`, a shell command in a string")
     do, undo = (
@@ -130,7 +139,8 @@ def _fault_of(name: str, table: Mapping[str, object], timeout: float) -> Fault:
         for each in ("do", "undo")
     )
     assert do is not None, "it was checked"
-    return Fault(name, do, undo, name == "split" or bool(RANGE.search(str(table["do"]))))
+    needs_range = name == "split" or bool(RANGE.search(table["do"]))
+    return Fault(name, do, undo, needs_range, nodes, every, lasts)
 
 
 def _is_text(value: object) -> bool:
