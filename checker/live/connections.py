@@ -2,11 +2,13 @@
 
 import asyncio
 import os
+import re
 import ssl
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
+from pathlib import Path
 from typing import Literal, NamedTuple
 
 from malachi_model.checker.exits import CommandError
@@ -32,8 +34,19 @@ ADVICE: Mapping[str, str] = {
     "invalid_credentials": f"check --user and {PASSWORD}",
     "account_locked": "wait until the lock ends, by default 5 minutes",
     "rate_limit_exceeded": "wait a minute",
+    "connection_limit_exceeded": "close other clients, or raise the node's limit",
     "mtls_auth_disabled": f"give --user and {PASSWORD}",
 }
+UNTRUSTED: Mapping[int, str] = {
+    **dict.fromkeys((2, 18, 19, 20, 21), "give the CA that signed it with --ca"),
+    **dict.fromkeys((9, 10), "check its dates, those of its CA, and this machine's clock"),
+    **dict.fromkeys((62, 64), "give the name that it has with --server-name"),
+}
+"""Advice on a node's certificate, by OpenSSL's verification code (`X509_V_ERR_...`)."""
+ABOUT_CERTIFICATE = re.compile(r"alert .*(certificate|unknown ca|access denied|decrypt error)")
+"""Matches the TLS alerts with which a server refuses a client certificate, or the lack of one."""
+CLOSED = "the connection was closed"
+HANG_UPS = (CLOSED, "connection reset by peer", "broken pipe")
 Lane = Literal["writes", "reads"]
 """Selects one of the two connections to a node: one for writes, and one for reads.
 
@@ -84,6 +97,8 @@ class Access:
     timeout: float = 10
     logins: int = 10
     """The number of logins that a node allows per minute."""
+    cert: Path | None = None
+    """The file of the client certificate in `tls`."""
 
     def quoted(self, text: str) -> str:
         """Return the output of a server or a command, shortened and with the password masked."""
@@ -288,20 +303,45 @@ class Node:
     def _explained(self, error: BaseException, advice: str = "") -> str:
         """Return why a connection or a login failed, and what to do."""
         said, is_plain = self.access.quoted(reason_of(error)), self.access.tls is None
-        match error:
-            case RefusedError():
-                return f"refuses the login with {said}: {ADVICE.get(error.word, 'see its log')}"
-            case ssl.SSLCertVerificationError():
-                return (
-                    f"has a certificate that fails the check ({said}): see --ca and --server-name"
-                )
-            case CallError():
-                lacking = "--tls" if is_plain else "--cert"
-                return f"does not answer the login ({said}): is it Malachi? It may want {lacking}"
-            case ssl.SSLError() | ConnectionResetError() if not is_plain:
-                return f"fails the TLS handshake ({said}): leave out --tls if the node has none"
-            case _:
-                return f"cannot be reached ({said}): {advice}"
+        if isinstance(error, RefusedError) or said in BUSY:
+            word = codec.word_of(str(error))
+            return f"refuses the login with {said}: {ADVICE.get(word, 'see its log')}"
+        if isinstance(error, ssl.SSLCertVerificationError):
+            advice = UNTRUSTED.get(error.verify_code, "it, or its CA, has to be issued again")
+            return f"has a certificate that fails the check ({said}): {advice}"
+        if not is_plain and (why := self._tls_refusal(error, said)):
+            return why
+        if isinstance(error, CallError):
+            lacking = " It may want --tls" if is_plain else ""
+            return f"does not answer the login ({said}): is it Malachi?{lacking}"
+        return f"cannot be reached ({said}): {advice}"
+
+    def _tls_refusal(self, error: BaseException, said: str) -> str:
+        """Return why the node broke off a TLS connection, and what to do; empty if it did not.
+
+        A node may refuse a client certificate without an alert. It then hangs up: with TLS 1.3
+        after the handshake, and with TLS 1.2 during it, like a node that has no TLS.
+        """
+        cert, is_in_handshake = (
+            self.access.cert,
+            isinstance(error, ssl.SSLError | ConnectionResetError),
+        )
+        check = "check its dates, and that the node trusts its CA"
+        if ABOUT_CERTIFICATE.search(said):
+            if cert:
+                return f"rejects the client certificate {cert} ({said}): {check}"
+            return f"wants a client certificate ({said}): give --cert"
+        guess = f"rejected the client certificate {cert}" if cert else "expected --cert"
+        if is_in_handshake:
+            if said in HANG_UPS or "handshake failure" in said:
+                return f"ends the TLS handshake ({said}): it has no TLS, or it {guess}"
+            advice = "see its log" if "alert" in said else "leave out --tls if the node has none"
+            return f"fails the TLS handshake ({said}): {advice}"
+        if said in HANG_UPS:
+            return f"hangs up after the TLS handshake: it probably {guess}" + f"; {check}" * bool(
+                cert
+            )
+        return ""
 
     def close(self) -> None:
         """Close the connections to this node."""
@@ -353,6 +393,6 @@ def reason_of(error: BaseException) -> str:
         case OSError(errno=int(number)) if number > 0:
             return os.strerror(number).lower()
         case asyncio.IncompleteReadError():
-            return "the connection was closed"
+            return CLOSED
         case _:
-            return getattr(error, "strerror", None) or str(error) or "the connection was closed"
+            return getattr(error, "strerror", None) or str(error) or CLOSED

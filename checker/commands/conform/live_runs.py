@@ -134,7 +134,8 @@ class Asked:
             mapped[address_of(advertised, "--map")] = address_of(reached, "--map")
         tls = client_tls(self.ca, self.cert, self.key) if self.tls else None
         password = "" if self.user is None else password_of_user()
-        return Access(self.user, password, tls, self.server_name, mapped, self.timeout, self.logins)
+        limits = self.timeout, self.logins
+        return Access(self.user, password, tls, self.server_name, mapped, *limits, self.cert)
 
 
 def address_of(text: str, where: str = "an address") -> Address:
@@ -161,6 +162,9 @@ def client_tls(
         context = ssl.create_default_context(cafile=ca)
     except OSError as error:
         raise CommandError(f"{ca} is not a certificate in PEM ({reason_of(error)})") from None
+    # The default differs between Pythons: 3.13 refuses a CA without a key usage, and 3.11 refuses
+    # an intermediate CA in --ca. Chain, dates and host name are checked in any case.
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     return with_certificate(context, cert, key) if cert else context
 
 
