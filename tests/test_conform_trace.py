@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import shutil
 import signal
 import socket
@@ -186,6 +187,26 @@ def test_the_log_of_a_correct_node_is_whole_and_possible(
     assert events["read_consume", f"{node.name}/readers"] == 6
     assert events["drop", str(["store", node.name])] == 2
     assert not any(each in text for each in ("private", "key 1", COOKIE))
+
+
+@pytest.mark.slow
+def test_the_suggested_command_passes_on_a_correct_node(otp, environment, modules, tmp_path):
+    works = {
+        '{Work.create("all"), Work.everything("all")}': set(RECOMMENDED),
+        '{Work.create("few"), Work.produce("few", 1)}': {"produce"},
+    }
+    with started("calm@127.0.0.1", otp, environment, modules) as calm:
+        calm.value_of("Work.start()")
+        for work, kinds in works.items():
+            calm.wait_until_clean()
+            with tracing(calm, environment, tmp_path / "my events.jsonl") as tracer:
+                calm.value_of(work)
+                tracer.send_signal(signal.SIGINT)
+                said = tracer.communicate(timeout=60)[1]
+            program, *arguments = shlex.split(said.partition("next: ")[2])
+
+            assert (program, run(arguments)) == ("malachi-model", Exit.OK)
+            assert kinds | {"continuity"} <= set(arguments)
 
 
 def test_a_seal_below_the_fence_is_found_in_the_log(node, environment):

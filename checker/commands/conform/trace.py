@@ -13,6 +13,7 @@ from malachi_model.checker.commands.options import FILE, number, seconds, size
 from malachi_model.checker.conform.reports.summary import pasted
 from malachi_model.checker.exits import CommandError, Exit
 from malachi_model.checker.inputs import UnreadableError, read_text
+from malachi_model.checker.judge.logs.events import FRONTEND_KINDS, RECOMMENDED
 from malachi_model.checker.judge.tracer.attaching import (
     COOKIE,
     DELAY_SECONDS,
@@ -23,6 +24,7 @@ from malachi_model.checker.output import complain
 from malachi_model.checker.wording import counted
 
 NODE = re.compile(r"[\w-]{1,100}@[\w.:-]{1,150}", re.ASCII)
+EVENT = re.compile(rb'"event":"(\w+)"')
 LONGEST_COOKIE = 255
 SLOWER = "trace it under less load"
 ENDINGS = {
@@ -59,6 +61,7 @@ class Log:
         self._file: IO[bytes] | None = None
         self.name = "standard output" if path == Path("-") else str(path)
         self.lines = 0
+        self._events: set[bytes] = set()
 
     def write(self, lines: bytes) -> None:
         """Write complete lines to the file, so that another program can read them at once."""
@@ -73,6 +76,19 @@ class Log:
         except OSError as error:
             raise CommandError(f"{self.name} cannot be written: {error.strerror}") from None
         self.lines += lines.count(b"\n")
+        self._events.update(EVENT.findall(lines))
+
+    def next_step(self) -> str:
+        """Suggest the `judge` command that requires the checks for which this log has events.
+
+        The tracer cannot see every kind of event, so without `--require` no log of it passes.
+        """
+        names = {each.decode() for each in self._events}
+        kinds = [kind for kind in RECOMMENDED if names.intersection(FRONTEND_KINDS[kind])]
+        if not kinds:
+            return "none is a call that `judge` can require: trace the node while clients use it"
+        required = (word for each in (*kinds, "continuity") for word in ("--require", each))
+        return f"next: {pasted(['malachi-model', 'judge', str(self._path), *required])}"
 
 
 def cookie_from(path: Path | None) -> bytes:
@@ -148,6 +164,5 @@ def trace(
     events = log.lines - len(("header", "footer"))
     if not events:
         raise CommandError(f"{node} had no event: trace it while clients use it", Exit.NOTHING)
-    then = "" if out == Path("-") else f"; next: {pasted(['malachi-model', 'judge', str(out)])}"
-    complain(f"detached after {counted(events, 'event')}{then}")
+    complain(f"detached after {counted(events, 'event')}; {log.next_step()}")
     return Exit.OK
