@@ -17,7 +17,7 @@ shortest_run = shared(runs.shortest_run)
 
 @shared
 def report_of(name):
-    """Return the report of the textbook search for a defect or a finding."""
+    """Return the report of the plain search for a defect or a finding."""
     return search(BUILDS[name]())
 
 

@@ -4,13 +4,13 @@ from collections.abc import Mapping
 
 import pytest
 
+from malachi_model.checker.search import textbook
 from malachi_model.checker.search.explore import search
 from malachi_model.checker.search.model import Outcome
 from malachi_model.checker.world.behaviours.model import model_of
 from malachi_model.checker.world.behaviours.settings import Duty, Fault, World
 from malachi_model.checker.world.behaviours.worlds import model_named, world_named
 from malachi_model.checker.world.formatting import of_copies
-from tests import naive
 
 
 class Run:
@@ -216,7 +216,7 @@ def test_the_search_agrees_with_a_loop_that_remembers_nothing() -> None:
     )
     model = model_of("small", bounds)
 
-    report, counted = search(model), naive.count(model)
+    report, counted = search(model), textbook.search(model)
 
     assert (report.states, report.transitions, report.depth) == (
         counted.states,

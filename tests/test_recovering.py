@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from malachi_model.checker.invariants.projection import seen_by
+from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.checker.world.behaviours.model import model_of
@@ -19,7 +20,6 @@ from malachi_model.reference.refreshing import is_unrecovered
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.truth import Expired
 from malachi_model.spec.vocabulary import Offset
-from tests import naive
 
 
 class Run:
@@ -127,7 +127,7 @@ def test_the_search_of_a_world_of_restarts_agrees_with_a_loop_that_remembers_not
     shared = World(batches=((1,), (1,)), segments=1, roll_at=0, refreshes=(0, 1))
     model = model_of("small", replace(shared, restarts={"f2": 1}))
 
-    report, counted = search(model), naive.count(model)
+    report, counted = search(model), textbook.search(model)
 
     assert (report.states, report.transitions, report.depth) == (
         counted.states,

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.world.behaviours.worlds import is_scripted
 from malachi_model.checker.world.defects import DEFECTS
@@ -17,7 +18,6 @@ from malachi_model.checker.world.scopes import (
     no_such_scope,
     scope_named,
 )
-from tests import naive
 
 SEARCHED = [scope for scope in SCOPES if scope.level is not None]
 MADE_OF = {
@@ -136,7 +136,7 @@ def test_a_smaller_size_is_counted_the_same_by_a_loop_that_remembers_nothing(nam
     assert scope is not None
     model = scope.build()
 
-    report, counted = search(model), naive.count(model)
+    report, counted = search(model), textbook.search(model)
 
     assert (report.states, report.transitions, report.depth) == (
         counted.states,

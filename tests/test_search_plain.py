@@ -7,12 +7,12 @@ import sys
 import pytest
 
 from malachi_model.checker.pages.traces import story
+from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Goal, Law, Model, Outcome, Parts, Step, StepLaw
 from malachi_model.checker.search.report import InternalError, ModelError, Move, Progress, Trace
 from malachi_model.checker.search.traces import replay
 from malachi_model.checker.world.fencecore import fencecore
-from tests import naive
 from tests.search_models import below, counters
 
 
@@ -35,7 +35,7 @@ def test_every_state_is_counted_once_and_every_outcome_always() -> None:
     ],
 )
 def test_the_plain_search_finds_what_a_naive_loop_finds(model: Model) -> None:
-    report, counted = search(model), naive.count(model)
+    report, counted = search(model), textbook.search(model)
 
     assert (report.states, report.transitions, report.depth) == (
         counted.states,

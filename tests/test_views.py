@@ -2,6 +2,7 @@
 
 import pytest
 
+from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.checker.world.behaviours.calling import commanded
@@ -21,7 +22,6 @@ from malachi_model.spec.commands import CreateTopic
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import Failed, Ok
 from malachi_model.spec.vocabulary import Cursor, Group, Offset, PolicyName, VnodeId
-from tests import naive
 
 QUICK = [
     scope
@@ -174,7 +174,7 @@ def test_the_search_of_a_world_of_views_agrees_with_a_loop_that_remembers_nothin
     )
     model = model_of("small", bounds)
 
-    report, counted = search(model), naive.count(model)
+    report, counted = search(model), textbook.search(model)
 
     assert (report.states, report.transitions, report.depth) == (
         counted.states,

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 import pytest
 
+from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.checker.world.behaviours.model import model_of
@@ -19,7 +20,6 @@ from malachi_model.checker.world.kinds import Size
 from malachi_model.checker.world.scopes import scope_named
 from malachi_model.spec.replies import Sealed
 from malachi_model.spec.truth import Acknowledged
-from tests import naive
 
 
 class Run:
@@ -286,7 +286,7 @@ def test_a_counterexample_is_the_same_whatever_the_hash_seed() -> None:
 def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing() -> None:
     model = model_of("small", World())
 
-    report, counted = search(model), naive.count(model)
+    report, counted = search(model), textbook.search(model)
 
     assert (report.states, report.transitions, report.depth) == (
         counted.states,

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.checker.world.behaviours.model import model_of
@@ -21,7 +22,6 @@ from malachi_model.spec.laws import ideal as ideal_laws
 from malachi_model.spec.laws import reading as reading_laws
 from malachi_model.spec.replies import Refusal
 from malachi_model.spec.vocabulary import Cursor, Offset, Page
-from tests import naive
 
 
 class Run:
@@ -157,7 +157,7 @@ def test_a_scope_has_its_pinned_size_and_all_laws_hold(name: str) -> None:
 def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds: World) -> None:
     model = model_of("small", bounds)
 
-    report, counted = search(model), naive.count(model)
+    report, counted = search(model), textbook.search(model)
 
     assert (report.states, report.transitions, report.depth) == (
         counted.states,

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from malachi_model.checker.search import textbook
 from malachi_model.checker.search.breadth_first import search
 from malachi_model.checker.search.model import Model, Outcome
 from malachi_model.checker.world.behaviours.model import model_of
@@ -17,7 +18,6 @@ from malachi_model.checker.world.formatting import of_ranges
 from malachi_model.checker.world.kinds import Size
 from malachi_model.checker.world.scopes import scope_named
 from malachi_model.checker.world.seeding import judged_by
-from tests import naive
 
 LOST = worlds()["split-lost"]
 SMALL = replace(worlds()["split"], batches=(("0",), ("1",)), refreshes=(0, 1))
@@ -146,7 +146,7 @@ def test_a_split_without_a_fence_is_refused() -> None:
 def test_the_search_of_a_world_agrees_with_a_loop_that_remembers_nothing(bounds: World) -> None:
     model = model_of("small", bounds)
 
-    report, counted = search(model), naive.count(model)
+    report, counted = search(model), textbook.search(model)
 
     assert (report.states, report.transitions, report.depth) == (
         counted.states,

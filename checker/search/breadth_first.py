@@ -1,4 +1,4 @@
-"""Breadth-first search in plain Python.
+"""The plain search: that of `textbook` with caches, limits, goals and counterexamples.
 
 A state is stored as a row: a tuple with one small integer (a value id) for each state variable.
 `rows` holds the states in the order of discovery, and serves as the queue. A layer is the slice of

@@ -1,0 +1,57 @@
+"""The textbook search: the definition of what every faster search has to find.
+
+Every rule runs in every state, and nothing is cached. Only tests run it, to check the others.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from malachi_model.checker.search.model import Model, Parts, Step
+from malachi_model.checker.search.tables import run_rule
+
+
+class Counted(NamedTuple):
+    """The size of the searched graph, and the names of the invariants that fail first."""
+
+    states: int
+    transitions: int
+    depth: int
+    broken: set[str]
+
+
+def search(model: Model) -> Counted:
+    """Visit the states layer by layer, until a layer breaks an invariant or none is left."""
+    layer, seen = [model.initial], {tuple(model.initial.values())}
+    transitions, depth, broken = 0, 0, broken_in_state(model, model.initial)
+    while layer and not broken:
+        next_layer = []
+        for state in layer:
+            for step, after in successors(model, state):
+                transitions += 1
+                broken |= broken_by_step(model, step, state, after)
+                if (values := tuple(after.values())) not in seen:
+                    seen.add(values)
+                    next_layer.append(after)
+                    broken |= broken_in_state(model, after)
+        layer, depth = next_layer, depth + bool(next_layer)
+    return Counted(len(seen), transitions, depth, broken)
+
+
+def successors(model: Model, state: Parts) -> Iterator[tuple[Step, Parts]]:
+    """Yield each step that is enabled in a state, with each state that it can lead to."""
+    for step in model.steps:
+        for outcome in run_rule(step, tuple(state[name] for name in step.reads)):
+            yield step, {**state, **dict(zip(step.writes, outcome.values, strict=True))}
+
+
+def broken_in_state(model: Model, state: Parts) -> set[str]:
+    """Return the names of the invariants that do not hold in a state."""
+    return {law.name for law in model.laws if not law.holds(*(state[name] for name in law.reads))}
+
+
+def broken_by_step(model: Model, step: Step, before: Parts, after: Parts) -> set[str]:
+    """Return the names of the step invariants that do not hold for one transition."""
+    read = {name: before[name] for name in step.reads}
+    written = read | {name: after[name] for name in step.writes}
+    laws = (x for x in model.step_laws if not x.rule_names or step.rule_name in x.rule_names)
+    return {law.name for law in laws if not law.holds(step, read, written)}
