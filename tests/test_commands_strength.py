@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from malachi_model.checker.commands.defects import Compared
 from malachi_model.checker.commands.main import run
+from malachi_model.checker.commands.strength import Compared
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages.recorded import Caught, record_of
 from malachi_model.checker.prove import refuting as strength

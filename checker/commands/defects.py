@@ -1,10 +1,8 @@
 """`malachi-model defects`: seeded bugs in the model, each of which an invariant must catch."""
 
-from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
-from typing import Literal
 
 import click
 
@@ -21,14 +19,9 @@ from malachi_model.checker.pages.recorded import (
     write_text,
 )
 from malachi_model.checker.processes import cores, side_by_side
-from malachi_model.checker.prove.refuting import KNOWN, Refutation, refuted
 from malachi_model.checker.wording import counted
-from malachi_model.checker.workshop.needed import look, show_negated, show_only
 from malachi_model.checker.world.defects import DEFECTS, defect_named
 from malachi_model.checker.world.harms import harm_of, why_harmless
-
-Strength = Literal["both", "search only", "prover only", "neither"]
-ORDER: tuple[Strength, ...] = ("both", "search only", "prover only", "neither")
 
 
 @click.command()
@@ -97,18 +90,18 @@ def defects(  # noqa: C901 - one case for each option
             raise click.UsageError(said)
         if is_looking and names:
             raise click.UsageError(f"--look looks at every invariant: leave out {names[0]}")
+        from malachi_model.checker.workshop import needed  # noqa: PLC0415 - not of the core
+
         if is_looking:
-            return look()
-        return show_only(names, form) if is_only else show_negated(names, form)
+            return needed.look()
+        return needed.show_only(names, form) if is_only else needed.show_negated(names, form)
     searched = search_recorded(
         [record_of(each) for each in named("defect", names, DEFECTS, defect_named)]
     )
     keep_all(searched.caught, folder)
-    compared = (
-        [Compared(each, refuted(each.record.name)) for each in searched.caught]
-        if is_compared
-        else []
-    )
+    if is_compared:
+        from malachi_model.checker.commands import strength  # noqa: PLC0415 - not of the core
+    compared = strength.compare(searched) if is_compared else []
     if form == "json":
         content: dict[str, object] = {
             "defects": searched.rows(),
@@ -119,7 +112,7 @@ def defects(  # noqa: C901 - one case for each option
             content["strength"] = [each.as_json() for each in compared]
         write_json("defects", content)
     elif is_compared:
-        write_compared(compared)
+        strength.write_compared(compared)
     else:
         write_text(searched.caught, is_told=bool(names))
         total = counted(len(searched.caught), "defect")
@@ -154,53 +147,3 @@ def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
             say(f"{name} shows no harm: {reason or 'AND NO REASON IS LISTED in harms.toml'}")
         say(f"{counted(len(chosen), 'defect')}, harm shown for {len(caught)}")
     return Exit.BROKEN if survivors else Exit.OK
-
-
-@dataclass(frozen=True, slots=True)
-class Compared:
-    """The results of the search and of the prover for one defect."""
-
-    caught: Caught
-    refutation: Refutation | None
-    """The step and invariant at which the prover catches the defect, if it does."""
-
-    @property
-    def strength(self) -> Strength:
-        """Which tool catches the defect: the search, the prover, both or neither."""
-        if self.caught.caught_by is None:
-            return "neither" if self.refutation is None else "prover only"
-        return "search only" if self.refutation is None else "both"
-
-    @property
-    def is_weaker(self) -> bool:
-        """Whether the prover misses a defect that it is recorded to catch."""
-        return self.caught.record.name in KNOWN and self.refutation is None
-
-    @property
-    def words(self) -> str:
-        """A phrase that says where the prover catches the defect, or why it does not."""
-        if self.refutation is not None:
-            return f"{self.refutation.law} at {self.refutation.step}"
-        if self.is_weaker:
-            known = KNOWN[self.caught.record.name]
-            return f"NOT REFUTED any more: {known.law} at {known.step}"
-        return "it changes nothing that is proved"
-
-    def as_json(self) -> dict[str, object]:
-        """Return the comparison as a JSON object."""
-        found = self.refutation
-        step, law = (None, None) if found is None else (found.step, found.law)
-        name = self.caught.record.name
-        return {"name": name, "caught": self.strength, "step": step, "law": law}
-
-
-def write_compared(compared: Sequence[Compared]) -> None:
-    """Print a row for each defect, then how many the search and the prover each catch."""
-    width = max((len(each.caught.record.title) for each in compared), default=0)
-    for each in compared:
-        say(f"{each.caught.record.name} {each.caught.record.title:<{width}}  {each.strength}")
-        say(f"  search: {each.caught.caught_by or 'nothing'}")
-        say(f"  prover: {each.words}")
-    counts = Counter(each.strength for each in compared)
-    said = ", ".join(f"{counts[strength]} {strength}" for strength in ORDER)
-    say(f"{counted(len(compared), 'defect')}: {said}")
