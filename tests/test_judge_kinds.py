@@ -355,7 +355,7 @@ def test_the_report_says_which_required_checks_passed(typed, tmp_path, golden, o
 
 
 def test_an_interrupt_keeps_the_reports_so_far(typed, monkeypatch):
-    def interrupted(*_):
+    def interrupted(*_, **__):
         raise KeyboardInterrupt
 
     monkeypatch.setattr(runs, "replay_recordings", interrupted)

@@ -13,7 +13,7 @@ from typing import Any, Literal, get_type_hints
 from malachi_model.checker.cases.faults import Faults, as_recorded, script_of
 from malachi_model.checker.cases.traces import FORMAT, Header, footer, written_plane
 from malachi_model.checker.protocol.calls import CALLS as FUNCTIONS
-from malachi_model.checker.protocol.calls import Call, Effects, opened_with
+from malachi_model.checker.protocol.calls import Call, Effects, Passing, opened_with
 from malachi_model.checker.protocol.environment import (
     KINDS,
     Environment,
@@ -27,7 +27,7 @@ from malachi_model.checker.protocol.environment import (
 )
 from malachi_model.checker.protocol.events import Effected, Functions
 from malachi_model.checker.protocol.forms import PLANE, STATE, STORE, form_of
-from malachi_model.checker.protocol.operations import ALIKE
+from malachi_model.checker.protocol.operations import ALIKE, OPERATIONS, with_changes
 from malachi_model.checker.protocol.recorded import (
     ARGUMENTS,
     Arguments,
@@ -37,9 +37,12 @@ from malachi_model.checker.protocol.recorded import (
     reply_writer,
     written_effect,
 )
+from malachi_model.checker.protocol.repairs import OF_PLANE, rules_with
+from malachi_model.checker.protocol.rules import Rules
 from malachi_model.checker.protocol.terms import MalformedError, Term, only, shown
 from malachi_model.checker.protocol.values import without_vnodes
 from malachi_model.reference import coordinating, frontend, placing, refreshing
+from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend, Options
 from malachi_model.reference.store import Latch
 from malachi_model.reference.vnodes import View, merged
@@ -71,6 +74,7 @@ class Machine:
     """The simulated cluster of one recording or case: frontends, control plane and stores."""
 
     world: World
+    repairs: frozenset[str] = frozenset()
     frontends: dict[str, Frontend] = field(default_factory=dict)
     opened: dict[str, tuple[Options, bool]] = field(default_factory=dict)
     """The options that each frontend was last opened with, and whether it keeps a journal."""
@@ -82,6 +86,11 @@ class Machine:
     def __post_init__(self) -> None:
         """Keep the initial control plane, which each frontend starts from in the mode `memory`."""
         self.empty = self.world.authority
+
+    @property
+    def rules(self) -> Rules:
+        """The rules of the protocol, with the repairs."""
+        return rules_with(self.repairs)
 
     def front(self, name: str) -> Frontend:
         """Return the named frontend. Raises MalformedError if it is not open."""
@@ -113,7 +122,8 @@ class Machine:
 
 def machine(header: Header) -> Machine:
     """Return the simulated cluster in the initial state that a recording's header describes."""
-    return Machine(world_of(header.plane.mode, header.plane.vnodes, Map(header.plane.policies)))
+    world = world_of(header.plane.mode, header.plane.vnodes, Map(header.plane.policies))
+    return Machine(replace(world, repairs=header.repairs & OF_PLANE), header.repairs)
 
 
 @dataclass(slots=True)
@@ -151,6 +161,14 @@ class Turn:
     def authority(self) -> View:
         """The current state of the control plane."""
         return self.environment.world.authority
+
+    def command(self, held: View, command: Command) -> tuple[View, CommandReply]:
+        """Send a command, and return the reply and the view that the repairs make of it."""
+        view, reply = (self.effects or self.environment).command(held, command)
+        is_applied = getattr(self.environment.exchanges[-1].answer, "view", "") == "apply"
+        if is_applied and not self.is_alone:
+            view = self.machine.rules.bring(self.authority, held, command, reply)
+        return view, reply
 
 
 Run = Callable[[Turn, Mapping[str, Any]], object]
@@ -266,11 +284,13 @@ def refresh(
 ) -> Map[str, tuple[Command, ...]]:
     """[RFR-3] Install the current control plane or a snapshot; return the replayed commands."""
     view = turn.authority if snapshot is None else turn.machine.snapshot(snapshot)
-    taken, front = refreshing.take_journal(turn.front)
-    front = refreshing.put_cache(front, without_vnodes(view, unreachable), unreachable)
-    front = refreshing.replay_journal(front, taken)
-    drop = refreshing.drop_stale_active_segments
-    turn.front = drop(front) if turn.other is None else turn.other(drop, front)
+    rules, taken = turn.machine.rules, refreshing.take_journal(turn.front)[0]
+    if turn.other is not None:
+        drop = partial(turn.other, rules.drop_stale_active_segments)
+        rules = replace(rules, drop_stale_active_segments=drop)
+    since = () if snapshot is None else taken
+    read = PendingRead(without_vnodes(view, unreachable), frozenset(unreachable), since)
+    turn.front = rules.install(turn.front, read)
     return Map({"replayed": taken})
 
 
@@ -278,7 +298,7 @@ def put_cache(
     turn: Turn, blank: tuple[VnodeId, ...] = (), unreachable: tuple[VnodeId, ...] = ()
 ) -> Ok:
     """[RFR-1] Install the control plane's state, with unreadable vnodes left empty."""
-    turn.front = refreshing.put_cache(
+    turn.front = turn.machine.rules.put_cache(
         turn.front, without_vnodes(turn.authority, blank), unreachable
     )
     return Ok()
@@ -341,7 +361,12 @@ def of_frontend(call: Call) -> Entry:
 
     def run(turn: Turn, args: Mapping[str, Any]) -> object:
         made = call.run if turn.other is None else partial(call.run_with, turn.other)
-        after, reply = made(turn.front, args, turn.effects or turn.environment)
+        effects = turn.effects or turn.environment
+        if repairs := turn.machine.repairs:
+            plain = replace(OPERATIONS[call.name], run=made)
+            made, args = with_changes(plain, repairs).run, {**call.later, **args}
+            effects = Passing(effects, command=turn.command)
+        after, reply = made(turn.front, args, effects)
         if not call.is_query:
             turn.front = after
         return reply
@@ -372,7 +397,8 @@ def of_coordinator(function: Callable[..., object], **said_as: str) -> Entry:
     }
 
     def run(turn: Turn, args: Mapping[str, Any]) -> object:
-        return function(merged(turn.authority), **args)
+        rule = getattr(turn.machine.rules, function.__name__, function)
+        return rule(merged(turn.authority), *(args[each] for each in taken if each in args))
 
     return Entry(function, run, taken, reply_writer(get_type_hints(function)["return"]))
 

@@ -384,6 +384,7 @@ class Tally:
     """The counts and results that a replay has collected so far."""
 
     deviations: Deviations
+    repairs: frozenset[str] = frozenset()
     files: int = 0
     calls: int = 0
     agree: int = 0
@@ -408,17 +409,18 @@ def replay_paths(
     paths: Paths,
     progress: Progress | None = None,
     deviations: Deviations | None = None,
+    repairs: Iterable[str] = (),
 ) -> ReplayResult:
     """Replay recordings: the given files, and all `.jsonl` files below the given folders.
 
     Unreadable input is listed in `malformed`, and the other files are still judged. A keyboard
     interrupt returns the partial result, with `interrupted` set. `deviations` is the table of known
-    deviations, by default the bundled one.
+    deviations, by default the bundled one. `repairs` are added to those that a header names.
 
     Raises TypeError for an argument that is not a path, and DeviationsError if the table cannot be
     read.
     """
-    tally = Tally(known_deviations() if deviations is None else deviations)
+    tally = Tally(known_deviations() if deviations is None else deviations, frozenset(repairs))
     try:
         with collector_paused():
             found = recordings(paths)
@@ -461,7 +463,7 @@ def replay_trace(trace: Trace, tally: Tally) -> None:
     If the table of known deviations lists the recording, its number of calls must match.
     """
     header = trace.header()
-    running, seen = machine(header), Seen()
+    running, seen = machine(replace(header, repairs=header.repairs | tally.repairs)), Seen()
     stem = trace.path.stem
     is_pinned = is_covered(header, stem, tally.deviations)
     known = tally.deviations.of(header.implementation)

@@ -112,6 +112,7 @@ HEADER = line(
             seed=WHOLE,
         ),
     },
+    repairs=said("The repairs that the implementation has.", array(WORD)),
     footer=said("A footer ends the recording: without one it was cut off.", {"const": True}),
 )
 FOOTER = line({"footer": record({"calls": said("How many calls stand before it.", COUNT)})})

@@ -14,6 +14,7 @@ from malachi_model.checker.cases.kinds import CallCase, CallStep, Heading, Plane
 from malachi_model.checker.inputs import UnreadableError, read_values
 from malachi_model.checker.protocol.environment import MODES
 from malachi_model.checker.protocol.forms import HELD, LISTED
+from malachi_model.checker.protocol.repairs import repairs_in
 from malachi_model.checker.protocol.terms import (
     MalformedError,
     Term,
@@ -47,6 +48,7 @@ class Header:
     plane: Plane
     has_footer: bool = False
     """Whether the header promises a footer. If so, a file without one was cut off."""
+    repairs: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +149,7 @@ def header(term: dict[str, Term]) -> Header:
         implementation=text(field(term, "implementation", ""), "implementation"),
         plane=plane_of(options, "options"),
         has_footer="footer" in term,
+        repairs=repairs_in(term),
     )
 
 

@@ -8,14 +8,16 @@ from malachi_model.checker.cluster.frontends import AbortedError, Node
 from malachi_model.checker.cluster.members import Member
 from malachi_model.checker.cluster.schedule import Schedule
 from malachi_model.checker.cluster.simulation import Simulation
-from malachi_model.checker.cluster.trace import Entry, Note, Snapshot, Stored
+from malachi_model.checker.cluster.trace import Called, Entry, Note, Snapshot, Stored
 from malachi_model.checker.invariants.happenings import Applied, Copied, Happening, Replied
 from malachi_model.checker.protocol.calls import Answered, Arguments, Call
 from malachi_model.checker.protocol.environment import commanded
 from malachi_model.checker.protocol.events import Functions
+from malachi_model.checker.protocol.rules import Function, exchanged
 from malachi_model.checker.system import producing
 from malachi_model.checker.system.state import Task
 from malachi_model.reference import vnodes
+from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.vnodes import View
 from malachi_model.spec.replies import Appended
@@ -43,6 +45,9 @@ class DetailedSimulation(Simulation):
         """The number of log entries of each vnode (shard of the control plane)."""
         self._reads: dict[int, tuple[View, Snapshot]] = {}
         self._read_numbers, self._is_in_call = count(), False
+        self._installed: Snapshot | None = None
+        """The read of the control plane that the latest refresh began to install."""
+        self.rules = exchanged(self.rules, {"install": self._note_read})
         for member in members:
             member.begin()
 
@@ -72,12 +77,25 @@ class DetailedSimulation(Simulation):
         node = self.nodes[self.name]
         read = self._reads.pop(id(args["view"]), (None, None))[1] if "view" in args else None
         node.incarnation, self._is_in_call = self.incarnation, True
+        at, steps = len(self.run.steps), self.run.steps
         try:
             return node.call(self, call.name, front, args, functions, read)
         finally:
+            if call.name == "put_cache" and read is None:
+                steps[at:] = [
+                    each._replace(read=self._installed) if isinstance(each, Called) else each
+                    for each in steps[at:]
+                ]
             self._is_in_call = False
             if self.run.departure and not self.run.events_until_departure:
                 self.run.events_until_departure = len(self.events) + 1
+
+    def _note_read(
+        self, install: Function, front: Frontend, read: PendingRead, *tell: object
+    ) -> object:
+        """Install a read, and note which it is: a repair may pass on a changed view."""
+        self._installed = self._reads.get(id(read.view), (None, None))[1]
+        return install(front, read, *tell)
 
     def note(self, text: str) -> None:
         """Add a line of text to the run's description, after the changes so far."""

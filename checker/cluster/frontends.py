@@ -312,7 +312,9 @@ class Surroundings(Ahead):
             vnode = None if topic is None else vnodes.route(host.world.authority, topic)
             answer = CommandAnswer(reply, self._coming(replied))
             self.authorities.append(host.world.authority)
-            made = Exchanged(effect, answer, is_done, host.indexes.get(vnode))
+            is_brought = replied.is_answered and host.rules.bring is not bring_own
+            came = replied.came if is_brought else None
+            made = Exchanged(effect, answer, is_done, host.indexes.get(vnode), view=came)
         elif isinstance(effect, ReplicateEffect) and self._functions.has(kind):
             got = self._functions.replicate(dispatch_of(effect))
             stored = [each for each in host.write_down(is_in_call=True) if isinstance(each, Copied)]

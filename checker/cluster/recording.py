@@ -15,13 +15,12 @@ from malachi_model.checker.judge.logs.events import FORMAT, KINDS, Line
 from malachi_model.checker.judge.logs.stamped import PRODUCES, policies_named
 from malachi_model.checker.protocol import environment
 from malachi_model.checker.protocol.calls import CALLS
-from malachi_model.checker.protocol.environment import CommandAnswer, Installed
+from malachi_model.checker.protocol.environment import CommandAnswer
 from malachi_model.checker.protocol.forms import SEGMENT, form_of
 from malachi_model.checker.protocol.recorded import ARGUMENTS, answer, write_args, written_effect
 from malachi_model.checker.system.state import BITS, POLICIES
 from malachi_model.reference.frontend import PositionFun
 from malachi_model.reference.producing import encoded_size
-from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import InsufficientDomains
 from malachi_model.spec.values import replace
@@ -60,6 +59,7 @@ def log_of(
         "format": FORMAT,
         "kinds": [each for each in KINDS if each in kinds],
         "mode": run.begun.mode,
+        **({"repairs": list(repairs)} if (repairs := run.schedule.shape.repairs) else {}),
         "skew_ms": skew,
         "since": -3 * skew - 1,
         "vnodes": [[vnode, token] for token, vnode in run.begun.authority.ring],
@@ -153,18 +153,12 @@ def fields_of_call(step: Called) -> Line:
     if step.effects or CALLS[step.op].effects:
         found["effects"] = [effect_of(each) for each in step.effects]
     if "policy" in CALLS[step.op].effects and step.before and step.effects:
-        views = [step.before.view, *filter(None, map(view_brought, step.effects))]
+        views = [step.before.view, *(each.view for each in step.effects if each.view)]
         found["effects"] += [
             {"kind": "policy", "request": each, "reply": POLICY.encode(POLICIES.get(each))}
             for each in policies_named(step.args["topic"], views)
         ]
     return found
-
-
-def view_brought(one: Exchanged) -> View | None:
-    """Return the view that came with the answer to a command, or None."""
-    came = one.answer.view if isinstance(one.answer, CommandAnswer) else None
-    return came.view if isinstance(came, Installed) else None
 
 
 def effect_of(one: Exchanged) -> Line:
@@ -182,9 +176,9 @@ def stamps_of(step: Called, event: Line) -> Line:
     if step.before is None or step.after is None:
         return {}
     brought = [
-        (term, replace(step.before, view=view))
+        (term, replace(step.before, view=one.view))
         for one, term in zip(step.effects, event.get("effects", ()), strict=False)
-        if (view := view_brought(one))
+        if one.view
     ]
     selection = stamps.selection_of(event, step.before, step.after, *(one for _, one in brought))
     for term, front in brought:

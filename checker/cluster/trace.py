@@ -13,6 +13,7 @@ from malachi_model.checker.protocol.environment import Effect, World
 from malachi_model.checker.system.events import Happened
 from malachi_model.reference.frontend import Frontend
 from malachi_model.reference.store import Log
+from malachi_model.reference.vnodes import View
 from malachi_model.spec.commands import Command
 from malachi_model.spec.replies import CommandReply
 from malachi_model.spec.vocabulary import Broker, Dispatch, Record, SegmentId, VnodeId
@@ -38,6 +39,8 @@ class Exchanged(NamedTuple):
     """If this is a command, its index in the control plane's replicated log."""
     reached: frozenset[Broker] = frozenset()
     """If this is an append, the followers that received the batch."""
+    view: View | None = None
+    """If this is a command, the view that came with its answer."""
 
 
 class Called(NamedTuple):

@@ -36,12 +36,13 @@ def judge_logs(
     is_all: bool,
     require: Sequence[str],
     allow_harm: bool,
+    repairs: Sequence[str],
 ) -> Outcome:
     """Merge event logs by time, and find the events that the specification does not allow.
 
     `streams` has the content of each pipe that is already open. Raises CommandError.
     """
-    report = Report()
+    report = Report(repairs=frozenset(repairs))
     judging, anomalies = Judge(report), anomalies_in(clients, report)
     tracer = Tracer(judging, anomalies)
     events = events_of(paths, report, read_mapping(mapping) if mapping else None, streams)

@@ -11,7 +11,13 @@ from typing import Any, get_args
 import click
 
 from malachi_model.checker.commands.event_logs import judge_logs
-from malachi_model.checker.commands.options import FILE, FOLDER, Format, format_option
+from malachi_model.checker.commands.options import (
+    FILE,
+    FOLDER,
+    Format,
+    format_option,
+    repair_options,
+)
 from malachi_model.checker.commands.outcomes import Outcome
 from malachi_model.checker.exits import CommandError, Exit, worst
 from malachi_model.checker.judge.detection import Input, Kind, examined, is_regular
@@ -34,6 +40,7 @@ WORDS: Mapping[Kind, tuple[str, str]] = {
 """The name of each kind of file in messages, in the singular and the plural."""
 OPTIONS: Mapping[str, tuple[Kind, ...]] = {
     **dict.fromkeys(("mapping", "clients", "is_all", "require", "allow_harm"), ("events",)),
+    "repairs": ("events", "recording"),
     "is_complete": ("kafka", "jepsen"),
     **dict.fromkeys(("is_told", "folder"), ("case",)),
 }
@@ -126,6 +133,7 @@ class Group:
     is_flag=True,
     help="Event logs: do not fail on lost records if every event follows the specification.",
 )
+@repair_options
 @click.option(
     "--recorder",
     is_flag=True,
@@ -240,7 +248,8 @@ def refuse_unused(options: Mapping[str, object], groups: Sequence[Group]) -> Non
         is_given = options.get(parameter.name or "")
         if kinds and is_given and not any(each in kinds for each, _ in known):
             meant, (kind, first) = " and ".join(WORDS[each][1] for each in kinds), known[0]
-            said = f"{parameter.opts[0]} is for {meant}, and {first.name} is {WORDS[kind][0]}"
+            option = "--repaired or --repairs" if parameter.name == "repairs" else parameter.opts[0]
+            said = f"{option} is for {meant}, and {first.name} is {WORDS[kind][0]}"
             raise CommandError(f"{said}: leave it out")
 
 
@@ -276,7 +285,7 @@ def judged(group: Group, options: Mapping[str, Any]) -> Outcome:
         named = {each.name: each.content for each in group.inputs if each.pipe}
         if group.kind == "case":
             return runs.run_cases(names, named, **own)
-        return runs.replay_recordings(names, named)
+        return runs.replay_recordings(names, named, **own)
     from malachi_model.checker.commands.conform.history import judge_histories  # noqa: PLC0415
 
     tool = group.kind if options["kind"] else None

@@ -233,7 +233,9 @@ def replay(paths: tuple[str, ...], form: Format) -> int:
     return replay_recordings(paths, {}).show(form)
 
 
-def replay_recordings(paths: Sequence[str], copies: Mapping[str, Path]) -> Outcome:
+def replay_recordings(
+    paths: Sequence[str], copies: Mapping[str, Path], repairs: Sequence[str] = ()
+) -> Outcome:
     """Replay recordings, and folders of them.
 
     `copies` maps each pipe to a temporary file with its content.
@@ -243,6 +245,7 @@ def replay_recordings(paths: Sequence[str], copies: Mapping[str, Path]) -> Outco
             found = replay_paths(
                 [copies.get(each, each) for each in paths],
                 lambda done, of: show(f"{done}/{of} files") if show else None,
+                repairs=repairs,
             )
     except DeviationsError as error:
         raise CommandError(str(error)) from None

@@ -8,12 +8,12 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
 from itertools import combinations, islice, product
-from typing import Any, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from malachi_model.checker.conform import forms_of_repairs as forms
-from malachi_model.checker.protocol.calls import CALLS, Answered, Arguments, Effects, Passing
+from malachi_model.checker.protocol.calls import CALLS, Arguments
 from malachi_model.checker.protocol.environment import ReadEffect, World
-from malachi_model.checker.protocol.operations import ALIKE, Operation
+from malachi_model.checker.protocol.operations import ALIKE, Operation, wrapped
 from malachi_model.checker.protocol.repairs import (
     OF_PLANE,
     PRODUCES,
@@ -22,12 +22,10 @@ from malachi_model.checker.protocol.repairs import (
     Repair,
 )
 from malachi_model.checker.protocol.rules import Function
-from malachi_model.checker.protocol.values import as_view, on_the_wire
+from malachi_model.checker.protocol.values import as_view
 from malachi_model.reference import repairs as reference
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Frontend
-from malachi_model.spec.replies import Ok
-from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import TopicName
 
 FETCH, HORIZON, STEADY = "fetch-topic", "read-horizon", "steady-horizon"
@@ -203,32 +201,6 @@ def changes_of(op: str, names: Collection[str]) -> tuple[Function, ...]:
     if op in PRODUCES and PAST_CLOSED in names:
         return (*changes, forms.sending_the_true_view)
     return changes
-
-
-def wrapped(operation: Operation, changes: tuple[Function, ...]) -> Operation:
-    """Return the operation wrapped in the functions `changes`, innermost first.
-
-    Each wrapper takes the function that it wraps as its first argument.
-    """
-    if not changes:
-        return operation
-    call = CALLS[ALIKE.get(operation.name, operation.name)]
-    names, kinds = tuple(call.arguments), [kind for _, kind in call.reached]
-
-    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
-        def inner(seen: Frontend, *given: Any) -> object:  # noqa: ANN401 # of any call
-            passed = Passing(effects, **dict(zip(kinds, given[len(names) :], strict=True)))
-            return call.unsort(*operation.run(seen, dict(zip(names, given, strict=False)), passed))
-
-        function: Function = inner
-        for change in changes:
-            function = partial(change, function)
-        given = [as_view(args[name]) if name == "view" else args[name] for name in names]
-        found = function(front, *given, *(getattr(effects, kind) for kind in kinds))
-        after, reply = call.sort(front, found)
-        return after, Ok() if operation.name in ALIKE else on_the_wire(reply)
-
-    return replace(operation, run=run)
 
 
 def with_repairs(

@@ -12,7 +12,7 @@ from itertools import permutations
 from typing import Any, NamedTuple
 
 from malachi_model.checker.conform.outcomes import unobserved_clauses
-from malachi_model.checker.conform.variants import NONE, Repairs, Variant, variants, wrapped
+from malachi_model.checker.conform.variants import NONE, Repairs, Variant, variants
 from malachi_model.checker.protocol.calls import Answered, Arguments, Effects, Passing, Run
 from malachi_model.checker.protocol.codecs import Memoized
 from malachi_model.checker.protocol.environment import (
@@ -32,6 +32,7 @@ from malachi_model.checker.protocol.operations import (
     GroupsRun,
     Operation,
     operation_with,
+    wrapped,
 )
 from malachi_model.checker.protocol.values import on_the_wire
 from malachi_model.checker.world.faults.readings import choices, together

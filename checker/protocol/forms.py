@@ -369,7 +369,7 @@ def _listed() -> Codec[tuple[SegmentId, Segment]]:
 
 COMMANDS: Mapping[str, type] = {
     each.tag: each for each in get_args(Command) if each is not OtherCommand
-}
+} | {"replace_segment_replicas": commands.ReplaceSegmentReplicas}
 """The command classes of the protocol, by tag."""
 MOVES = (commands.ExtractTopic, commands.InsertTopic)
 """The commands that move a topic between vnodes. Recordings cannot contain them."""
@@ -379,6 +379,7 @@ def _command() -> Codec[Command]:
     """Return the codec that writes a command as an array: its tag, then its arguments."""
     shown = {tag: kind for tag, kind in COMMANDS.items() if kind not in MOVES}
     parts = {tag: parts_of(kind, *field_names(kind)) for tag, kind in shown.items()}
+    tags = {kind: tag for tag, kind in shown.items()}
 
     def encode(one: Command) -> Term:
         match one:
@@ -390,8 +391,8 @@ def _command() -> Codec[Command]:
             case commands.InsertTopic(export):
                 return [one.tag, export.name]
             case _:
-                found = parts[one.tag]
-                return [one.tag, *(part.encode(getattr(one, key)) for key, part in found.items())]
+                found = parts[tag := tags[type(one)]]
+                return [tag, *(part.encode(getattr(one, key)) for key, part in found.items())]
 
     def decode(term: Term, name: str) -> Command:
         match items(term, name):

@@ -1,6 +1,6 @@
 """Describes each call of a frontend for the conformance protocol, with its JSON codecs."""
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from types import MappingProxyType
@@ -14,6 +14,7 @@ from malachi_model.checker.protocol.calls import (
     Call,
     Effects,
     Kind,
+    Passing,
     Profile,
     Run,
 )
@@ -25,7 +26,8 @@ from malachi_model.checker.protocol.codecs import (
     fields_writer,
     record_schema,
 )
-from malachi_model.checker.protocol.rules import Rules
+from malachi_model.checker.protocol.repairs import REPAIRS
+from malachi_model.checker.protocol.rules import Function, Rules
 from malachi_model.checker.protocol.terms import Term, fields
 from malachi_model.checker.protocol.values import as_view, codec_of, on_the_wire, view
 from malachi_model.reference import producing
@@ -275,3 +277,36 @@ def operations_of(rules: Rules) -> Mapping[str, Operation]:
             for name in changed
         },
     }
+
+
+def wrapped(operation: Operation, changes: tuple[Function, ...]) -> Operation:
+    """Return the operation wrapped in the functions `changes`, innermost first.
+
+    Each wrapper takes the function that it wraps as its first argument.
+    """
+    if not changes:
+        return operation
+    call = CALLS[ALIKE.get(operation.name, operation.name)]
+    names, kinds = tuple(call.arguments), [kind for _, kind in call.reached]
+
+    def run(front: Frontend, args: Arguments, effects: Effects) -> Answered:
+        def inner(seen: Frontend, *given: Any) -> object:  # noqa: ANN401 # of any call
+            passed = Passing(effects, **dict(zip(kinds, given[len(names) :], strict=True)))
+            return call.unsort(*operation.run(seen, dict(zip(names, given, strict=False)), passed))
+
+        function: Function = inner
+        for change in changes:
+            function = partial(change, function)
+        given = [as_view(args[name]) if name == "view" else args[name] for name in names]
+        found = function(front, *given, *(getattr(effects, kind) for kind in kinds))
+        after, reply = call.sort(front, found)
+        return after, Ok() if operation.name in ALIKE else on_the_wire(reply)
+
+    return replace(operation, run=run)
+
+
+def with_changes(operation: Operation, repairs: Collection[str]) -> Operation:
+    """Return the operation with the changes that the named repairs make to its call."""
+    name = ALIKE.get(operation.name, operation.name)
+    found = (each.changes.get(name) for each in REPAIRS.values() if each.name in repairs)
+    return wrapped(operation, tuple(each for each in found if callable(each)))

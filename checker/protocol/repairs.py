@@ -2,9 +2,10 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
-from functools import partial, wraps
+from functools import cache, partial, wraps
 
-from malachi_model.checker.protocol.rules import Changes, Function, Rules, exchanged
+from malachi_model.checker.protocol.rules import RAFT, Changes, Function, Rules, exchanged
+from malachi_model.checker.protocol.terms import MalformedError, Term, items, text
 from malachi_model.checker.wording import MistakeError, unknown
 from malachi_model.reference import repairs
 from malachi_model.reference.calling import PendingRead
@@ -203,6 +204,21 @@ def repaired(rules: Rules, names: Collection[str] = REPAIRS) -> Rules:
         if repair.name in names and repair.name not in rules.repairs:
             rules = exchanged(rules, repair.changes)
     return replace(rules, repairs=rules.repairs | frozenset(names)) if names else rules
+
+
+@cache
+def rules_with(names: frozenset[str]) -> Rules:
+    """Return the rules of the mode `raft` with exactly the named repairs."""
+    return repaired(RAFT, names)
+
+
+def repairs_in(header: Mapping[str, Term]) -> frozenset[str]:
+    """Return the repairs that a file's header names, and those that they depend on."""
+    names = [text(each, "repairs") for each in items(header.get("repairs", []), "repairs")]
+    try:
+        return frozenset(with_needs(names))
+    except MistakeError as error:
+        raise MalformedError(str(error)) from None
 
 
 def with_needs(names: Iterable[str]) -> tuple[str, ...]:

@@ -41,7 +41,7 @@ from malachi_model.checker.protocol.environment import (
     came,
     replicating,
 )
-from malachi_model.checker.protocol.operations import OPERATIONS
+from malachi_model.checker.protocol.operations import OPERATIONS, with_changes
 from malachi_model.checker.protocol.recorded import REQUESTS, answer, reply_writer
 from malachi_model.checker.protocol.terms import Term
 from malachi_model.checker.wording import in_brief
@@ -193,13 +193,17 @@ class Replay:
 
 
 def documented(front: Frontend, seen: Observed) -> Answered | None:
-    """Run a logged call on the reference, and return the new frontend and the reply.
+    """Run a logged call on the reference with its repairs; return the frontend and the reply.
 
     Returns None if the reference's effects differ from the logged ones.
     """
-    replay = Replay(seen)
+    replay, call = Replay(seen), CALLS[seen.op]
     try:
-        found = CALLS[seen.op].run(front, seen.args, replay)
+        if repairs := seen.repairs.demanded:
+            repaired = with_changes(OPERATIONS[seen.op], repairs)
+            found = repaired.run(front, {**call.later, **seen.args}, replay)
+        else:
+            found = call.run(front, seen.args, replay)
     except OtherEffectError:
         return None
     return None if next(replay.left, None) else found

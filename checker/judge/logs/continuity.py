@@ -390,7 +390,7 @@ class LastStamps:
         known, now = self._ranges[range_id], before.ranges[range_id]
         last, may = known.stamp, unseen(ALL.difference(made))
         has_view = known.views == self._views
-        if not has_view or (event.header.mode != "raft" and "view" in may.sets):
+        if not has_view or (event.header.brings_views and "view" in may.sets):
             may = may._replace(kinds=may.kinds | {"refresh"})  # another view may have come
         if part := unexplained(last, now, may, has_view=has_view):
             found = difference(range_id, part, last, now)
@@ -398,7 +398,7 @@ class LastStamps:
             yield found._replace(allowed=allowed)
         if is_learned and now.unrecovered and not last.unrecovered:
             yield difference(range_id, "unrecovered", last, now)
-        if not has_view or event.header.mode != "raft" or is_sampled_refresh(event, made):
+        if not has_view or event.header.brings_views or is_sampled_refresh(event, made):
             return
         yield from filter(None, [deduced(range_id, last, now, made, before.journal)])
         if made.get("seal") == 1 and (

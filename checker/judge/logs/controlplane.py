@@ -19,13 +19,15 @@ from malachi_model.checker.judge.logs.events import (
     named_by,
 )
 from malachi_model.checker.judge.logs.report import Report, Violation
-from malachi_model.checker.judge.logs.stamps import Listed, read_stamp, view_of
+from malachi_model.checker.judge.logs.stamps import ONE_VNODE, Listed, read_stamp, view_of
 from malachi_model.checker.protocol.codecs import key_text
 from malachi_model.checker.protocol.recorded import answer
+from malachi_model.checker.protocol.repairs import OF_PLANE, decided
 from malachi_model.checker.protocol.terms import Term, count, field
 from malachi_model.checker.wording import in_brief
 from malachi_model.reference import controlplane, vnodes
 from malachi_model.reference.controlplane import Metadata
+from malachi_model.reference.vnodes import View
 from malachi_model.spec import commands, replies
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
@@ -79,6 +81,8 @@ class CommandLog:
         If not, only the topics and segments in `_metadata` are known.
         """
         self._tops: Map[RangeId, tuple[SegmentId, ...]] = Map()
+        self._repairs: frozenset[str] = frozenset()
+        self._has_all_entries = True
 
     def restore(self, event: Event) -> Mapping[SegmentId, Segment]:
         """Continue the replay from a snapshot of the control plane, and return its segments.
@@ -92,6 +96,7 @@ class CommandLog:
             self._compare_snapshot(event, index, shown)
             return {}
         self.index, self._metadata, self._is_whole = index, shown, True
+        self._has_all_entries = not index
         self._tops = Map({each: tops_of(one.segments) for each, one in stamp.ranges.items()})
         self._keep(event.place, None)
         return shown.segments
@@ -135,7 +140,7 @@ class CommandLog:
             self._report.tally["commands", "a topic moved between vnodes: add a snapshot"] += 1
             return None
         command, reply = command_of(entry[0], "command"), command_reply_of(entry[1], "reply")
-        self.index = index
+        self.index, self._repairs = index, event.header.repairs & OF_PLANE
         if self._is_decided(command, reply):
             self._judge(event, command, reply)
         else:
@@ -156,9 +161,14 @@ class CommandLog:
             self._report.refuse(Violation(event.place, "commands", "RNG-43", text, (known.place,)))
 
     def _judge(self, event: Event, command: Command, reply: CommandReply) -> None:
-        self._report.tally["commands", ""] += 1
         due = self._apply(command)
-        if due == reply:
+        is_due = due == reply or answer(due) == answer(reply)
+        if not is_due and self._repairs and not self._has_all_entries:
+            self._report.tally["commands", "a repair may remember commands that the log lacks"] += 1
+            self._forget()
+            return
+        self._report.tally["commands", ""] += 1
+        if is_due:
             return
         about = frozenset(named_by(event.fields))
         earlier = [each.place for each in self.versions.values() if is_about(each.entry, command)]
@@ -177,7 +187,7 @@ class CommandLog:
         """
         whole = self._metadata
         if not isinstance(command, commands.RegisterSegment):
-            self._metadata, reply = controlplane.apply(whole, command)
+            self._metadata, reply = self._decide(whole, command)
             if isinstance(command, commands.DeleteTopic):
                 self._tops = Map(
                     one for one in self._tops.items() if one[0] in self._metadata.ranges
@@ -188,11 +198,26 @@ class CommandLog:
         one, range_id = command.segment_id, command.range_id
         ids = (*self._tops.get(range_id, ()), one)
         near = {each: whole.segments[each] for each in ids if each in whole.segments}
-        after, reply = controlplane.apply(replace(whole, segments=Map(near)), command)
+        after, reply = self._decide(replace(whole, segments=Map(near)), command)
         if not isinstance(reply, Refusal):
             self._metadata = replace(after, segments=whole.segments.update(after.segments))
             self._tops = self._tops.set(range_id, tops_of(after.segments.items()))
         return reply
+
+    def _decide(self, metadata: Metadata, command: Command) -> tuple[Metadata, CommandReply]:
+        """Apply a command to one vnode's metadata, with the repairs of the control plane."""
+
+        def view_with(one: Metadata) -> View:
+            return replace(ONE_VNODE, vnodes=Map({vnodes.DEFAULT_VNODE: one}))
+
+        def documented(view: View, request: Command) -> tuple[View, CommandReply]:
+            after, reply = controlplane.apply(view.vnodes[vnodes.DEFAULT_VNODE], request)
+            return view_with(after), reply
+
+        if not self._repairs:
+            return controlplane.apply(metadata, command)
+        view, reply = decided(self._repairs, documented, view_with(metadata), command)
+        return view.vnodes[vnodes.DEFAULT_VNODE], reply
 
     def _find_tops(self, gone: SegmentId) -> None:
         range_id = gone.range_id
@@ -252,6 +277,7 @@ class CommandLog:
 
     def _forget(self) -> None:
         self._metadata, self._is_whole, self._tops = Metadata(), False, Map()
+        self._has_all_entries = False
 
     def _keep(self, place: Place, entry: Term) -> None:
         known = self._metadata if self._is_whole else None

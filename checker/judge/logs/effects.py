@@ -5,6 +5,7 @@ These requests (commands, batches and reads) are the call's effects.
 
 from typing import Any
 
+from malachi_model.checker.conform.variants import Repairs
 from malachi_model.checker.judge.logs.calls import UNSAID, Observed
 from malachi_model.checker.judge.logs.events import (
     Event,
@@ -65,6 +66,8 @@ def observed_in(event: Event) -> Observed:
     args = arguments_in(op, line.get("args", {}))
     effects: list[tuple[Effect, object]] = []
     seen = Observed(op, args, effects, line.get("reply", UNSAID), event.header.mode)
+    if event.header.repairs:
+        seen.repairs = Repairs(demanded=event.header.repairs)
     for each in effects_in(line) if "effects" in line else ():
         if each.get("kind") == "policy":
             name = PolicyName(text(field(each, "request", "effects"), "effects.request"))

@@ -16,6 +16,8 @@ from malachi_model.checker.protocol import recorded, terms
 from malachi_model.checker.protocol.codecs import Reader
 from malachi_model.checker.protocol.environment import Mode
 from malachi_model.checker.protocol.forms import RANGE, form_of
+from malachi_model.checker.protocol.repairs import repairs_in, rules_with
+from malachi_model.checker.protocol.rules import bring_own
 from malachi_model.checker.protocol.terms import (
     MalformedError,
     Term,
@@ -110,6 +112,8 @@ class Header:
     ring: View = field(default_factory=vnodes.single)
     segment_max_bytes: int | None = None
     is_placement_own: bool = False
+    repairs: frozenset[str] = frozenset()
+    """The repairs that the nodes in this file have to follow."""
     is_ended: bool = False
     """Whether the file's footer has been read."""
     has_gap: bool = False
@@ -119,6 +123,11 @@ class Header:
     """
     until: float = 0
     """The time of the file's latest event so far."""
+
+    @property
+    def brings_views(self) -> bool:
+        """Whether the reply to a command brings the control plane's state to its sender."""
+        return self.mode != "raft" or rules_with(self.repairs).bring is not bring_own
 
 
 def header_of(line: Line) -> Header:
@@ -134,7 +143,7 @@ def header_of(line: Line) -> Header:
     for name, known in choices.items():
         if line.get(name, known[0]) not in known:
             raise wrong(name, " or ".join(known), line[name])
-    header = Header(frozenset(kinds), line.get("mode", "raft"))
+    header = Header(frozenset(kinds), line.get("mode", "raft"), repairs=repairs_in(line))
     header.is_placement_own = line.get("placement") == "own"
     header.time_unit = line.get("time_unit")
     if "skew_ms" in line:

@@ -6,10 +6,12 @@ no stamps, the state is derived from the earlier events. That works as long as e
 """
 
 from collections.abc import Mapping
+from dataclasses import fields
 from functools import partial
 from math import inf
 
 from malachi_model.checker.conform.outcomes import clause_of_call, clause_of_state
+from malachi_model.checker.conform.variants import Repairs, blamed, changes_of
 from malachi_model.checker.conform.ways import planned_after
 from malachi_model.checker.judge.logs import stamps
 from malachi_model.checker.judge.logs.calls import (
@@ -68,6 +70,11 @@ TELLING = frozenset({"seed_range_state", "adopt_offsets", "forget_sealed", "prod
 CHANGING = frozenset({*SETS, "start"})
 """The kinds of calls that change a frontend."""
 BLANK = Frontend(UNKNOWN_OPTIONS, stamps.ONE_VNODE)
+MEMORY = {each.name for each in fields(Frontend)} - {
+    *FIELDS.values(),
+    *("options", "view", "journal", "guessed"),
+}
+"""The fields in which repairs remember earlier calls. No stamp shows them."""
 
 Read = Mapping[VnodeId, Version | None]
 """For each vnode (control plane shard), the state that a frontend read from it.
@@ -101,6 +108,9 @@ class FrontendLog:
 
         Unlogged calls may have added more.
         """
+        self._memory = BLANK
+        """A frontend with the fields of `MEMORY`, as far as the logged calls have set them."""
+        self._is_memory_whole = False
         self._learned: set[RangeId] = set()
         self._states: list[Frontend] = []
         """The states that the frontend may be in; used while its events do not log its state."""
@@ -138,6 +148,8 @@ class FrontendLog:
     def _take_stamped(self, event: Event, seen: Observed, read: Read | None) -> None:
         call = event.prepared if type(event.prepared) is Stamped else stamped_in(event, seen)
         op, before = seen.op, call.before
+        if seen.repairs:
+            call.front = replace(call.front, **{at: getattr(self._memory, at) for at in MEMORY})
         if broken := self._last.compare(event, before, self._learned):
             part = {**FIELDS, "journal": "journal"}.get(broken[0], "view")
             clause = clause_of_state("", f"state.{part}", seen.mode)
@@ -161,7 +173,7 @@ class FrontendLog:
             self._report.tally[KIND_OF[op], ""] += 1
             versions = tuple(each.place for each in (read or {}).values() if each)
             self._refuse(event, KIND_OF[op], outcome, versions or self._last.places(before))
-            self._journal = None
+            self._journal, self._is_memory_whole = None, False
         self._last.keep(call.after, event.place, is_new_view=op in INSTALLS or seen.brings_view)
         if not CALLS[op].is_query:
             self._states = []
@@ -210,14 +222,22 @@ class FrontendLog:
             outcome = judge_call(fronts, seen, check)
         lack = lack_of_stamp(event, before, front) or lack_of_event(event, seen, front)
         if isinstance(outcome, Mismatch):
-            return lack or outcome
+            if changes_of(seen.op, event.header.repairs) and not self._is_memory_whole:
+                return lack or "a repair may remember calls that the log does not show"
+
+            def passes(fewer: Repairs) -> bool:
+                return isinstance(judge_call(fronts, replace(seen, repairs=fewer), check), list)
+
+            repair = blamed(seen.repairs, seen.op, passes)
+            return lack or outcome._replace(clause=(repair or outcome).clause)
         if not lack and not any(as_documented(each, seen, check) for each in fronts):
             self._report.allow(event.place, allowance_of(seen.op))
         return outcome
 
     def _follow(self, event: Event, seen: Observed, front: Frontend) -> None:
-        """Update the frontend's known options and journal, which logged states leave out."""
-        op = seen.op
+        """Update the frontend's known options, journal and memory, which stamps leave out."""
+        op, self._memory = seen.op, front
+        self._is_memory_whole |= op == "open" and event.header.kinds >= CHANGING
         if KIND_OF[op] == "start" and "start" in event.header.kinds:
             self.options = front.options if op == "open" or self.options else None
         if op == "take_journal":
@@ -252,7 +272,7 @@ class FrontendLog:
             changed = self._changed if outcome == self._states else (*self._changed, event.place)
             begun = (self._states or outcome)[0]
             self._planned = planned_after(seen.op, seen.args, begun, outcome[0], self._planned)
-            self._last, self._journal = LastStamps(), None
+            self._last, self._journal, self._is_memory_whole = LastStamps(), None, False
             self._changed, self.options = changed[-2:], outcome[0].options
             is_small = len(outcome) <= STATES and len(outcome[0].journal or ()) < JOURNAL
             self._states = outcome if is_small else []
@@ -339,7 +359,8 @@ def lack_of_event(event: Event, seen: Observed, front: Frontend) -> str:
     """Return why an event is too incomplete to judge its call, or an empty string."""
     if "effects" not in event.fields and CALLS[seen.op].effects and not documented(front, seen):
         return "an event does not list the effects of its call"
-    if seen.mode != "raft" and any(getattr(got, "view", "") == "apply" for _, got in seen.effects):
+    is_applied = any(getattr(got, "view", "") == "apply" for _, got in seen.effects)
+    if is_applied and event.header.brings_views:
         return "a command does not show the view that came with its answer"
     match seen.reply:
         case {"error": ["insufficient_domains", *_]} if front.options.min_domains is None:

@@ -40,6 +40,7 @@ from malachi_model.checker.judge.logs.stores import Store
 from malachi_model.checker.judge.logs.views import Views
 from malachi_model.checker.protocol.environment import CommandEffect, ReadEffect, ReplicateEffect
 from malachi_model.checker.protocol.recorded import ARGUMENTS
+from malachi_model.checker.protocol.repairs import rules_with
 from malachi_model.checker.protocol.terms import MalformedError, count, field, text, wrong
 from malachi_model.reference import vnodes
 from malachi_model.reference.frontend import Options
@@ -184,7 +185,7 @@ class Judge:
         seen = event.prepared.seen if type(event.prepared) is Stamped else observed_in(event)
         read = self._read_by(event, seen) if op in INSTALLS else None
         frontend.take(event, seen, read)
-        if op in INSTALLS and read is None and "before" in event.fields:
+        if op in INSTALLS and read is None and "before" in event.fields and is_as_read(event):
             after = read_stamp(event.fields.get("after", {}), "after", first_stamp(event))
             self._views.installed(event, after, indexes_reached(event, seen))
         if op in PRODUCES:
@@ -294,6 +295,11 @@ class Judge:
             roll = args["roll"]
             segments.of(roll.segment_id, event.until).replicas.add(roll.primary)
             segments.claim(event, roll.segment_id, "fenced", args["end_offset"])
+
+
+def is_as_read(event: Event) -> bool:
+    """Return whether a call installs a view as it was read. A repair may keep newer parts."""
+    return event.name == "open" or "install" not in dict(rules_with(event.header.repairs).around)
 
 
 def indexes_read(event: Event) -> Indexes:

@@ -350,7 +350,7 @@ class LogFile:
             said = "no header comes before the first event, so no kind counts as complete"
             said += "; join rotated files in their order: `cat OLD NEW | malachi-model judge -`"
             self._flawed("header", Exit.UNDETERMINED, number, said)
-            self._header = Header()
+            self._header = Header(repairs=self._report.repairs)
         elif not self._count and self._has_footer:
             self._header = replace(self._header, has_gap=False)  # another recording
         self._count, self._has_events = self._count + 1, True

@@ -128,6 +128,8 @@ class Report:
     """
     kinds: set[str] = field(default_factory=set)
     """The kinds of events that are logged completely, according to at least one header."""
+    repairs: frozenset[str] = frozenset()
+    """The repairs that the user says every node has, beside those that its header names."""
     flaws: dict[str, tuple[Exit, str]] = field(default_factory=dict)
     """For each sort of problem with the log itself, its exit code and its first message."""
     nodes: dict[str, set[str]] = field(default_factory=dict)
@@ -155,6 +157,7 @@ class Report:
 
     def begin(self, header: Header) -> None:
         """Note a header's clock skew, and the kinds of events it says are logged completely."""
+        header.repairs |= self.repairs
         self.kinds |= header.kinds
         self.margin = max(self.margin, 2 * (header.skew or 0))
 

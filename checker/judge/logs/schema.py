@@ -26,6 +26,7 @@ HEADER = line(
     {"format": {"const": FORMAT}},
     kinds=said("The kinds of which the nodes log every event.", array({"enum": list(KINDS)})),
     mode={"enum": list(MODES)},
+    repairs=said("The repairs that the nodes have.", array(WORD)),
     skew_ms=said("By how much a clock is off at most.", COUNT),
     since=TIME,
     time_unit=said("The unit of times that are numbers. The default is ms.", {"enum": list(UNITS)}),

@@ -211,6 +211,9 @@ class Segments:
 
     def _delete_segment(self, event: Event, one: SegmentId) -> None:
         facts = self.of(one, event.until)
+        is_over = facts.deleted and facts.registered and facts.registered[1] < facts.deleted
+        if is_over and not self._has_gap(facts.deleted.time if facts.deleted else inf):
+            return  # [REP-10] a range's last segment stays listed, and may be deleted again
         facts.deleted = event.place
         if facts.sealed and facts.sealed[0] == self._edges.get(one.range_id):
             del self._edges[one.range_id]  # the control plane forgets that edge too

@@ -124,8 +124,8 @@ def tried(event: Event, call: Stamped, options: Options | None) -> Frontend | No
     seen, front, op = call.seen, call.front, event.name
     if op not in ALONE or (op == "take_journal" and call.before.journal) or lacks_range(call):
         return None
-    if op in LEAST and not is_documented(op, seen.args):
-        return None
+    if event.header.repairs or (op in LEAST and not is_documented(op, seen.args)):
+        return None  # a repair may remember earlier calls
     if op in PRODUCES:
         call.options = options or told_options(event)
         front = producing(event, call, call.options)

@@ -42,9 +42,11 @@ from malachi_model.checker.protocol.terms import (
 from malachi_model.reference import vnodes
 from malachi_model.reference.controlplane import Metadata
 from malachi_model.reference.frontend import Frontend, Options
+from malachi_model.reference.repairs import MovedSegment
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import Positions
 from malachi_model.spec.maps import Map
+from malachi_model.spec.values import replace
 from malachi_model.spec.vocabulary import (
     Fencing,
     Group,
@@ -205,7 +207,7 @@ def bare(one: Segment) -> Segment:
     """Return a segment without its size and its times, which no frontend uses."""
     if one.byte_size is None and one.opened_at is None:
         return one
-    return Segment(one.range_id, one.replica_set, one.start_offset, one.state, one.length)
+    return replace(one, byte_size=None, opened_at=None, sealed_at=None)
 
 
 # What a stamp has to show
@@ -344,6 +346,7 @@ def written_range(range_id: RangeId, one: RangeStamp) -> Line:
         ],
         "segments": [
             [each.seq, segment.start_offset, segment.length, list(segment.replica_set)]
+            + ([segment.moves] if isinstance(segment, MovedSegment) else [])
             for each, segment in one.segments
         ],
     }
@@ -391,7 +394,7 @@ SHAPES: Mapping[str, set[tuple[type, ...]]] = {
     "roll": {(int, int, str, each) for each in NUMBER},
     "fence": {(int, int)},
     "block": {(int, int, int, str, list)},
-    "segments": {(int, int, each, list) for each in NUMBER},
+    "segments": {(int, int, each, list, *moves) for each in NUMBER for moves in ((), (int,))},
 }
 
 
@@ -419,7 +422,8 @@ def row_of(term: Any, name: str) -> Any:  # noqa: ANN401 # by the part
             )
         case _:
             state = State.ACTIVE if row[2] is None else State.SEALED
-            return one, Segment(range_id, brokers_of(row[3], name), row[1], state, row[2])
+            parts = range_id, brokers_of(row[3], name), row[1], state, row[2]
+            return one, MovedSegment(*parts, moves=row[4]) if row[4:] else Segment(*parts)
 
 
 @remembered
@@ -492,6 +496,7 @@ def stamp_schema() -> Schema:
 
     number, brokers = or_null(WHOLE), array(WORD)
     block = (COUNT, COUNT, COUNT, form_of(State).schema, array(COUNT))
+    listed = row(f"{ROWS['segments']}, and optionally moves", WHOLE, WHOLE, number, brokers)
     of_range = {
         "range": RANGE.used(),
         "counter": number,
@@ -501,7 +506,7 @@ def stamp_schema() -> Schema:
         "fence": or_null(row(ROWS["fence"], WHOLE, WHOLE)),
         "unrecovered": FLAG,
         "block": or_null(row(ROWS["block"], *block)),
-        "segments": array(row(ROWS["segments"], WHOLE, WHOLE, number, brokers)),
+        "segments": array({**listed, "items": COUNT, "maxItems": 5}),
     }
     topic = line({"name": WORD, "topic": TOPIC.used()}, migrating=FLAG, committed=COMMITTED.used())
     return line({}, ranges=array(line(of_range)), topics=array(topic), journal=number)
