@@ -25,8 +25,6 @@ from malachi_model.checker.search.tables import (
 from malachi_model.checker.search.traces import confirm_dead_end, replay, trace_by
 
 Broken = Law | StepLaw | Accepting
-NOT_MOVED = -1
-"""The value used for "the previous step" in the initial state, which has no previous step."""
 
 
 def report_on(broken: Broken) -> LawReport:
@@ -85,12 +83,12 @@ class Monitor:
             )
         )
 
-    def broken_in(self, row: Row, step: int) -> Law | None:
+    def broken_in(self, row: Row, step: int | None) -> Law | None:
         """Return the first invariant that a state breaks, given that its predecessor broke none.
 
-        `step` is the step that led here; only invariants that read what it writes are evaluated.
+        `step` led here, or is None at the start. Only invariants that read its writes are checked.
         """
-        for law, question in self._laws if step == NOT_MOVED else self._touched[step]:
+        for law, question in self._laws if step is None else self._touched[step]:
             if not question.answer(row):
                 return law
         for name in [name for name, goal in self._goals.items() if goal.answer(row)]:
@@ -318,7 +316,7 @@ class _Walkers:
     def _walked(self, draws: random.Random, run: list[Choice]) -> Found | None:
         self.walks += 1
         successors = self.monitor.successors
-        row, step = self.monitor.tables.initial, NOT_MOVED
+        row, step = self.monitor.tables.initial, None
         entries = successors.entries(row, *successors.nothing)
         while True:
             found = self._found(row, entries, step, run)
@@ -341,7 +339,9 @@ class _Walkers:
         step = enabled[_drawn(draws, len(enabled))]
         return step, _drawn(draws, len(outcomes(entries, step)))
 
-    def _found(self, row: Row, entries: Entries, step: int, run: list[Choice]) -> Found | None:
+    def _found(
+        self, row: Row, entries: Entries, step: int | None, run: list[Choice]
+    ) -> Found | None:
         law = self.monitor.broken_in(row, step)
         if law is not None:
             return Found(law, run)

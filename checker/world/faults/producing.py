@@ -236,10 +236,11 @@ def one_domain_more(options: Options) -> Options:
 
 
 @defect("D84", "produce_plan", "policy", 3, "a_hard_policy_places_nothing_thinly")
-def policy_ignored(original: Planning, front: Frontend, *given: object) -> Plan:
+def policy_ignored(
+    plan: Planning, front: Frontend, topic: TopicName, records: Records, tell: object, *_: object
+) -> Plan:
     """[PLC-14] A frontend ignores the topic's own placement policy."""
-    *plan, _policy = given
-    return original(front, *plan)
+    return plan(front, topic, records, tell)
 
 
 @defect("D81", "set_brokers", "policy", 1, "what_the_membership_says_is_taken_over")

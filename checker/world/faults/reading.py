@@ -1,6 +1,8 @@
 """Defects in how a frontend reads records: single reads, consumers' pages and histories."""
 
 from collections.abc import Callable
+from functools import wraps
+from typing import NamedTuple
 
 from malachi_model.checker.world.faults.controlplane import listing
 from malachi_model.checker.world.faults.rolling import with_counter
@@ -141,48 +143,43 @@ def count_from_request(
     return replace(page, cursor=Cursor(at.source, Offset(at.offset + len(page.records))))
 
 
-def reading_by(
-    original: Paging,
-    given: tuple[object, ...],
-    change: Callable[..., ReadReply],
-) -> Answer:
-    """Call `original`, but pass each of its reads from a store through `change`.
+class StoreRead(NamedTuple):
+    """The arguments of one read from a store."""
 
-    The last item of `given` is the function that reads. `change` takes it, then its arguments.
-    """
-    *before, stores = given
-    return original(*before, lambda *asked: change(stores, *asked))
+    broker: Broker
+    segment_id: SegmentId
+    offset: Offset
+    at_most: Count
+
+
+def by_reads(change: Callable[[Frontend, Count, Stores, StoreRead], ReadReply]) -> Paging:
+    """Turn a function that alters each read from a store into a defect of `read_consume`."""
+
+    @wraps(change)
+    def page(
+        call: Paging, front: Frontend, range_id: RangeId, at: object, most: Count, stores: Stores
+    ) -> Answer:
+        return call(
+            front, range_id, at, most, lambda *read: change(front, most, stores, StoreRead(*read))
+        )
+
+    return page
 
 
 @defect("D55", "read_consume", "read-overrun", 1, BETWEEN)
-def no_clamp(original: Paging, *given: object) -> Answer:
+@by_reads
+def no_clamp(_front: Frontend, most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-6] A read asks a sealed segment for records beyond its recorded length."""
-    most = given[-2]
-    return reading_by(
-        original, given, lambda stores, broker, each, offset, _: stores(broker, each, offset, most)
-    )
+    return stores(*read._replace(at_most=most))
 
 
 @defect("D74", "read_consume", "read", 6, "a_page_keeps_within_its_budget")
-def page_overfull(
-    original: Paging,
-    front: Frontend,
-    range_id: RangeId,
-    cursor: ConsumeCursor,
-    most: Count,
-    *stores: object,
-) -> Answer:
+@by_reads
+def page_overfull(front: Frontend, most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-9] A read asks each segment for a full page, even if the page already has records."""
-    segments = segments_in(front)
-
-    def whole(
-        stores: Stores, broker: Broker, each: SegmentId, offset: Offset, _: Count
-    ) -> ReadReply:
-        edge = edge_of(segments[each])
-        room = most if edge is None else min(most, Count(edge - offset))
-        return stores(broker, each, offset, room)
-
-    return reading_by(original, (front, range_id, cursor, most, *stores), whole)
+    edge = edge_of(segments_in(front)[read.segment_id])
+    room = most if edge is None else min(most, Count(edge - read.offset))
+    return stores(*read._replace(at_most=room))
 
 
 def segments_in(front: Frontend) -> dict[SegmentId, Segment]:
@@ -191,25 +188,18 @@ def segments_in(front: Frontend) -> dict[SegmentId, Segment]:
 
 
 @defect("D57", "read_consume", "read", 3, "a_failed_read_fails_the_page")
-def error_is_eof(original: Paging, *given: object) -> Answer:
+@by_reads
+def error_is_eof(_front: Frontend, _most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-8] A frontend treats a failed read from a store as the end of the data."""
-
-    def hidden(stores: Stores, *asked: object) -> ReadReply:
-        reply = stores(*asked)
-        return Eof() if isinstance(reply, Refusal) else reply
-
-    return reading_by(original, given, hidden)
+    reply = stores(*read)
+    return Eof() if isinstance(reply, Refusal) else reply
 
 
 @defect("D67", "read_consume", "read", 3, "a_page_asks_primaries_alone")
-def last_replica_asked(original: Paging, front: Frontend, *given: object) -> Answer:
+@by_reads
+def last_replica_asked(front: Frontend, _most: Count, stores: Stores, read: StoreRead) -> ReadReply:
     """[RDG-7] A read asks the last replica of a segment instead of its primary."""
-    segments = segments_in(front)
-
-    def last(stores: Stores, _: Broker, each: SegmentId, *asked: object) -> ReadReply:
-        return stores(segments[each].replica_set[-1], each, *asked)
-
-    return reading_by(original, (front, *given), last)
+    return stores(*read._replace(broker=segments_in(front)[read.segment_id].replica_set[-1]))
 
 
 @defect("D58", "read_consume", "read", 1, "a_consumer_never_leaves_the_range_itself")

@@ -12,12 +12,12 @@ from malachi_model.reference.calling import PendingRead
 from malachi_model.reference.controlplane import active_segment
 from malachi_model.reference.frontend import CommandFun, Frontend
 from malachi_model.reference.vnodes import View, metadata_of
-from malachi_model.spec.commands import Command, CommitOffset
+from malachi_model.spec.commands import Command, CommitOffset, Positions
 from malachi_model.spec.maps import Map
 from malachi_model.spec.replies import CommandReply, Failed, Ok, Refusal
 from malachi_model.spec.truth import edge_of
 from malachi_model.spec.values import replace
-from malachi_model.spec.vocabulary import Offset, RangeId, Sequence, VnodeId
+from malachi_model.spec.vocabulary import Group, Offset, RangeId, Sequence, TopicName, VnodeId
 
 Commanded = tuple[Frontend, CommandReply]
 Commanding = Callable[..., Commanded]
@@ -211,13 +211,14 @@ def journal_keeps_failed(original: Commanding, front: Frontend, *given: object) 
 
 
 @defect("D112", "commit_offset", "journal", 1, "a_command_without_an_answer_leaves_the_view")
-def silence_believed(original: Commanding, front: Frontend, *given: object) -> Commanded:
+def silence_believed(
+    call: Commanding, front: Frontend, group: Group, topic: TopicName, at: Positions, tell: object
+) -> Commanded:
     """[RNG-40] A frontend applies a commit to its view although the commit got no answer."""
-    called, reply = original(front, *given)
+    called, reply = call(front, group, topic, at, tell)
     if not isinstance(reply, Failed):
         return called, reply
-    *commit, _tell = given
-    done, _ = vnodes.command(front.view, CommitOffset(*commit))  # type: ignore[arg-type] # as given
+    done, _ = vnodes.command(front.view, CommitOffset(group, topic, at))
     return replace(called, view=done), reply
 
 

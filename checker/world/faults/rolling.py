@@ -1,13 +1,12 @@
 """Defects in how a frontend closes a segment: in rolls, fences and seals."""
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from malachi_model.checker.invariants.projection import listing_in
 from malachi_model.checker.world.faults.controlplane import registers_anywhere
 from malachi_model.checker.world.seeding import change, defect
 from malachi_model.reference import rolling
-from malachi_model.reference.frontend import Frontend, without
+from malachi_model.reference.frontend import CommandFun, Frontend, without
 from malachi_model.reference.vnodes import View, metadata_of
 from malachi_model.spec.commands import Command
 from malachi_model.spec.maps import Map
@@ -30,8 +29,7 @@ Fenced = tuple[Frontend, tuple[Roll, ...]]
 Sending = Callable[..., Fenced]
 Moving = Callable[..., Frontend]
 Listed = Iterable[tuple[SegmentId, Segment]]
-Waiting = TypeVar("Waiting")
-"""The result of a function that checks whether a fence is awaited: a flag, or a range's id."""
+Awaiting = Callable[..., bool]
 ANSWERED = "an_answer_is_recorded_unless_the_view_says_sealed"
 RESENT = "an_owed_roll_is_due_again_past_its_window"
 TILE = "the_segments_of_a_range_tile_its_offsets"
@@ -126,10 +124,16 @@ def keeping_max(before: Frontend, after: Frontend, range_id: RangeId) -> Fronten
 
 
 @defect("D11", "record_fence", "roll", 6, "a_conflict_takes_the_length_on_record")
-def conflict_is_error(original: Recording, front: Frontend, *given: object) -> Recorded:
+def conflict_is_error(
+    original: Recording,
+    front: Frontend,
+    roll: Roll,
+    end: Offset,
+    size: ByteSize,
+    now: Millis,
+    tell: CommandFun,
+) -> Recorded:
     """[ROL-8] If a segment is already sealed, the frontend fails instead of adopting its length."""
-    *seal, tell = given
-    assert callable(tell), "a seal is told to the control plane"
     conflicts: list[AlreadySealed] = []
 
     def listen(view: View, command: Command) -> tuple[View, CommandReply]:
@@ -137,7 +141,7 @@ def conflict_is_error(original: Recording, front: Frontend, *given: object) -> R
         conflicts.extend([reply] if isinstance(reply, AlreadySealed) else [])
         return brought, reply
 
-    recorded: Recorded = original(front, *seal, listen)
+    recorded: Recorded = original(front, roll, end, size, now, listen)
     return (front, conflicts[0]) if conflicts else recorded
 
 
@@ -318,9 +322,11 @@ def fences_move_the_counter(original: Sending, front: Frontend, *given: object) 
 
 
 @defect("D45", "is_awaiting_fence", "roll", 4, "a_fence_is_awaited_only_inside_its_window")
-def wait_unbounded(original: Callable[..., Waiting], front: Frontend, *given: object) -> Waiting:
+def wait_unbounded(
+    original: Awaiting, front: Frontend, range_id: RangeId, head: SegmentId, now: Millis, _: Millis
+) -> bool:
     """[ROL-19, ROL-42] A frontend waits for a fence's answer without any timeout."""
-    return original(front, *given[:-1], Millis(2**40))
+    return original(front, range_id, head, now, Millis(2**40))
 
 
 @defect("D46", "forget_fence", "faults", 3, "a_failed_fence_stays_owed_and_is_awaited_no_longer")
