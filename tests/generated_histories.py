@@ -56,10 +56,15 @@ class Cluster:
         """Each cursor that was answered, and to whom."""
         self.read_whole = []
         """The nodes through which a final reader read every partition from beginning to end."""
+        self.offsets = {}
+        """For each acknowledged produce, the offsets of its records."""
+        self.old = []
+        """The records of an earlier run, with their offsets."""
         self.numbers, self.sent = count(1), 0
         if shape == "a topic used before":
             self.header["topics"] = "used"
-            self.store([self.record(f"old{n}") for n in range(random.randint(1, 3))])
+            records = [self.record(f"old{n}") for n in range(random.randint(1, 3))]
+            self.old = list(zip(records, self.store(records), strict=True))
 
     def history(self):
         """Some steps; then the damage; perhaps more steps; then mostly readings to the end."""
@@ -123,7 +128,7 @@ class Cluster:
         outcomes = ("fail", "lost") + ("ok",) * 3 * (self.shape != "nothing succeeds")
         outcome = self.random.choice(outcomes)
         if outcome == "ok":
-            self.store(records)
+            self.offsets[number] = self.store(records)
             self.acknowledged += records
         elif outcome == "lost":
             self.late.append(records)
@@ -134,11 +139,18 @@ class Cluster:
         if self.late:
             self.store(self.late.pop())
 
-    def store(self, records, nodes=NODES):
+    def stream_of(self, record):
         """Each key has its partition."""
-        for node in nodes:
-            for each in records:
-                self.logs[node, self.streams[-1] if each["key"] == "b" else "0"].append(each)
+        return self.streams[-1] if record["key"] == "b" else "0"
+
+    def store(self, records, nodes=NODES):
+        """Append records; their offsets on the first of the nodes."""
+        offsets = []
+        for each in records:
+            offsets.append(len(self.logs[nodes[0], self.stream_of(each)]))
+            for node in nodes:
+                self.logs[node, self.stream_of(each)].append(each)
+        return offsets
 
     def expire(self):
         """Retention takes the oldest record."""
@@ -192,7 +204,7 @@ class Cluster:
         """One more record is acknowledged, and stored on some nodes."""
         records = [{"key": "a", "value": f"w{len(self.lines)}"}]
         number = self.call("produce", "p", records=records)
-        self.store(records, nodes)
+        self.offsets[number] = self.store(records, nodes)
         if self.shape != "nothing succeeds":
             self.lines.append({"ok": number})
             self.acknowledged += records
@@ -333,12 +345,16 @@ def judged(lines):
     return judge(read(enumerate(lines, 1)))
 
 
-def compared(seed):
-    """Judge the history of a seed, and look for a mistake."""
-    shape = SHAPES[seed % len(SHAPES)]
+def cluster_of(seed):
+    """The cluster of a seed, before anything happens."""
     random = Random(f"damage {seed}")
     damage = "none" if random.random() < 0.2 else random.choice(DAMAGES)
-    cluster = Cluster(seed, damage, shape)
+    return Cluster(seed, damage, SHAPES[seed % len(SHAPES)])
+
+
+def compared(seed):
+    """Judge the history of a seed, and look for a mistake."""
+    cluster = cluster_of(seed)
     lines = cluster.history()
     right, found = history_oracle.verdict(lines), judged(lines)
     said = VERDICTS[found.exit()]
@@ -355,4 +371,4 @@ def compared(seed):
         ),
     }
     mistake = next((text for text, is_made in mistakes.items() if is_made), "")
-    return Compared(shape, damage, right, said, mistake, lines)
+    return Compared(cluster.shape, cluster.damage, right, said, mistake, lines)

@@ -369,7 +369,7 @@ def test_records_of_an_earlier_run_are_left_out_where_the_header_says_so(judge):
 
 
 @pytest.mark.parametrize("fault", [None, "lost", "all lost", "swapped", "doubled", "a stranger"])
-def test_equal_values_of_an_earlier_run_change_no_verdict(judge, fault):
+def test_equal_values_of_an_earlier_run_are_left_out_for_kafka_alone(judge, fault):
     random, old = Random(f"used {fault}"), [(at, f"v{at}") for at in range(5)]
     for _ in range(8):
         told = foreign.story(random, fault)
@@ -377,7 +377,7 @@ def test_equal_values_of_an_earlier_run_change_no_verdict(judge, fault):
         told.early, told.late = [], [*old, *((at + 5, value) for at, value in told.late)]
         kafka = "--complete", foreign.producer_log(told), consumer_log(told.late, told.pages, 0)
 
-        assert judge(*kafka)[0] == judge(foreign.operations(told))[0] == bool(fault), told
+        assert (judge(*kafka)[0], judge(foreign.operations(told))[0]) == (bool(fault), 1), told
 
 
 @pytest.mark.parametrize(("name", "line"), [("p.log", 1), ("p.log", 6), ("c.log", 4)])
@@ -427,7 +427,7 @@ def test_long_values_and_names_are_shortened_and_still_told_apart(judge, form):
     histories = [
         [whole(*calls, page(1, one, other, key=one))],
         [producer(stored(one, 0)), consumer_log([(0, other)], [1], 0)],
-        [THREE.replace("[2 2]", f'[2 "{one}"]') + polled(1, f'[2 "{other}"]')],
+        [THREE.replace(" 2]", f' "{one}"]') + polled(1, f'[2 "{other}"]')],
     ]
 
     for given in histories:

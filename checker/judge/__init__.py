@@ -2,6 +2,6 @@
 
 `formats` detects a file's format. `history` parses the native format. `records` keeps what was
 sent, `readings` chains the pages that each reader received, and `streams` and `ends` compare the
-two. `jepsen` and `kafka` read logs that have offsets, which `partitions` judges. `verdict` runs
-either judge, both collect `anomalies`, and `report` prints the result.
+two. `jepsen` and `kafka` read logs that have offsets, which `envelopes` unwraps and `partitions`
+judges. `verdict` runs either judge, both collect `anomalies`, and `report` prints the result.
 """

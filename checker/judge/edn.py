@@ -30,15 +30,18 @@ TAG = re.compile(r"#([A-Za-z][\w.*+!?$%&=<>/-]*)")
 BUILT_IN = frozenset({"inst", "uuid"})
 CLOSING = {"[": "]", "(": ")"}
 
+Lines = Iterator[tuple[int, bytes]]
 
-def forms(source: Source) -> Iterator[tuple[int, Any]]:
+
+def forms(source: Source, lines: Lines | None = None) -> Iterator[tuple[int, Any]]:
     """Yield each top-level EDN value of a file, with its line number.
 
-    If the file is a single vector, yield its elements instead. Raises HistoryError.
+    If the file is a single vector, yield its elements instead. `lines` replaces the file's own
+    lines. Raises HistoryError.
     """
     piece: list[tuple[int, str]] = []
     size = 0
-    for line, text in texts(source):
+    for line, text in texts(source, lines or source.lines(WHOLE_BYTES)):
         piece.append((line, text))
         size += len(text)
         if size > PIECE:
@@ -47,12 +50,12 @@ def forms(source: Source) -> Iterator[tuple[int, Any]]:
     yield from parsed_piece(source, piece)
 
 
-def texts(source: Source) -> Iterator[tuple[int, str]]:
+def texts(source: Source, lines: Lines) -> Iterator[tuple[int, str]]:
     """Yield the line number and unparsed text of each top-level EDN value.
 
     Raises HistoryError.
     """
-    text = joined(source.lines(WHOLE_BYTES))
+    text = joined(lines)
     at, end = 0, len(text.rstrip())
     if opening := OPENING.match(text):
         closing = CLOSING[opening[1]]

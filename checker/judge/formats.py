@@ -2,6 +2,7 @@
 
 import csv
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum, auto
 from typing import Any
@@ -42,6 +43,11 @@ INDENTED = re.compile(r"\s*\{[ \r]*\n")
 """Matches the start of a JSON object that spans several lines, as jq prints it."""
 JSON_OBJECT = re.compile(r'\s*\[?\s*\{\s*"')
 """Matches the start of a JSON object, alone or in an array."""
+CLUE = re.compile(
+    rf"(?P<VERIFIABLE>{kafka.EVENT})|(?P<JEPSEN_EDN>:f[\s,]+:(?:send|poll|txn)\b)"
+    r'|(?P<JEPSEN_JSON>"f\\*"\s*:\s*\\*":?(?:send|poll|txn)\b)'.encode()
+)
+"""Matches an event or an operation of another tool, in a group that is named after its `Kind`."""
 PACKED: Mapping[bytes, str] = {
     b"\x1f\x8b": "a gzip archive: unpack it first",
     b"\x28\xb5\x2f\xfd": "a Zstandard archive: unpack it first",
@@ -92,10 +98,14 @@ The most specific pattern comes first.
 def kind_of(source: Source) -> Kind:
     """Detect the format of a file. Raises HistoryError for an unsupported format."""
     head = source.head()
+    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
+    found = next(objects_in(text), None)
+    is_ours = str((found or {}).get("format")).startswith("malachi-") or is_native_json(text)
+    if not is_ours and "\0" not in text and (kind := kind_of_lines(source)):
+        return kind
     for magic, said in PACKED.items():
         if head.startswith(magic):
             raise unread(source, said)
-    text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
     if "\0" in text:
         raise unread(source, BINARY)
     first = next((line for line in text.splitlines() if line.strip()), "").strip()
@@ -105,16 +115,29 @@ def kind_of(source: Source) -> Kind:
         return Kind.JEPSEN_EDN
     if ARRAY.match(text):
         return kind_of_start(source, text)
-    found = next(objects_in(text), None)
-    is_history = found is not None and ("format" in found or found.keys() >= {"type", "process"})
-    # Any number of other lines may come before the first event of a Kafka tool.
-    if not is_history and any(kafka.EVENT.search(line) for _, line in source.lines(WHOLE_BYTES)):
-        return Kind.VERIFIABLE
     if found is not None:
         return kind_of_object(source, found)
     if first.startswith(("{", "[")):
         return kind_of_start(source, text)
     raise unread(source, kind_of_text(text))
+
+
+def kind_of_lines(source: Source) -> Kind | None:
+    """Return the tool whose lines a file has, whatever other lines are among them, or None.
+
+    Raises HistoryError if several lines are of a second tool: they would not be judged.
+    """
+    clues = (CLUE.search(line) for _, line in source.lines(WHOLE_BYTES))
+    counts = Counter(each.lastgroup or "" for each in clues if each).most_common()
+    if any(count > 1 for _, count in counts[1:]):
+        said = "mixes the formats of several tools: put each into a file of its own"
+        raise HistoryError(f"{source.name} {said}")
+    return Kind[counts[0][0]] if counts else None
+
+
+def is_native_json(text: str) -> bool:
+    """Return whether a text begins as a history of ours in an array, or with indented objects."""
+    return bool(ARRAY.match(text) or INDENTED.match(text)) and FORMAT in text.replace("\\/", "/")
 
 
 def objects_in(text: str) -> Iterator[dict[str, Any]]:
@@ -151,7 +174,7 @@ def kind_of_start(source: Source, text: str) -> Kind:
     That value may be invalid, or longer than `text`.
     """
     is_json = ARRAY.match(text) or INDENTED.match(text)
-    if is_json and FORMAT in text.replace("\\/", "/"):
+    if is_native_json(text):
         return Kind.NATIVE
     if is_json and re.search(r'"type"\s*:\s*":?(invoke|info)"', text):
         return Kind.JEPSEN_JSON
@@ -202,6 +225,8 @@ def named_kind(source: Source, tool: str) -> Kind:
     """Return a file's format when the user has named its tool: `history`, `kafka` or `jepsen`."""
     if tool != "jepsen":
         return Kind.VERIFIABLE if tool == "kafka" else Kind.NATIVE
+    if (kind := kind_of_lines(source)) and kind is not Kind.VERIFIABLE:
+        return kind
     head = source.head()
     text = head.decode(encoding_of(head), "replace").removeprefix("\ufeff")
     return Kind.JEPSEN_JSON if JSON_OBJECT.match(text) else Kind.JEPSEN_EDN
@@ -234,6 +259,4 @@ def judge_files(
         return judge(events(source))
     from malachi_model.checker.judge import jepsen  # noqa: PLC0415 - slow to import, and rare
 
-    if kind is Kind.JEPSEN_EDN:
-        return jepsen.judge_edn(source, is_complete=is_complete)
-    return jepsen.judge(source, source.values(), is_complete=is_complete)
+    return jepsen.judge_file(source, is_edn=kind is Kind.JEPSEN_EDN, is_complete=is_complete)

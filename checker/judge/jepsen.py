@@ -4,6 +4,7 @@ Two entries of the same process begin and end an operation. Sends and polls carr
 continues where its last poll ended, until it is reassigned keys or an operation fails.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -12,28 +13,92 @@ from typing import Any
 from malachi_model.checker.judge import partitions
 from malachi_model.checker.judge.anomalies import Client, Outcome, Sighting, Spot, Verdict, brief
 from malachi_model.checker.judge.edn import forms, name_of
+from malachi_model.checker.judge.envelopes import Object, parts
 from malachi_model.checker.judge.partitions import Log, Page, Run, Sent
-from malachi_model.checker.judge.sources import HistoryError, Source
+from malachi_model.checker.judge.sources import WHOLE_BYTES, HistoryError, Source
+from malachi_model.checker.wording import counted
 
 OUTCOMES: Mapping[str, Outcome] = {"ok": "ok", "fail": "fail", "info": "lost"}
 TRANSACTIONS = frozenset({"send", "poll", "txn"})
 ASSIGNMENTS = frozenset({"assign", "subscribe"})
-OTHERS = frozenset({"debug-topic-partitions"})
+KNOWN = TRANSACTIONS | ASSIGNMENTS | {"crash", "debug-topic-partitions"}
 EMPTY_POLLS = 3
 """After this many empty polls in a row, a process counts as having read to the end."""
+
+FIELD = re.compile(r"(?<![\w:]):(type|process)[\s,]")
+BEGINNING = re.compile(r"\{\s*:")
+REMAINS = re.compile(
+    rf'(:f |"f\\*":)\s*[\\":]+({"|".join(KNOWN)})\b|(:type |"type\\*":)\s*[\\":]+invoke\b'
+)
+"""Matches what is left of a damaged operation, or of one that spans several lines."""
+PUNCTUATION = re.compile(r"[\s\[\](),]*(#[\w./-]+\s*)?")
+"""Matches what a history itself may have around an operation."""
 
 Operation = Mapping[str, Any]
 
 
-def judge_edn(source: Source, *, is_complete: bool) -> Verdict:
-    """Judge a history in EDN. Raises HistoryError."""
-    found = (
-        (line, {name_of(key): value for key, value in form.items()})
-        if isinstance(form, Mapping)
-        else (line, form)
-        for line, form in forms(source)
-    )
-    return judge(source, found, is_complete=is_complete)
+def judge_file(source: Source, *, is_edn: bool, is_complete: bool) -> Verdict:
+    """Judge a history, or a log that has one operation a line. Raises HistoryError."""
+    try:
+        found = in_edn(forms(source)) if is_edn else source.values()
+        return judge(source, found, is_complete=is_complete)
+    except HistoryError:
+        log = Printed(source)
+        if not (log.has_other_text and (log.edn if is_edn else log.json)):
+            raise
+    if log.damaged:
+        raise source.error(log.damaged, "it has only a part of an operation, or a damaged one")
+    found = in_edn(forms(source, iter(log.edn))) if is_edn else iter(log.json)
+    verdict = judge(source, found, is_complete=is_complete)
+    if skipped := log.lines - len({line for line, _ in (log.edn if is_edn else log.json)}):
+        verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an operation")
+    return verdict
+
+
+def in_edn(found: Iterable[tuple[int, Any]]) -> Iterator[tuple[int, Any]]:
+    """Yield EDN values with their lines. The keys of each operation become strings."""
+    for line, form in found:
+        is_map = isinstance(form, Mapping)
+        yield line, {name_of(key): value for key, value in form.items()} if is_map else form
+
+
+class Printed:
+    """The operations in a log that has prefixes, wrappers or other lines. Raises HistoryError."""
+
+    def __init__(self, source: Source) -> None:
+        self.json: list[tuple[int, Object]] = []
+        self.edn: list[tuple[int, bytes]] = []
+        self.lines = 0
+        self.damaged = 0
+        """The first line that has a part of an operation, or 0."""
+        self.has_other_text = False
+        for number, line in source.lines(WHOLE_BYTES):
+            self.lines += 1
+            if line.lstrip().startswith(b";") or line.strip() in {b"[", b"("}:
+                continue  # a comment, or the beginning of a history that is one list
+            before = len(self.json) + len(self.edn)
+            for content, context in parts(line, is_operation):
+                self.has_other_text |= not PUNCTUATION.fullmatch(context)
+                if isinstance(content, str):
+                    self._take(number, content, is_last=not line.endswith(b"\n"))
+                else:
+                    self.json.append((number, content))
+            if before == len(self.json) + len(self.edn):
+                if REMAINS.search(line.decode(errors="replace")):
+                    self.damaged = self.damaged or number
+                self.has_other_text |= self.damaged != number
+
+    def _take(self, number: int, text: str, *, is_last: bool) -> None:
+        begun = BEGINNING.search(text)
+        if begun and set(FIELD.findall(text, begun.start())) == {"type", "process"}:
+            end = len(text) if text.rfind("{") > text.rfind("}") else text.rfind("}") + 1
+            form = text[begun.start() : end].rstrip() + "\n"
+            self.edn.append((number, form.encode("utf-8", "surrogateescape")))
+            text = text[: begun.start()]
+        if REMAINS.search(text) or (is_last and text.count("{") > text.count("}")):
+            self.damaged = self.damaged or number
+        else:
+            self.has_other_text |= not PUNCTUATION.fullmatch(text)
 
 
 def judge(source: Source, operations: Iterable[tuple[int, Any]], *, is_complete: bool) -> Verdict:
@@ -59,14 +124,23 @@ class Position:
     """The progress of one process in reading one key."""
 
     run: Run
+    polls: list[tuple[int, Spot]]
+    """The start time and the last line of each poll, while the process has this position.
+
+    All keys of the process share the list, so a poll costs nothing for a key without records.
+    """
+    since: int = 0
+    """The index of the first poll after the last one that returned records of this key."""
     time: int = 0
     """The time at which the process started to read the key from its beginning."""
-    empty: int = 0
-    """The number of empty polls in a row, up to the latest poll."""
-    empty_since: int = 0
-    """The time at which the current series of empty polls began."""
-    polled: Spot | None = None
-    """The input line of the process's latest poll that returned no records."""
+
+
+@dataclass(slots=True)
+class Consumer:
+    """The positions of one process, until it is reassigned keys or an operation fails."""
+
+    positions: dict[str, Position] = field(default_factory=dict)
+    polls: list[tuple[int, Spot]] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -80,16 +154,17 @@ class Key:
     finals: dict[Client, Position] = field(default_factory=dict)
     """For each process, how far its latest read from the beginning of the key has come."""
 
-    def log(self, name: str) -> Log:
+    def log(self, name: str, *, unlogged: bool) -> Log:
         """Return the sends and reads of this key as a `Log`.
 
         A read counts as complete only if it ended with `EMPTY_POLLS` empty polls after the last
         successful send.
         """
         for each in self.finals.values():
-            if each.empty >= EMPTY_POLLS and each.empty_since > self.acknowledged:
-                each.run.end, each.run.ended = each.polled, each.empty_since
-        return Log(f"key {name}", self.sent, self.runs)
+            is_idle = len(each.polls) - each.since >= EMPTY_POLLS
+            if is_idle and (began := each.polls[each.since][0]) > self.acknowledged:
+                each.run.end, each.run.ended = each.polls[-1][1], began
+        return Log(f"key {name}", self.sent, self.runs, unlogged)
 
 
 class History:
@@ -98,10 +173,11 @@ class History:
     def __init__(self, source: Source) -> None:
         self._source = source
         self._keys: defaultdict[str, Key] = defaultdict(Key)
-        self._open: dict[int, tuple[int, int, Operation]] = {}
-        self._positions: defaultdict[int, dict[str, Position]] = defaultdict(dict)
-        self._subscribed: set[int] = set()
-        self._others: set[str] = set()
+        self._open: dict[str, tuple[int, int, Operation]] = {}
+        self._consumers: defaultdict[str, Consumer] = defaultdict(Consumer)
+        self._subscribed: set[str] = set()
+        self._others: dict[str, int] = {}
+        """The names of the operations that the workload does not have, with their first lines."""
         self._is_kafka = False
         self._time = 0
         self._verdict = Verdict()
@@ -113,9 +189,10 @@ class History:
         if not isinstance(entry, Mapping):
             raise TypeError("it is not a map")
         self._time += 1
-        who, kind = entry["process"], name_of(entry["type"])
-        if type(who) is not int:
-            self._verdict.faults += 1  # the nemesis
+        who, kind = name_of(entry["process"]), name_of(entry["type"])
+        is_note = type(entry["process"]) is not int and kind == "info" and who not in self._open
+        if (is_note or who == "nemesis") and name_of(entry.get("f")) not in TRANSACTIONS:
+            self._verdict.faults += 1
             return
         if kind == "invoke":
             if who in self._open:
@@ -128,36 +205,49 @@ class History:
             raise ValueError(f"process {who} ends an operation that it did not begin")
         self._ended(who, line, kind, entry)
 
-    def _ended(self, who: int, line: int, kind: str, entry: Operation) -> None:
+    def _ended(self, who: str, line: int, kind: str, entry: Operation) -> None:
         began_line, began, asked = self._open.pop(who)
         name = name_of(asked["f"])
-        if name in TRANSACTIONS:
-            self._is_kafka = True
-            self._sent(Spot(began_line), began, asked, kind, entry, Spot(line))
-            if name != "send":
-                self._polled(who, Spot(line), began, kind, {**asked, **entry})
-        elif name in ASSIGNMENTS or name == "crash":
+        if name not in KNOWN:
+            self._others.setdefault(name, began_line)
             self._leave(who)
-            if name == "subscribe":
-                self._subscribed.add(who)
-            elif name == "assign" and kind == "ok":
-                self._subscribed.discard(who)
-                if asked.get("seek-to-beginning?"):
-                    self._begin(who, client_of(asked), map(name_of, asked["value"]))
-        elif name not in OTHERS:
-            self._others.add(name)
+        elif name_of(entry.get("f", name)) != name:
+            raise ValueError(f"process {who} began {name} and ends {name_of(entry['f'])}")
+        elif name in TRANSACTIONS:
+            self._is_kafka = True
+            steps = steps_of(asked, entry)
+            self._sent(Spot(began_line), began, asked, kind, steps, Spot(line))
+            if kind != "ok" and name != "send":
+                self._leave(who)
+            if name == "poll" or any(name_of(each[0]) == "poll" for each in steps):
+                self._polled(who, Spot(line), began, kind, {**asked, **entry, "value": steps})
+            elif any(rebalanced(entry)):
+                self._leave(who)
+        elif name in ASSIGNMENTS or name == "crash":
+            self._assigned(who, name, kind, asked)
 
-    def _begin(self, who: int, reader: Client, keys: Iterable[str]) -> None:
+    def _assigned(self, who: str, name: str, kind: str, asked: Operation) -> None:
+        """Record an operation after which a process reads other keys, or from other offsets."""
+        self._leave(who)
+        if name == "subscribe":
+            self._subscribed.add(who)
+        elif name == "assign" and kind == "ok":
+            self._subscribed.discard(who)
+            if asked.get("seek-to-beginning?"):
+                self._begin(who, client_of(asked), map(name_of, asked["value"]))
+
+    def _begin(self, who: str, reader: Client, keys: Iterable[str]) -> None:
         """Note that a process starts to read each of these keys from its beginning."""
+        consumer = self._consumers[who]
         for key in keys:
-            position = Position(Run(reader, is_from_start=True), self._time)
-            self._positions[who][key] = position
+            position = Position(Run(reader, is_from_start=True), consumer.polls, time=self._time)
+            consumer.positions[key] = position
             self._keys[key].runs.append(position.run)
             self._keys[key].finals[reader] = position
 
-    def _leave(self, who: int) -> None:
+    def _leave(self, who: str) -> None:
         """Forget a process's positions, because its next poll may start at any offset."""
-        self._positions.pop(who, None)
+        self._consumers.pop(who, None)
 
     def _sent(
         self,
@@ -165,12 +255,10 @@ class History:
         began: int,
         asked: Operation,
         kind: str,
-        entry: Operation,
+        steps: Sequence[Any],
         end: Spot | None,
     ) -> None:
         """Record the sends of an operation, with their offsets if the answer has them."""
-        answers = entry.get("value") or ()
-        steps = asked.get("value") or ()
         names = {name_of(each[0]) for each in steps} or {name_of(asked["f"])}
         for name, op in (("send", "produce"), ("poll", "consume")):
             if name in names:
@@ -182,50 +270,44 @@ class History:
             if name != "send":
                 raise ValueError(f"{name} is neither send nor poll")
             offset, value = pair_of(each[2])
-            if at < len(answers) and name_of(answers[at][0]) == "send":
-                offset, value = pair_of(answers[at][2])
             sent = Sent(client_of(asked), name_of(value), spot, OUTCOMES[kind], offset)
-            sent.began, sent.answered = began, end
+            sent.began, sent.answered, sent.index = began, end, at
             key = self._keys[name_of(each[1])]
             key.sent.append(sent)
             if kind == "ok":
                 sent.ended = key.acknowledged = self._time
 
-    def _polled(self, who: int, spot: Spot, began: int, kind: str, entry: Operation) -> None:
+    def _polled(self, who: str, spot: Spot, began: int, kind: str, entry: Operation) -> None:
         """Record the polls of an operation. After a failure, the process's position is unknown."""
-        if kind != "ok":
-            self._leave(who)
-            return
         moved, reader = set(rebalanced(entry)), client_of(entry)
-        positions = self._positions[who]
-        self._last[reader] = Sighting(spot, reader, "")
-        given = set()
+        consumer = self._consumers[who]
+        positions = consumer.positions
+        if kind == "ok":
+            consumer.polls.append((began, spot))
+            self._last[reader] = Sighting(spot, reader, "")
         for key, cells in polls(entry):
-            given.add(key)
             runs = self._keys[key].runs
             if key in moved:
                 runs += (Run(reader, pages=[Page(spot, [one], self._time)]) for one in cells)
-                continue
-            if key not in positions:
-                positions[key] = Position(Run(reader))
-                runs.append(positions[key].run)
-            positions[key].run.pages.append(Page(spot, cells, self._time))
-            positions[key].empty = 0
-        for key in positions.keys() - given:
-            position = positions[key]
-            position.empty, position.polled = position.empty + 1, spot
-            if position.empty == 1:
-                position.empty_since = began
-        if moved or who in self._subscribed:
+            else:
+                if key not in positions:
+                    positions[key] = Position(Run(reader), consumer.polls)
+                    runs.append(positions[key].run)
+                positions[key].run.pages.append(Page(spot, cells, self._time))
+            if key in positions:
+                positions[key].since = len(consumer.polls)
+        if moved or who in self._subscribed or kind != "ok":
             self._leave(who)
 
     def verdict(self, *, is_complete: bool) -> Verdict:
         """Judge the entries collected so far. Raises HistoryError."""
         for line, began, asked in self._open.values():
             try:
-                if name_of(asked["f"]) in TRANSACTIONS:
+                if (name := name_of(asked["f"])) in TRANSACTIONS:
                     self._is_kafka = True
-                    self._sent(Spot(line), began, asked, "info", {}, None)
+                    self._sent(Spot(line), began, asked, "info", steps_of(asked, {}), None)
+                elif name not in KNOWN:
+                    self._others.setdefault(name, line)
             except (LookupError, RecursionError, TypeError, ValueError):
                 raise self._source.error(
                     line, "it is not an operation of the kafka workload"
@@ -238,7 +320,14 @@ class History:
             )
         verdict = self._verdict
         verdict.events = self._time
-        logs = [key.log(name) for name, key in self._keys.items()]
+        if self._others:
+            line, name = min((line, name) for name, line in self._others.items())
+            more = f" (and {len(self._others) - 1:,} more)" if len(self._others) > 1 else ""
+            verdict.unclear.append(
+                f"line {line}: {brief(name)}{more} is no operation of the kafka workload, and may "
+                "have sent or read records: rename it, or remove it if it does neither"
+            )
+        logs = [key.log(name, unlogged=bool(self._others)) for name, key in self._keys.items()]
         for key in self._keys.values():
             finals = [each for each in key.finals.values() if each.time > key.acknowledged]
             verdict.final_readings += len({*finals, *filter(is_finished, key.finals.values())})
@@ -260,7 +349,33 @@ def is_finished(position: Position) -> bool:
 def client_of(entry: Operation) -> Client:
     """Return the process of an operation, with its node if the entry names one."""
     node = entry.get("node")
-    return Client(f"process {entry['process']}", None if node is None else name_of(node))
+    return Client(f"process {name_of(entry['process'])}", None if node is None else name_of(node))
+
+
+def is_operation(found: Object) -> bool:
+    """Return whether a JSON object in a log is an operation."""
+    return found.keys() >= {"type", "process"} and ("f" in found or "value" in found)
+
+
+def steps_of(asked: Operation, entry: Operation) -> list[Any]:
+    """Return the sends and polls of an operation, each with its result if the answer has one.
+
+    Raises ValueError if the answer is about other steps than the request.
+    """
+    steps, answers = asked.get("value") or (), entry.get("value") or ()
+    is_list = isinstance(answers, Sequence) and not isinstance(answers, str)
+    if not is_list and name_of(entry["type"]) != "ok":
+        return list(steps)  # the value is an error
+    for step, answer in zip(steps, answers, strict=False):
+        if subject_of(step) != subject_of(answer):
+            raise ValueError(f"it answers {subject_of(answer)}, and not {subject_of(step)}")
+    return [*answers, *steps[len(answers) :]]
+
+
+def subject_of(step: Sequence[Any]) -> str:
+    """Return what a step does, without its result."""
+    name = name_of(step[0])
+    return f"send {name_of(step[1])} {name_of(pair_of(step[2])[1])}" if name == "send" else name
 
 
 def rebalanced(entry: Operation) -> Iterator[str]:

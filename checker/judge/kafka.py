@@ -7,14 +7,13 @@ producer stopped, and only offsets show the order between the records of two pro
 import re
 from bisect import bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-import orjson
-
 from malachi_model.checker.judge import partitions
 from malachi_model.checker.judge.anomalies import NEVER, Client, Sighting, Spot, Verdict, brief
+from malachi_model.checker.judge.envelopes import Object, Writers, parts
 from malachi_model.checker.judge.history import content, shown
 from malachi_model.checker.judge.partitions import Log, Page, Run, Sent
 from malachi_model.checker.judge.sources import HistoryError, Source
@@ -32,11 +31,13 @@ NAMES = PRODUCER | CONSUMER | BOTH
 SHARED = "offsets_acknowledged"
 """The event name that shows a consumer to be in a Kafka share group, which keeps no order."""
 PRODUCING = Client("a producer")
-EVENT = re.compile(rb'"name\\?"\s*:\s*\\?"(?:%b)\\?"' % "|".join([*NAMES, SHARED]).encode())
-"""Matches the event name in a log line, even if the line's JSON is escaped inside a string."""
-COLOUR = re.compile(rb"\x1b\[[0-9;]*m")
-CONTAINER = re.compile(rb"\s*(?:([\w.-]+) +\| |\[(pod/[^\]]+)\] )")
-"""Matches the container name that Docker Compose or kubectl puts before a log line."""
+EVENT = r'"name\\*"\s*:\s*\\*"(?:{})\\*"'.format("|".join([*NAMES, SHARED]))
+"""The pattern of the event name in a log line, even if its JSON is escaped inside a string."""
+REMAINS = re.compile(
+    EVENT + r'|\{"timestamp":\s*\d+(,\s*"(n|$)|,?\s*$)|"partition":\s*\d+,\s*"offset":\s*\d+\}'
+)
+"""Matches what is left of a damaged event: its name, its beginning or its end."""
+OF_RECORD = frozenset({"timestamp", "name", "key", "value", "topic", "partition", "offset"})
 
 
 def judge(sources: Iterable[Source], *, is_complete: bool) -> Verdict:
@@ -50,54 +51,59 @@ def judge(sources: Iterable[Source], *, is_complete: bool) -> Verdict:
 def read(logs: "Logs", source: Source) -> None:
     """Read every event of a file into `logs`. The file may mix the logs of several containers."""
     tools: dict[str, OneLog] = {}
-    skipped = 0
+    writers, skipped = Writers(), 0
     for number, line in source.lines():
-        found = event_in(source, number, line)
-        if found is None:
-            skipped += 1
-            is_cut = b"{" in line and not line.rstrip().endswith(b"}") and not line.endswith(b"\n")
-            if is_cut and any(each.is_sending for each in tools.values()):
-                said = f"{source.name} ends in the middle of line {number}"
-                logs.verdict.unclear.append(f"{said}, which may acknowledge a record")
-            continue
-        container, event = found
-        if container not in tools:
-            tools[container] = OneLog(logs, source, container)
-        try:
-            tools[container].take(number, event)
-        except (AttributeError, KeyError, TypeError) as error:
-            named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
-            said = f"it is no event of Kafka's verifiable tools: {named}"
-            raise source.error(number, said) from None
+        found = list(events_in(source, number, line))
+        skipped += not found
+        for context, event in found:
+            writer = writers.name(context, number, is_start=event["name"] == "startup_complete")
+            if writer not in tools:
+                tools[writer] = OneLog(logs, source, writer)
+            try:
+                tools[writer].take(number, event)
+            except (AttributeError, KeyError, TypeError) as error:
+                named = f"{error} is missing" if isinstance(error, KeyError) else str(error)
+                said = f"it is no event of Kafka's verifiable tools: {named}"
+                raise source.error(number, said) from None
+        is_cut = not line.endswith(b"\n") and b"{" in line and not line.rstrip().endswith(b"}")
+        if is_cut and any(each.is_sending for each in tools.values()):
+            said = f"{source.name} ends in the middle of line {number}"
+            logs.verdict.unclear.append(f"{said}, which may acknowledge a record")
+    if not tools:
+        said = "has no event of Kafka's verifiable tools: give the output of the tool"
+        raise HistoryError(f"{source.name} {said}")
     for each in tools.values():
         each.end()
     if skipped:
         logs.verdict.notes.append(f"{source.name}: {counted(skipped, 'line')} without an event")
 
 
-def event_in(source: Source, number: int, line: bytes) -> tuple[str, dict[str, Any]] | None:
-    """Return the container name and the event of a line, or None if it has no event.
+def events_in(source: Source, number: int, line: bytes) -> Iterator[tuple[str, Object]]:
+    """Yield each event of a line, after the context that tells who wrote it.
 
-    Raises HistoryError. The tools log other text between their events, and a log collector may put
-    a prefix before each line.
+    The tools log other text between their events. Raises HistoryError for a damaged event, unless
+    the file ends in the middle of it.
     """
-    line = COLOUR.sub(b"", line)
-    prefix, brace, rest = line.partition(b"{")
-    if not brace or (prefix.strip() and not EVENT.search(line)):
-        return None
-    try:
-        found = orjson.loads(brace + rest)
-    except orjson.JSONDecodeError:
-        if line.endswith(b"\n"):
-            raise source.error(number, "it is not JSON") from None
-        return None
-    name, inner = found.get("name"), found.get("log")
-    if name is None and isinstance(inner, str):  # Docker's json-file
-        return event_in(source, number, inner.encode())
-    if not isinstance(name, str) or (name not in NAMES and name != SHARED):
-        return None
-    container = CONTAINER.match(prefix)
-    return (container[1] or container[2]).decode("utf-8", "replace") if container else "", found
+    for found, context in parts(line, lambda each: is_event(each) or is_record(each)):
+        if isinstance(found, str):
+            if REMAINS.search(found) and (line.endswith(b"\n") or line.rstrip().endswith(b"}")):
+                raise source.error(number, "it is not JSON")
+        elif is_event(found):
+            yield context, found
+        else:
+            said = f"it has a record, and {shown(found.get('name'))} is no event"
+            raise source.error(number, f"{said} of Kafka's verifiable tools")
+
+
+def is_event(found: Object) -> bool:
+    """Return whether an object has the name of one of the tools' events."""
+    name = found.get("name")
+    return isinstance(name, str) and (name in NAMES or name == SHARED)
+
+
+def is_record(found: Object) -> bool:
+    """Return whether an object has the fields of a sent or delivered record, and no others."""
+    return {"topic", "value"} <= found.keys() <= OF_RECORD
 
 
 class Stop(NamedTuple):
@@ -135,6 +141,8 @@ class Logs:
     """For each consumer, the location of the last line that it logged."""
     open_producers: set[str] = field(default_factory=set)
     """The files in which a producer may have sent records that it did not log."""
+    open_topics: set[str | None] = field(default_factory=set)
+    """The topics of those producers; None for a producer that logged no send."""
 
     def judged(self, *, is_complete: bool) -> Verdict:
         """Judge the partitions. Raises HistoryError."""
@@ -151,13 +159,15 @@ class Logs:
         self._place_uncertain()
         logs, verdict = [], self.verdict
         unclear: list[str] = []
-        unlogged = bool(self.open_producers), len(self.producers) > 1
         for partition in sorted(self.sent.keys() | self.runs.keys()):
             name = f"{partition[0]}-{partition[1]}"
-            logs.append(Log(name, self.sent[partition], self.runs[partition], *unlogged))
+            log = Log(name, self.sent[partition], self.runs[partition], topic=partition[0])
+            log.unlogged = not self.open_topics.isdisjoint((partition[0], None))
+            log.counted_alike = len(self.producers) > 1
+            logs.append(log)
             if is_complete and partition in self.acknowledged:
                 stops = self.stops[partition]
-                unclear += judge_stops(logs[-1], stops, self.acknowledged[partition])
+                unclear += judge_stops(log, stops, self.acknowledged[partition])
         if unclear:
             more = f" (and {len(unclear) - 1:,} more)" if len(unclear) > 1 else ""
             verdict.unclear.append(
@@ -221,10 +231,11 @@ def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
     """Decide for each stopped consumer whether it should have read a partition to its end.
 
     If so, its `Run` is marked as ended. Returns a sentence for each stop that stays undecided. Each
-    stop is compared with all reads of the partition, whenever they happened, so their order does
-    not matter. `acknowledged` is the time of the partition's last acknowledgement.
+    stop is compared with all reads of the partition, so the order of the files does not matter.
+    `acknowledged` is the time of the partition's last acknowledgement.
     """
-    firsts = sorted(run.first for run in log.runs)
+    runs = sorted(log.runs, key=lambda run: run.first)
+    firsts = [run.first for run in runs]
     delivered = sorted({offset for run in log.runs for offset, _ in run.cells()})
     highest = max((each.offset for each in log.sent if each.offset is not None), default=-1)
     unclear = []
@@ -232,10 +243,11 @@ def judge_stops(log: Log, stops: list[Stop], acknowledged: int) -> list[str]:
         beyond = bisect_right(delivered, run.last)
         if when < acknowledged or beyond == len(delivered):
             continue
-        later = bisect_right(firsts, run.first)
-        if later < len(firsts) and firsts[later] <= delivered[beyond]:
+        later = range(bisect_right(firsts, run.first), bisect_right(firsts, delivered[beyond]))
+        if any(runs[at].began >= run.began for at in later):
             continue  # another member of its group went on from there
-        if run.pages and is_orderly and run.last < highest:
+        # If the others read before it did, only the clocks of two machines speak against that.
+        if run.pages and is_orderly and run.last < highest and not later:
             run.end = spot
         else:
             got = f"stops after offset {run.last}" if run.pages else "gets no record"
@@ -263,6 +275,8 @@ class OneLog:
         """The number of records read per partition since the last `records_consumed` event."""
         self._sends: Counter[str] = Counter()
         """The number of successful and of failed sends in the current session."""
+        self._topics: set[str | None] = set()
+        """The topics of the sends in the current session."""
         self._is_verbose = False
         self._counted = 0
         self._hole: HistoryError | None = None
@@ -316,8 +330,13 @@ class OneLog:
         if self._is_consumer:
             logs.consumers.append(Sighting(Spot(self._line, source.label), self._client, ""))
         if self.is_sending:
-            logs.open_producers.add(source.name)
+            self._left_open()
         self._stop(is_orderly=False)
+
+    def _left_open(self) -> None:
+        """Note that the producer may have sent records that it did not log."""
+        self._logs.open_producers.add(self._source.name)
+        self._logs.open_topics |= self._topics or {None}
 
     def _rebalanced(self, moved: list[Partition], *, is_assigned: bool) -> None:
         """End the consumer's current read of each partition that a rebalance assigns or revokes."""
@@ -347,8 +366,9 @@ class OneLog:
             raise self._source.error(line, said)
         if not is_end:
             if self.is_sending:
-                self._logs.open_producers.add(self._source.name)
+                self._left_open()
             self._sends.clear()
+            self._topics.clear()
         self._is_ended, self.is_sending = is_end, False
         self._begin()
         self._stop(is_orderly=is_end)
@@ -359,6 +379,7 @@ class OneLog:
         logs, spot = self._logs, Spot(line, self._source.label)
         self.is_sending = True
         self._sends[found["name"]] += 1
+        self._topics.add(topic_of(found))
         logs.producers.add(self._session)
         sent = Sent(PRODUCING, content(found["value"]), spot, clock=self._session, answered=spot)
         is_error = found["name"] == "producer_send_error"
@@ -379,7 +400,7 @@ class OneLog:
             said = f"it counts {acknowledged} acknowledged, and the lines before it show"
             raise self._source.error(line, f"{said} {successes}: lines are missing")
         if type(found.get("sent")) is int and found["sent"] > self._sends.total():
-            self._logs.open_producers.add(self._source.name)
+            self._left_open()
 
     def _delivered(self, line: int, found: dict[str, Any]) -> None:
         """Add a record that the consumer received to its current read of that partition."""
@@ -387,7 +408,7 @@ class OneLog:
         partition, offset = partition_of(found), whole(found, "offset")
         run = self._runs.get(partition)
         if run is None or not run.pages:
-            run = self._runs[partition] = Run(self._client)
+            run = self._runs[partition] = Run(self._client, began=self._time)
             self._logs.runs[partition].append(run)
         run.pages.append(Page(Spot(line, self._source.label), [(offset, content(found["value"]))]))
         self._unsummed[partition] += 1

@@ -8,6 +8,7 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import groupby
 
 from malachi_model.checker.judge.anomalies import (
     NEVER,
@@ -22,7 +23,9 @@ from malachi_model.checker.judge.anomalies import (
     Subject,
     TooMuchWorkError,
     Verdict,
+    brief,
 )
+from malachi_model.checker.wording import counted
 
 Cell = tuple[int, str]
 """An offset, and the value of the record at that offset."""
@@ -45,6 +48,8 @@ class Sent:
     began: int = 0
     ended: float = NEVER
     answered: Spot | None = None
+    index: int = 0
+    """The record's place among those that one operation sent, in their order."""
 
 
 @dataclass(slots=True)
@@ -54,6 +59,7 @@ class Page:
     spot: Spot
     cells: list[Cell]
     time: int = 0
+    """When the poll ended, on the clock of the sends; 0 if the reader has a clock of its own."""
 
 
 @dataclass(slots=True, eq=False)
@@ -68,6 +74,8 @@ class Run:
     """The line at which this read reached the partition's end after the last send, or None."""
     ended: float = NEVER
     """The time at which this read reached the partition's end."""
+    began: int = 0
+    """The time of this read's first record, on the reader's own clock; 0 if it is unknown."""
 
     @property
     def first(self) -> float:
@@ -97,6 +105,8 @@ class Log:
     """Whether a producer may have sent records that are missing from its log."""
     counted_alike: bool = False
     """Whether unlogged records may have the same values as logged ones."""
+    topic: str | None = None
+    """The partition's topic, if an earlier test may have used it. Jepsen makes its own topics."""
 
 
 @dataclass(slots=True, eq=False)
@@ -114,6 +124,14 @@ class Record:
     It is 0 if the record was acknowledged. Otherwise it is the record's first delivery in a read
     that does not cover the whole partition.
     """
+    began: int = 0
+    """The earliest time at which the record can have been sent."""
+    stored: float = NEVER
+    """The time of the record's acknowledgement."""
+    delivered: float = NEVER
+    """The time of the record's first delivery, on the clock of the sends."""
+    is_certain: bool = True
+    """Whether `sent` is the only send that can have stored the record."""
 
 
 def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> Verdict:
@@ -128,6 +146,7 @@ def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> V
         len(page.cells) for log in logs for run in log.runs for page in run.pages
     )
     effort = Effort(verdict.events + verdict.produced + verdict.delivered)
+    earlier: list[tuple[Log, int]] = []
     for log in logs:
         partition = Partition(log, found, effort)
         try:
@@ -135,8 +154,28 @@ def judge(logs: Iterable[Log], verdict: Verdict, everybody: list[Sighting]) -> V
         except TooMuchWorkError as error:
             verdict.unfinished = str(error)
         partition.count(verdict)
+        if partition.earlier:
+            earlier.append((log, len(partition.earlier)))
+    count_earlier(earlier, verdict)
     verdict.anomalies = found.in_order()
     return verdict
+
+
+def count_earlier(earlier: list[tuple[Log, int]], verdict: Verdict) -> None:
+    """Count the records that no send explains, and that no acknowledged record precedes.
+
+    They are left out if their topic is known to be used: one of its partitions has such records
+    below an acknowledged one. Otherwise the log of their producer may be missing.
+    """
+    used = {log.topic for log, _ in earlier if any(each.outcome == "ok" for each in log.sent)}
+    for log, count in earlier:
+        if log.topic in used or log.unlogged:
+            verdict.earlier += count
+        else:
+            verdict.unclear.append(
+                f"{brief(log.name)} delivered {counted(count, 'record')} and acknowledged none, "
+                "so nothing shows who wrote there: give every producer's log, or use a new topic"
+            )
 
 
 class Partition:
@@ -161,7 +200,8 @@ class Partition:
                 self._cells.setdefault((each.offset, each.value), self._records[-1])
             else:
                 self._unplaced[each.value].append(each)
-        self._earlier: set[Cell] = set()
+        self.earlier: list[Cell] = []
+        """The records that may be from an earlier test."""
         self._strangers: list[Record] = []
         self._disputed: set[Record] = set()
         self._identify()
@@ -173,33 +213,49 @@ class Partition:
         for run in self._log.runs:
             for page in run.pages:
                 for cell in page.cells:
-                    if cell not in self._earlier:
-                        yield run, page, cell
+                    yield run, page, cell
 
     def _identify(self) -> None:
         """Match each delivered (offset, value) pair to the send that stored it."""
         first = min((at for at, _ in self._cells), default=NEVER)
         others = sorted({cell for _, _, cell in self._deliveries()} - self._cells.keys())
         below = [cell for cell in others if cell[0] < first]
-        if not self._explains(below):
-            self._earlier, others = set(below), others[len(below) :]
-        for offset, value in others:
+        if self._log.topic is not None and not self._explains(below):
+            self.earlier, others = below, others[len(below) :]
+            self._cells |= {cell: Record(*cell, None) for cell in below}
+        for record in self._records:
+            assert record.sent
+            record.began, record.stored = record.sent.began, record.sent.ended
+        self._place(others)
+        for run, page, cell in self._deliveries():
+            record = self._cells[cell]
+            if record.seen is None or 0 < page.time < record.delivered:
+                record.seen, record.delivered = self._sighting(run, page.spot), page.time or NEVER
+            if run.end is None or not run.is_from_start:
+                record.due = min(record.due, page.time)
+
+    def _place(self, cells: list[Cell]) -> None:
+        """Match records, in the order of their offsets, to the sends whose offset is unknown."""
+        begins = {
+            value: sorted((each.began for each in attempts if each.outcome != "fail"), reverse=True)
+            for value, attempts in self._unplaced.items()
+        }
+        repeated = {value for value, times in begins.items() if len(times) > 1}
+        for offset, value in cells:
             attempts = self._unplaced.get(value)
             sent = attempts.pop() if attempts else None
             record = self._cells[offset, value] = Record(offset, value, sent)
-            is_sent = sent is not None and sent.outcome != "fail"
-            (self._records if is_sent else self._strangers).append(record)
-            if sent is not None and sent.outcome == "ok":
-                record.due = 0
+            if sent is None or sent.outcome == "fail":
+                self._strangers.append(record)
+                continue
+            self._records.append(record)
+            record.began, record.is_certain = begins[value].pop(), value not in repeated
+            record.stored = sent.ended if record.is_certain else NEVER
+            record.due = 0 if sent.outcome == "ok" else NEVER
         for attempts in self._unplaced.values():
             self._records += (
                 Record(None, each.value, each, due=0) for each in attempts if each.outcome == "ok"
             )
-        for run, page, cell in self._deliveries():
-            record = self._cells[cell]
-            record.seen = record.seen or self._sighting(run, page.spot)
-            if run.end is None or not run.is_from_start:
-                record.due = min(record.due, page.time)
 
     def _explains(self, cells: list[Cell]) -> bool:
         """Return whether all these records can come from sends whose offset is unknown."""
@@ -212,13 +268,14 @@ class Partition:
         """Report the anomalies. Raises TooMuchWorkError."""
         for run in self._log.runs:
             self._judge_run(run)
-        self._judge_times()
+        self._judge_offsets()
         for record in self._records if everybody else ():
             if record.seen is None and not self._found.has("lost", record):
                 self._effort.spend(len(everybody))
                 for each in everybody:
                     how = f"is missing where {each.reader} stops, and no other reader got it"
                     self._add("lost", record, each._replace(stream=self._log.name), how)
+        self._judge_times()
         self._judge_strangers()
 
     def _judge_run(self, run: Run) -> None:
@@ -229,13 +286,11 @@ class Partition:
         """Each new highest offset of this read, with the input line that shows it."""
         for page in run.pages:
             for cell in page.cells:
-                offset, record = cell[0], self._cells.get(cell)
+                offset, record = cell[0], self._cells[cell]
                 is_ahead = not steps or offset > steps[-1][0]
                 if is_ahead:
                     steps.append((offset, page.spot))
-                if record is None:
-                    continue
-                if not is_ahead:
+                else:
                     self._went_back(run, page, record, got, at_offset.get(offset), steps[-1])
                 got.setdefault(record, page.spot)
                 at_offset[offset] = record
@@ -287,23 +342,52 @@ class Partition:
             elif record.due == NEVER and record.sent and record.sent.began < run.ended:
                 self._disputed.add(record)
 
+    def _judge_offsets(self) -> None:
+        """Report a loss where two records have one offset, even if no reader passed it."""
+        for _, group in groupby(self._ordered, key=offset_of):
+            *others, last = group
+            if others and not any(self._found.has("lost", each) for each in (*others, last)):
+                for each in others:
+                    how = f"has the same offset as {self._subject(last)}"
+                    self._add("lost", each, self._witness(last), how)
+
     def _judge_times(self) -> None:
-        """Report a reader that gets B before A, though A was acknowledged before B was sent."""
-        got: set[tuple[Client, Record]] = set()
-        latest: dict[tuple[Client, int], tuple[int, Record]] = {}
-        for run, page, cell in self._deliveries():
-            record = self._cells[cell]
-            if record.sent is None or (run.reader, record) in got:
-                continue
-            got.add((run.reader, record))
+        """Report a record that was read before it was sent, or is stored after a later one.
+
+        Offsets and times show this, whichever clients sent and read the records.
+        """
+        latest: dict[int, Record] = {}
+        """For each clock, the record that was sent last among those at lower offsets."""
+        batches: dict[Spot, tuple[int, Record]] = {}
+        for record in self._ordered:
             sent = record.sent
-            began, other = latest.setdefault((run.reader, sent.clock), (sent.began, record))
-            if sent.began > began:
-                latest[run.reader, sent.clock] = sent.began, record
-            elif sent.ended < began and offset_of(other) < offset_of(record):
-                how = f"is delivered to {run.reader} after {self._subject(other)}"
-                how += ", which was sent later"
-                self._add("reordered", record, self._sighting(run, page.spot), how)
+            assert sent
+            if record.delivered < record.began:
+                seen = self._witness(record)
+                how = f"is delivered to {seen.reader} before it was sent"
+                self._add("phantom", record, seen, how)
+                continue
+            if self._found.has("lost", record):
+                continue
+            other = latest.setdefault(sent.clock, record)
+            is_late = min(record.stored, record.delivered) < other.began
+            if record.began > other.began:
+                latest[sent.clock] = record
+            if record.is_certain:
+                index, ahead = batches.get(sent.spot, (0, record))
+                if sent.index >= index:
+                    batches[sent.spot] = sent.index, record
+                elif not is_late:
+                    is_late, other = True, ahead
+            if is_late and other.offset != record.offset:
+                how = f"is stored after {self._subject(other)}, which was sent later"
+                self._add("reordered", record, self._witness(record), how)
+
+    def _witness(self, record: Record) -> Sighting:
+        """Return where a client learned a record's offset: its first reader, or its producer."""
+        sent = record.sent
+        assert sent
+        return record.seen or Sighting(sent.answered or sent.spot, sent.client, self._log.name)
 
     def _judge_strangers(self) -> None:
         """Report the delivered records that no send explains, as phantoms or duplicates."""
@@ -339,7 +423,6 @@ class Partition:
             verdict.confirmed += is_acknowledged and each.seen is not None
             is_open = each.seen is None or each in self._disputed
             verdict.unread += is_open and not self._found.has("lost", each)
-        verdict.earlier += len(self._earlier)
 
     def _lost(self, record: Record, run: Run, spot: Spot, where: str) -> None:
         self._effort.spend(Effort.KEPT)

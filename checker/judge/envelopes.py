@@ -1,0 +1,117 @@
+"""Finds what a tool printed in a log, behind the prefixes and inside the JSON of log collectors."""
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+import orjson
+
+Object = dict[str, Any]
+
+COLOUR = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
+OBJECT = re.compile(r'\{\s*"')
+DECODER = json.JSONDecoder()
+DEPTH = 8
+"""The most wrappers around one line. What lies deeper is returned as text."""
+CHANGING = re.compile(
+    r"\d+[-/]\d\d?[-/]\d+T?|\d+:\d\d(?::\d\d)?(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?|\d{9,}(?:\.\d+)?"
+    r"|\b(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec) +\d\d?\b"
+    r"|(?<![\w.-])(?:\d+\.\d+s?|trace|debug|info|warn|warning|error|stdout|stderr)(?![\w.-])",
+    re.IGNORECASE,
+)
+"""Matches the parts of a prefix that do not tell who wrote the line: times and log levels."""
+NAME = re.compile(r"(?<![\w.\[-])(?:([A-Za-z][\w.-]*) +\| |\[(pod/[^\]]+)\] |([\w.-]+\[\d+\]): )")
+"""Matches the name that Docker Compose, kubectl or syslog puts before a line."""
+WORD = re.compile(r"[\w.=/-]+")
+
+
+class Part(NamedTuple):
+    """A JSON object of the tool, or a piece of other text, from one line of a log."""
+
+    content: Object | str
+    context: str
+    """The prefixes before the content, and the other fields of the wrappers around it."""
+
+
+def parts(line: bytes, is_wanted: Callable[[Object], bool]) -> Iterator[Part]:
+    """Split a line into the wanted JSON objects and the remaining text.
+
+    Any other object is opened, because each of its fields may hold the line that the tool printed.
+    """
+    return in_text(line.decode("utf-8", "surrogateescape"), is_wanted, "", DEPTH)
+
+
+def in_text(
+    text: str, is_wanted: Callable[[Object], bool], context: str, depth: int
+) -> Iterator[Part]:
+    """Yield the parts of a line, or of a string in a wrapper."""
+    text, at = COLOUR.sub("", text), 0
+    while depth and (begun := OBJECT.search(text, at)):
+        try:
+            found, end = object_at(text, begun.start())
+        except (RecursionError, ValueError):
+            break
+        if before := text[at : begun.start()].strip(", \t"):
+            yield Part(before, context)
+            context += f" {before} "
+        yield from in_object(found, is_wanted, context, depth)
+        at = end
+    if text[at:].strip():
+        yield Part(text[at:], context)
+
+
+def object_at(text: str, start: int) -> tuple[Object, int]:
+    """Return the JSON object at an index, and its end. Raises RecursionError or ValueError."""
+    end = DECODER.raw_decode(text, start)[1]
+    return orjson.loads(text[start:end]), end  # which refuses what is not UTF-8
+
+
+def in_object(
+    found: Object, is_wanted: Callable[[Object], bool], context: str, depth: int
+) -> Iterator[Part]:
+    """Yield an object if it is wanted, and else the parts of its fields."""
+    if is_wanted(found):
+        yield Part(found, context)
+        return
+    inner: list[Object | str] = []
+    fields = list(found.items())
+    for name, value in fields:
+        if isinstance(value, dict) and not is_wanted(value):
+            fields += value.items()
+        elif isinstance(value, list):
+            fields += ((name, each) for each in value)
+        elif isinstance(value, dict) or (isinstance(value, str) and re.search("[{}]", value)):
+            inner.append(value)
+        else:
+            context += f" {name}={value} "
+    for each in inner:
+        if isinstance(each, str):
+            yield from in_text(each, is_wanted, context, depth - 1)
+        else:
+            yield Part(each, context)
+
+
+class Writers:
+    """Tells apart the tools whose lines are mixed in one log.
+
+    A line belongs to the tool of the same container or process. If there are several, or the line
+    names none, it belongs to the tool whose first line had the most similar context. So a part of
+    the prefix that changes from line to line never makes two tools of one.
+    """
+
+    def __init__(self) -> None:
+        self._known: dict[str, dict[frozenset[str], str]] = {}
+
+    def name(self, context: str, line: int, *, is_start: bool) -> str:
+        """Return the name of a line's writer. `is_start` says that a tool starts with this line."""
+        context = context and CHANGING.sub("", context)
+        named = " ".join(map("".join, NAME.findall(context)))
+        words, known = frozenset(WORD.findall(context)), self._known.setdefault(named, {})
+        if not known:
+            known[words] = named
+        elif is_start and words not in known:
+            known[words] = f"{named or 'the tool'} from line {line}"
+        if words not in known:
+            words = min(reversed(known), key=lambda each: len(each ^ words))
+        return known[words]
