@@ -6,30 +6,59 @@ each verdict came for each shape of history, and ends with 1 if one of them is w
 
     python -m bench.histories [LOGS]
 
+With `formats` it writes the same histories as Jepsen and as Kafka's tools do, with prefixes,
+wrappers and foreign lines, and compares the exit codes of `judge` with an oracle for offsets. Where
+it ends with 0, it also runs each COMMIT. If one of them ends with 1, or the history is broken in
+our own format, it counts the reason. It ends with 1 if a verdict is wrong, or a reason is missing.
+
+    python -m bench.histories formats [LOGS [COMMIT...]]
+
+With `keys` it judges Jepsen's histories of so many keys, and of ten times as many.
+
+    python -m bench.histories keys [KEYS]
+
 With `speed` it judges one history of about so many events, and prints what that took.
 
     python -m bench.histories speed [EVENTS]
 """
 
+import io
 import json
+import os
 import resource
+import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout, suppress
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from bench.checkouts import ROOT
+from malachi_model.checker.commands.main import run
 from malachi_model.checker.judge.history import events
 from malachi_model.checker.judge.verdict import judge
 from tests.generated_histories import SHAPES, compared
+from tests.written_histories import many_keys, written
 
 LOGS = 20_000
 EVENTS = 1_000_000
+KEYS = 3_000
 SHOWN = 3
 VERDICTS = ("sound", "open", "broken")
+SERVER = """
+import contextlib, io, json, sys
+from malachi_model.checker.commands import main
+assert main.__file__.startswith(sys.argv[1]), main.__file__
+for line in sys.stdin:
+    with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(io.StringIO()):
+        code = main.run(["conform", "history", *json.loads(line)])
+    print(int(code), flush=True)
+"""
+"""A program that prints the exit code for each list of arguments in its standard input."""
 
 
 def compare(logs: int) -> int:
@@ -52,6 +81,78 @@ def compare(logs: int) -> int:
                 print(f"{shape:<26}{right:<10}" + "".join(f"{count:>10,}" for count in counts))
     print(f"{logs:,} logs, {wrong:,} judged wrong")
     return int(wrong > 0)
+
+
+def judged(arguments: Sequence[str]) -> int:
+    """Run `judge` in this process; its exit code."""
+    with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
+        return int(run(["judge", *arguments]))
+
+
+@contextmanager
+def judge_of(commit: str) -> Iterator[Callable[[Sequence[str]], int]]:
+    """The same with the sources of a commit, in one process for all calls."""
+    with TemporaryDirectory() as name:
+        folder = Path(name).resolve()
+        archive = ["git", "archive", commit, "spec", "reference", "checker", "src"]
+        packed = subprocess.run(archive, cwd=ROOT, capture_output=True, check=True).stdout
+        subprocess.run(["tar", "x"], cwd=folder, input=packed, check=True)
+        with subprocess.Popen(
+            [sys.executable, "-c", SERVER, folder],
+            env=os.environ | {"PYTHONPATH": str(folder / "src")},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        ) as server:
+
+            def ask(arguments: Sequence[str]) -> int:
+                assert server.stdin
+                assert server.stdout
+                print(json.dumps(arguments), file=server.stdin, flush=True)
+                return int(server.stdout.readline())
+
+            yield ask
+
+
+def formats(logs: int, commits: Sequence[str]) -> int:
+    """Compare `judge` with the oracle and with earlier commits; the exit code."""
+    table: Counter[tuple[str, str, int]] = Counter()
+    reasons: Counter[tuple[str, str, str]] = Counter()
+    wrong = 0
+    with suppress(KeyboardInterrupt), ExitStack() as stack:
+        folder = Path(stack.enter_context(TemporaryDirectory()))
+        earlier = {each: stack.enter_context(judge_of(each)) for each in commits}
+        for seed, found in ((at, each) for at in range(logs) for each in written(at)):
+            arguments = found.arguments(folder)
+            code = judged(arguments)
+            table[found.tool, found.right, code] += 1
+            blamers = [name for name, old in earlier.items() if not code and old(arguments) == 1]
+            blamers += ["our format"] * (not code and found.native == "broken")
+            reasons.update((each, found.tool, found.reason or "NO REASON") for each in blamers)
+            if not found.is_right(code) or (blamers and not found.reason):
+                wrong += 1
+                said = f"{found.right}, ends with {code}, was 1 in {blamers}"
+                print(f"seed {seed}, {found.tool}, {found.form}: {said}", flush=True)
+    for (tool, right, code), count in sorted(table.items()):
+        print(f"{tool:<8}{right:<8}ends with {code}{count:>10,}")
+    for (blamer, tool, reason), count in sorted(reasons.items()):
+        print(f"1 in {blamer}, 0 now: {count:,} of {tool}: {reason}")
+    done = table.total() // 2
+    print(f"{done:,} of {logs:,} histories in two formats, {wrong:,} wrong or without a reason")
+    return int(wrong > 0 or done < logs)
+
+
+def keys(count: int) -> None:
+    """Judge histories of many keys, after a small one that loads the code."""
+    with TemporaryDirectory() as folder:
+        path = Path(folder) / "history.json"
+        for each in (1, count, 10 * count):
+            path.write_text(many_keys(each), "utf-8")
+            began = time.process_time()
+            code = judged([str(path)])
+            print(
+                f"{each:,} keys: {time.process_time() - began:.2f} s of one core, exit code {code}"
+            )
 
 
 def speed(count: int) -> None:
@@ -110,5 +211,9 @@ if __name__ == "__main__":
     arguments = sys.argv[1:]
     if arguments[:1] == ["speed"]:
         speed(int(arguments[1]) if arguments[1:] else EVENTS)
+    elif arguments[:1] == ["keys"]:
+        keys(int(arguments[1]) if arguments[1:] else KEYS)
+    elif arguments[:1] == ["formats"]:
+        sys.exit(formats(int(arguments[1]) if arguments[1:] else LOGS, arguments[2:]))
     else:
         sys.exit(compare(int(arguments[0]) if arguments else LOGS))
