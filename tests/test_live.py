@@ -368,34 +368,39 @@ def test_an_empty_page_before_the_markers_is_not_the_end(against, monkeypatch):
 
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("generation", ["G1", "G3"])
-def test_a_cluster_that_forgets_the_topic_has_lost_its_records(
-    generation, against, monkeypatch, golden
+def test_a_cluster_that_forgets_the_topic_at_a_restart_is_told_so_first(
+    generation, against, monkeypatch, tmp_path
 ):
-    produces, listed, known = [], RunningCluster.listed, RunningCluster.known_ranges
-
-    def error_of(records):
-        produces.append(is_marker(records))
-        return "no_such_topic" * any(produces)
+    listed, known = RunningCluster.listed, RunningCluster.known_ranges
+    is_restarted = (tmp_path / "restarted").exists
+    path = fault_file(tmp_path, f"[kill]\ndo = 'true'\nundo = 'touch {tmp_path}/restarted'", 0.2)
 
     def forgetting(self, topic):
-        if any(produces):
+        if is_restarted():
             raise RequestError("no_such_topic")
         return listed(self, topic)
 
     async def stay(*_):
         pass
 
-    produce_with(monkeypatch, error_of)
+    produce_with(monkeypatch, lambda _: "no_such_topic" * is_restarted())
     monkeypatch.setattr(RunningCluster, "listed", forgetting)
     monkeypatch.setattr(G3Session, "_end_if_moved", stay)
     monkeypatch.setattr(
-        RunningCluster, "known_ranges", lambda *given: () if any(produces) else known(*given)
+        RunningCluster, "known_ranges", lambda *given: () if is_restarted() else known(*given)
     )
     with demo(generation) as cluster:
-        code, out, _ = against(cluster, "--patience", "0.3")
+        code, out, _ = against(cluster, "--patience", "0.3", "--faults", path)
+    lines = history_in(tmp_path)
+    restart = next(at for at, each in enumerate(lines, 1) if each.get("phase") == "end")
+    denials = (at for at, each in enumerate(lines, 1) if each.get("error") == "no_such_topic")
+    first = next(at for at in denials if at > restart)
+    cause = " ".join(re.match(r".*(\n .*)*", out)[0].split())
 
     assert (code, out.split()[-1]) == (1, "lost")
-    golden("conform live", out, "no_such_topic")
+    assert cause.startswith("likeliest cause: the topic was forgotten by ")
+    assert f"(line {first}) to the end; the last fault before that is kill" in cause
+    assert re.search(r" 0 skipped by a reader, [1-9]\d* gone after it was read", out)
 
 
 def test_nonsense_during_a_run_ends_it_and_the_history_is_whole(

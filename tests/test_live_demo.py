@@ -20,7 +20,7 @@ from malachi_model.checker.judge.history import events
 from malachi_model.checker.judge.verdict import judge
 from malachi_model.checker.live import reports
 from malachi_model.checker.live.faults import read_plan
-from malachi_model.checker.live.page import LETTER, WIDTH, labels_of
+from malachi_model.checker.live.page import LETTER, SCREENS, labels_of
 from malachi_model.checker.live.timeline import Span
 from tests.live_clusters import MARKUP, history_in, live
 from tests.schemas import validator
@@ -67,9 +67,14 @@ def test_the_demo_passes_under_every_fault(generation, capsys, tmp_path):
 def test_a_defect_fails_the_run(defect, generation, kind, capsys, tmp_path):
     given = ("--wrong", defect, "--generation", generation, "--seconds", "2", "--patience", "0.5")
     code, report = demo(capsys, tmp_path, *given)
+    kinds = [each["kind"] for each in report["judged"]["anomalies"]]
+    records = report["judged"]["records"]
 
     assert code == 1
-    assert kind in {each["kind"] for each in report["judged"]["anomalies"]}
+    assert kind in kinds
+    assert sum(report["losses"].values()) == kinds.count("lost")
+    assert report["losses"]["never delivered"] <= records["acknowledged"] - records["confirmed"]
+    assert report["cause"]
 
 
 @pytest.mark.slow
@@ -80,7 +85,8 @@ def test_a_failing_run_is_reported_in_short_lines_without_advice_on_a_header(cap
 
     assert code == 1
     assert max(len(each) for each in said if each.startswith(("line ", " "))) <= reports.WIDTH
-    assert sum(": lost: " in each for each in said) == reports.SHOWN
+    assert said[0].startswith("likeliest cause: ")
+    assert sum(": lost (never delivered): " in each for each in said) == reports.SHOWN
     assert "header" not in out
     assert "retention" in str(judge(events(Path(history.removeprefix("history: ")))).notes)
 
@@ -144,7 +150,7 @@ def test_the_action_fails_marks_the_anomalies_and_keeps_every_report(action):
     code, out, kept = action
 
     assert code == 1
-    assert re.match("::error title=(lost|reordered)::", out)
+    assert re.match("::error title=likeliest cause::.*\n::error title=(lost|reordered)", out)
     assert "\x1b" not in out
     assert sorted(each.suffix for each in kept.iterdir()) == [".html", ".jsonl", ".md", ".xml"]
 
@@ -153,7 +159,7 @@ def test_the_action_fails_marks_the_anomalies_and_keeps_every_report(action):
 def test_the_page_shades_the_faults_and_shows_the_life_of_a_record_as_text(action):
     (path,) = action[2].glob("*.html")
     page, lines = parsed(path.read_text("utf-8")), history_in(action[2])
-    charts = page.findall(".//{*}svg")
+    charts = page.findall(".//{*}svg[@class='chart']")
     first = page.find(".//details")
     life = {int(row[1].text): row for row in first.findall(".//tr")[1:]}
     (sent,) = (at for at, row in life.items() if "sends it to" in row[2].text)
@@ -166,18 +172,22 @@ def test_the_page_shades_the_faults_and_shows_the_life_of_a_record_as_text(actio
     assert "anomaly" in {row.get("class") for row in life.values()}
     begun = sum(each.get("phase") == "begin" for each in lines)
     assert [len(each.findall("{*}rect")) for each in charts] == [begun, begun]
-    assert all("L" in each.find("{*}path").get("d") for each in charts)
+    assert all("L" in each.find(".//{*}path").get("d") for each in charts)
 
 
-def test_the_names_of_crowded_faults_neither_overlap_nor_leave_the_chart():
+@pytest.mark.parametrize("width", SCREENS.values())
+def test_the_names_of_crowded_faults_neither_overlap_nor_leave_the_chart(width):
     names = ["kill", "lose-messages", "split", "a name that is far too long"] * 20
     faults = [Span(name, "n1", at, at + 0.5, "") for at, name in enumerate(names)]
-    labels = list(labels_of(faults, 80))
+    labels = list(labels_of(faults, 80, width))
+
+    def end(label):
+        return label.seconds + LETTER * len(label.text) / width * 80
 
     assert [each.text for each in labels[:4]] == [*names[:3], "a name that is …"]
-    assert all(each.x + LETTER * len(each.text) <= WIDTH for each in labels)
+    assert all(round(end(each), 6) <= 80 for each in labels)
     for left, right in combinations(labels, 2):
-        assert left.y != right.y or left.x + LETTER * len(left.text) < right.x
+        assert left.row != right.row or end(left) < right.seconds
 
 
 def test_junit_and_markdown_show_a_value_as_text(action):

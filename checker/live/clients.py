@@ -11,6 +11,8 @@ GROUP = "conform"
 WHOLE = "all-ranges"
 """The stream name that the history uses when a reader reads all ranges of the topic."""
 NO_TOPIC = "no_such_topic"
+MARKER, AUDITOR = "marker", "auditor"
+"""How the names of the clients begin that write the last records, and read the topic anew."""
 PAGES = 3
 """The number of pages that a consumer group's member reads before the next member takes over."""
 

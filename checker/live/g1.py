@@ -6,7 +6,15 @@ In these, any node takes any request, and one cursor covers the whole topic.
 from collections.abc import Sequence
 
 from malachi_model.checker.judge.history import START
-from malachi_model.checker.live.clients import GROUP, NO_TOPIC, PAGES, WHOLE, Client, Reader
+from malachi_model.checker.live.clients import (
+    AUDITOR,
+    GROUP,
+    NO_TOPIC,
+    PAGES,
+    WHOLE,
+    Client,
+    Reader,
+)
 from malachi_model.checker.live.codec import Fields, Key
 from malachi_model.checker.live.connections import Node
 from malachi_model.checker.live.positions import positions_in
@@ -64,7 +72,7 @@ class G1(Client):
     def auditors(self) -> list[Reader]:
         """Return a reader for each node, for the final check of the topic."""
         nodes = enumerate(self.nodes.in_use, 1)
-        return [CursorReader(self, f"auditor {number}", node) for number, node in nodes]
+        return [CursorReader(self, f"{AUDITOR} {number}", node) for number, node in nodes]
 
     async def take_turn(self, name: str, most: int) -> None:
         """Read from the group's committed position, and commit the new one, at one node."""

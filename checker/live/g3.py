@@ -11,7 +11,15 @@ from typing import NamedTuple
 
 from malachi_model.checker.judge.history import START, UNKNOWN
 from malachi_model.checker.live.appends import NOT_STORED, AppendStream
-from malachi_model.checker.live.clients import GROUP, NO_TOPIC, PAGES, WHOLE, Client, Reader
+from malachi_model.checker.live.clients import (
+    AUDITOR,
+    GROUP,
+    NO_TOPIC,
+    PAGES,
+    WHOLE,
+    Client,
+    Reader,
+)
 from malachi_model.checker.live.codec import Fields, Key, Start
 from malachi_model.checker.live.connections import (
     Address,
@@ -183,7 +191,7 @@ class G3(Client):
 
         One is enough, as only a range's primary serves it.
         """
-        return [RangeReader(self, "auditor")]
+        return [RangeReader(self, AUDITOR)]
 
     # The group
 

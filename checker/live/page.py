@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from importlib.resources import files
-from itertools import groupby
 from math import ceil, floor, log10
 from typing import NamedTuple
 
@@ -10,14 +9,19 @@ from jinja2 import Environment, StrictUndefined
 
 from malachi_model.checker.conform.reports.summary import plain
 from malachi_model.checker.judge import report
-from malachi_model.checker.judge.anomalies import Anomaly
+from malachi_model.checker.live.diagnosis import GONE, SKIPPED, UNDELIVERED, Incident
 from malachi_model.checker.live.reports import Result
 from malachi_model.checker.live.timeline import Span, Timeline
 
 LIVES, ERRORS = 200, 30
-"""The most anomalies of each kind, and the most errors, that the page shows."""
-WIDTH, HEIGHT = 1000, 180
-LETTER, ROW, ROWS, LONGEST_LABEL = 7.5, 15, 4, 16
+"""The most anomalies with one symptom, and the most errors, that the page shows."""
+WIDTH, HEIGHT = 1000, 150
+"""The size of a chart's paths. They are stretched to the page's width; text keeps its size."""
+SCREENS = {"narrow": 270, "wide": 720}
+"""The least width of a chart in pixels, for each of the page's two layouts of fault names."""
+MARKED = {UNDELIVERED: "sent", SKIPPED: "skipped", GONE: "last read"}
+"""The moment in the life of a lost record that the timeline marks."""
+LETTER, ROW, ROWS, LONGEST_LABEL = 7, 14, 5, 16
 """The layout of the fault names above a chart.
 
 These are the width of a letter, the height of a row, the most rows, and the most letters of a name.
@@ -38,15 +42,17 @@ class Chart(NamedTuple):
 class Label(NamedTuple):
     """The name of a fault, drawn above the point of a chart at which the fault began."""
 
-    x: float
-    y: int
+    seconds: float
+    row: int
     text: str
+    began: float
 
 
 def html(result: Result) -> str:
     """Return the HTML report, with all text from servers and users escaped."""
-    shown = list(_first_of_each_kind(result.verdict.anomalies))
-    timeline = Timeline(result.history, result.ran.seconds, shown)
+    symptoms = result.diagnosis.symptoms.values()
+    shown = [each for same in symptoms for each in same[:LIVES]]
+    timeline = Timeline(result.history, result.ran.seconds, [each.anomaly for each in shown])
     environment = Environment(
         autoescape=True,
         undefined=StrictUndefined,
@@ -55,43 +61,47 @@ def html(result: Result) -> str:
         finalize=lambda value: plain(value) if type(value) is str else value,
     )
     source = files("malachi_model.checker.live").joinpath("page.html.jinja").read_text("utf-8")
-    step = _round_step(timeline.seconds / 8)
-    labels = list(labels_of(timeline.faults, timeline.seconds))
+    step = _round_step(timeline.seconds / 6)
     return environment.from_string(source).render(
         result=result,
         timeline=timeline,
-        doubts=[*result.ran.problems, *result.caveats, *report.reasons(result.verdict)],
-        summary=[*result.verdict.notes, *report.summary(result.verdict)],
+        shown=shown,
+        lanes=[_lane(same, timeline.seconds) for same in symptoms],
         charts=[_throughput(timeline), _latency(timeline)],
         errors=timeline.errors.most_common(ERRORS),
         outcomes=report.OUTCOMES,
         times=[at * step for at in range(int(timeline.seconds / step) + 1)],
-        x=lambda seconds: round(seconds / timeline.seconds * WIDTH, 1),
-        labels=labels,
-        top=ROW - min((each.y for each in labels), default=0),
+        x=lambda seconds: f"{seconds / timeline.seconds:.2%}",
+        labels={
+            screen: list(labels_of(timeline.faults, timeline.seconds, width))
+            for screen, width in SCREENS.items()
+        },
+        row=ROW,
         width=WIDTH,
         height=HEIGHT,
     )
 
 
-def labels_of(faults: Sequence[Span], seconds: float) -> Iterator[Label]:
+def labels_of(faults: Sequence[Span], seconds: float, width: int) -> Iterator[Label]:
     """Yield a chart label for each fault, placed in the lowest row that has room for it.
 
-    A fault gets no label if no row has room.
+    A fault gets no label if no row has room in a chart that is `width` pixels wide.
     """
     ends = [0.0] * ROWS
     for fault in faults:
         is_long = len(fault.name) > LONGEST_LABEL
         text = fault.name[: LONGEST_LABEL - 1] + "…" if is_long else fault.name
-        x = round(min(fault.began / seconds * WIDTH, WIDTH - LETTER * len(text)), 1)
+        x = min(fault.began / seconds * width, width - LETTER * len(text))
         if (row := next((at for at, end in enumerate(ends) if end <= x), None)) is not None:
             ends[row] = x + LETTER * (len(text) + 1)
-            yield Label(x, -6 - ROW * row, text)
+            yield Label(x / width * seconds, row, text, fault.began)
 
 
-def _first_of_each_kind(anomalies: Sequence[Anomaly]) -> Iterator[Anomaly]:
-    for _, same in groupby(sorted(anomalies, key=lambda each: each.kind), lambda each: each.kind):
-        yield from list(same)[:LIVES]
+def _lane(same: Sequence[Incident], seconds: float) -> tuple[str, list[float]]:
+    """Return the caption and the seconds of the marks for incidents with one symptom."""
+    caption = f"{len(same):,} {same[0].symptom}, marked when {MARKED.get(same[0].symptom, 'seen')}"
+    places = {round(each.seconds / seconds * WIDTH) for each in same}
+    return caption, [each / WIDTH * seconds for each in sorted(places)]
 
 
 def _round_step(least: float) -> float:

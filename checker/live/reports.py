@@ -14,14 +14,12 @@ from malachi_model.checker.conform.reports.summary import plain
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.judge import report
 from malachi_model.checker.judge.anomalies import Kind, Verdict
+from malachi_model.checker.live.diagnosis import UNDELIVERED, Diagnosis, Incident
 from malachi_model.checker.live.running import Ran
 
 RESULTS = {**report.RESULTS, Exit.USAGE: "not carried out as asked", Exit.UNFINISHED: "interrupted"}
-SHOWN = 3
-"""The most anomalies of each kind, and the most readers, that the text report lists.
-
-The HTML report lists more.
-"""
+SHOWN = 2
+"""The most anomalies with one symptom that the text report lists. The HTML report lists more."""
 WIDTH = 100
 PROMISES: dict[Kind, str] = {
     "lost": "no acknowledged record is lost",
@@ -38,6 +36,7 @@ class Result:
 
     ran: Ran
     verdict: Verdict
+    diagnosis: Diagnosis
     history: Path
     page: Path
     demo: str = ""
@@ -83,6 +82,33 @@ class Result:
         return [*(interrupted if self.ran.is_interrupted else ()), *self.ran.gaps]
 
     @property
+    def cause(self) -> str:
+        """A line on the likeliest cause of the failure; empty if there is none."""
+        cause = "" if self.exit is Exit.OK else self.diagnosis.cause
+        return cause and f"likeliest cause: {cause}"
+
+    @property
+    def doubts(self) -> list[str]:
+        """All reasons, other than anomalies, why the run does not pass."""
+        return [*self.ran.problems, *self.caveats, *report.reasons(self.verdict)]
+
+    @property
+    def summary(self) -> Iterator[str]:
+        """Yield the counts of calls and records, and divide the losses so that these add up."""
+        verdict, losses = self.verdict, self.diagnosis.losses
+        yield from (*verdict.notes, *report.summary(verdict))
+        lost = losses[UNDELIVERED]
+        if (others := verdict.acknowledged - verdict.confirmed - lost) > 0:
+            said = f"{lost:,} lost, {others:,} undecided or in reported skips"
+            yield f"{lost + others:,} acknowledged and not delivered: {said}"
+        if total := sum(losses.values()):
+            yield f"{total:,} lost: " + ", ".join(f"{n:,} {each}" for each, n in losses.items())
+
+    def told(self, incident: Incident) -> str:
+        """Return an anomaly as a sentence, without the name of the run's only topic."""
+        return incident.anomaly.text.replace(f" in {self.ran.topic}", "")
+
+    @property
     def remains(self) -> str:
         """A note on the topic that the run leaves behind in the cluster; empty for a demo."""
         left = f"the topic {self.ran.topic} is left behind: no request deletes a topic"
@@ -90,18 +116,22 @@ class Result:
 
 
 def lines(result: Result) -> Iterator[str]:
-    """Yield the lines of the text report."""
-    yield result.setting
-    *judged, _ = report.lines(result.verdict, SHOWN)
-    yield from (*judged, *result.caveats, *filter(None, [result.remains]))
+    """Yield the lines of the text report. The first ones say why the run does not pass."""
+    yield from filter(None, [result.cause, *result.doubts, result.setting])
+    for same in result.diagnosis.symptoms.values():
+        for each in same[:SHOWN]:
+            yield f"{each.anomaly.first.spot}: {each.title}: {result.told(each)}"
+        if len(same) > SHOWN:
+            yield f"and {len(same) - SHOWN:,} more {same[0].title}"
+    yield from filter(None, [*result.summary, result.remains])
     yield f"history: {result.history}"
     yield f"page: {result.page}"
     yield f"{report.traffic(result.verdict)}; {result.word}"
 
 
 def wrapped(line: str) -> list[str]:
-    """Wrap a line of the text report if it describes an anomaly."""
-    if not line.startswith("line "):
+    """Wrap a line of the text report if it describes an anomaly or its cause."""
+    if not line.startswith(("line ", "likeliest ")):
         return [line]
     # GitHub takes a line that starts with `::` for a command, and a record may contain that.
     glued = line.replace(" ::", "\0::")
@@ -122,6 +152,8 @@ def content(result: Result) -> dict[str, object]:
         "seed": ran.seed,
         "seconds": round(ran.seconds, 3),
         "faults": ran.faults,
+        "cause": result.diagnosis.cause if result.cause else None,
+        "losses": result.diagnosis.losses,
         "undecided": result.caveats,
         "problems": ran.problems,
         "history": str(result.history),
@@ -160,12 +192,13 @@ def junit(result: Result) -> str:
 
 def markdown(result: Result) -> str:
     """Return a summary for CI."""
-    setting, *said = lines(result)
-    items = "".join(f"- {escaped(each)}\n" for each in (*result.ran.problems, *said))
-    return f"## Live test: {result.word}\n\nTested: {escaped(setting)}.\n\n{items}"
+    items = "".join(f"- {escaped(each)}\n" for each in lines(result))
+    return f"## Live test: {result.word}\n\n{items}"
 
 
 def annotations(result: Result) -> Iterator[str]:
-    """Yield a GitHub Actions annotation for each anomaly, up to a limit."""
-    for each in result.verdict.anomalies[:ANNOTATIONS]:
-        yield f"::error title={each.kind}::{data_of(plain(each.text))}"
+    """Yield a GitHub Actions annotation for the cause, and for each anomaly up to a limit."""
+    if result.cause:
+        yield f"::error title=likeliest cause::{data_of(plain(result.diagnosis.cause))}"
+    for each in result.diagnosis.incidents[: ANNOTATIONS - 1]:
+        yield f"::error title={each.title}::{data_of(plain(result.told(each)))}"

@@ -29,6 +29,19 @@ class Span(NamedTuple):
     ended: float
     error: str
 
+    def overlaps(self, since: float, until: float) -> bool:
+        """Return whether the fault was on at any time between two seconds."""
+        return self.began <= until and since <= self.ended
+
+
+def note_fault(spans: list[Span], line: Fields) -> None:
+    """Begin a span, or end the last one, as a history's line about a fault says."""
+    seconds = line["time"] / 1000
+    if line["phase"] == "begin":
+        spans.append(Span(line["fault"], line["node"], seconds, seconds, ""))
+    else:
+        spans[-1] = spans[-1]._replace(ended=seconds, error=line.get("error", ""))
+
 
 class Moment(NamedTuple):
     """One thing that happened to a record, such as its send or a delivery."""
@@ -135,13 +148,9 @@ class Timeline:
                 life.moments.append(Moment(number, seconds, said, "anomaly" if is_seen else ""))
 
     def _fault(self, number: int, line: Fields) -> None:
-        seconds, name, node = line["time"] / 1000, line["fault"], line["node"]
-        if line["phase"] == "begin":
-            self.faults.append(Span(name, node, seconds, self.seconds, ""))
-        else:
-            self.faults[-1] = self.faults[-1]._replace(ended=seconds, error=line.get("error", ""))
-        said = f"fault {line['phase']}s: {name} {node}"
-        self._fault_moments.append(Moment(number, seconds, said, "fault"))
+        note_fault(self.faults, line)
+        said = f"fault {line['phase']}s: {line['fault']} {line['node']}"
+        self._fault_moments.append(Moment(number, line["time"] / 1000, said, "fault"))
 
     def _add_faults(self, life: Life) -> None:
         """Add the faults that were in effect between a record's sending and its anomaly."""

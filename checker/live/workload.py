@@ -11,7 +11,7 @@ from itertools import count
 from random import Random
 from time import time
 
-from malachi_model.checker.live.clients import NO_TOPIC, Client, Reader
+from malachi_model.checker.live.clients import MARKER, NO_TOPIC, Client, Reader
 from malachi_model.checker.live.clock import monotonic
 from malachi_model.checker.live.connections import CallError
 from malachi_model.checker.live.recorder import text_of
@@ -134,7 +134,7 @@ class Workload:
         """
         while True:
             try:
-                return (await self._send("marker", "marker", [key]))[0]
+                return (await self._send(MARKER, MARKER, [key]))[0]
             except CallError as error:
                 if monotonic() > deadline:
                     errors.add(str(error))

@@ -22,6 +22,7 @@ from malachi_model.checker.judge.verdict import judge
 from malachi_model.checker.live import page, reports, running
 from malachi_model.checker.live.connections import PASSWORD, Access, Address, reason_of
 from malachi_model.checker.live.demo import servers
+from malachi_model.checker.live.diagnosis import Diagnosis
 from malachi_model.checker.live.faults import read_plan
 from malachi_model.checker.live.recorder import text_of
 from malachi_model.checker.live.running import Ran, Settings, Watcher
@@ -204,8 +205,9 @@ def test(asked: Asked) -> Exit:
         verdict = judge(events(history))
         # The run wrote the header itself, for a new topic, so there is nothing to correct in it.
         verdict.notes = [each for each in verdict.notes if not each.endswith(ADVICE)]
+        diagnosis = Diagnosis(history, verdict.anomalies)
         result = reports.Result(
-            ran, verdict, history, history.with_suffix(".html"), asked.demo_name()
+            ran, verdict, diagnosis, history, history.with_suffix(".html"), asked.demo_name()
         )
         _report(asked, result)
     if ran.problems:
