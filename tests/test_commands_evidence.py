@@ -4,6 +4,7 @@ import json
 from dataclasses import replace
 
 import pytest
+from junitparser import JUnitXml
 
 from malachi_model.checker.commands import checking
 from malachi_model.checker.commands import prove as proving
@@ -12,6 +13,7 @@ from malachi_model.checker.exits import Exit
 from malachi_model.checker.pages import recorded
 from malachi_model.checker.prove.proving import work
 from malachi_model.checker.prove.states import TAKEN_OUT
+from malachi_model.checker.search.report import REQUEST
 from malachi_model.checker.world.defects import defect_named
 from malachi_model.checker.world.kinds import Level, Scope, Size
 from malachi_model.checker.world.searches import Job
@@ -51,6 +53,56 @@ def test_a_scope_in_which_nothing_is_judged_is_undetermined(
     assert [each["verdict"] for each in report["scopes"]] == ["holds", "undetermined"]
     golden("check", err)
     assert (tmp_path / "junit.xml").read_text().count("<skipped") == len(model.laws)
+
+
+@pytest.mark.parametrize("scopes", [1, 2])
+def test_every_report_names_what_an_interrupt_left_unsearched(
+    scopes, monkeypatch, capsys, tmp_path
+):
+    def stopped(self, scope):
+        monkeypatch.setattr(REQUEST, "is_made", scope.name == f"s{scopes - 1}")
+        return go(self, scope)
+
+    go, record = checking.Run.go, recorded.record_of(defect_named("D01"))
+    offer(monkeypatch, *[counters(2, laws=(below(9),))] * scopes)
+    monkeypatch.setattr(recorded, "expected_records", lambda: [record])
+    monkeypatch.setattr(checking.Run, "look_ahead", lambda *_: None)
+    monkeypatch.setattr(checking.Run, "go", stopped)
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    files = ["--junit", str(tmp_path / "junit"), "--markdown", str(tmp_path / "page")]
+    lines = [f"scopes not searched: s{scopes - 1}", "defects not searched: D01"]
+
+    assert run(["check", "--deep", "--format", "json"]) == Exit.UNFINISHED
+    assert json.loads(capsys.readouterr().out)["unsearched"] == [f"s{scopes - 1}", "D01"]
+    assert run(["check", "--deep", *files]) == Exit.UNFINISHED
+    out = capsys.readouterr().out.splitlines()
+    assert {*lines, *(f"::warning title=Without a verdict::{each}" for each in lines)} <= {*out}
+    assert {f"- {each}" for each in lines} <= {*(tmp_path / "page").read_text().splitlines()}
+    assert skipped_in(tmp_path / "junit") == [f"s{scopes - 1}", "D01"]
+
+
+def skipped_in(path):
+    suites = JUnitXml.fromfile(str(path))
+    return [case.name for suite in suites for case in suite if case.is_skipped]
+
+
+def test_a_search_that_stops_at_a_limit_passes_no_junit_test(monkeypatch, tmp_path):
+    offer(monkeypatch, counters(5, laws=(below(9),)))
+
+    code = run(["check", "--deep", "--max-states", "2", "--junit", str(tmp_path / "junit")])
+
+    assert code == Exit.UNFINISHED
+    assert len(skipped_in(tmp_path / "junit")) == (tmp_path / "junit").read_text().count(
+        "<testcase"
+    )
+
+
+def test_a_check_that_cannot_start_replaces_the_junit_file_of_an_earlier_run(tmp_path):
+    (tmp_path / "junit").write_text("<testsuites />")
+
+    code = run(["check", "roll", "--scheduler", " ", "--junit", str(tmp_path / "junit")])
+
+    assert (code, skipped_in(tmp_path / "junit")) == (Exit.USAGE, ["roll"])
 
 
 def test_the_summary_counts_only_the_invariants_that_applied(monkeypatch, capsys):

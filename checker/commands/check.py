@@ -17,7 +17,7 @@ from malachi_model.checker.commands.options import (
     sharing_options,
 )
 from malachi_model.checker.distribution.shards import Shard
-from malachi_model.checker.exits import worst
+from malachi_model.checker.exits import Exit, worst
 from malachi_model.checker.processes import cores
 from malachi_model.checker.world.kinds import Level
 
@@ -170,13 +170,20 @@ def check(
     run.has_records = data == "explicit" and not (names or is_recording or without or repairs)
     run.is_brief = form == "text" and not (is_verbose or junit)
     chosen = run.share_of(chosen)
-    run.go_through(chosen)
-    run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
-    if junit is not None or markdown is not None:
-        from malachi_model.checker.commands.ci import publish  # noqa: PLC0415 - slow to import
+    try:
+        run.go_through(chosen)
+    except BaseException:
+        run.exits.append(Exit.UNFINISHED)  # the files must not show a pass, or an earlier run
+        raise
+    else:
+        run.finish(skipped=[scope for scope in chosen if scope.name not in run.seen])
+    finally:
+        if junit is not None or markdown is not None:
+            from malachi_model.checker.commands.ci import publish  # noqa: PLC0415 - slow to import
 
-        word = f"{run.word} in {shard}, a part of the check" if shard else run.word
-        publish(run.reports, run.expected, word, junit_file=junit, markdown_file=markdown)
+            word = f"{run.word} in {shard}, a part of the check" if shard else run.word
+            results = run.reports, run.expected, run.unsearched(chosen)
+            publish(*results, word, junit_file=junit, markdown_file=markdown)
     return worst(run.exits)
 
 

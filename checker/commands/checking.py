@@ -220,6 +220,17 @@ class Run:
         asked = [value for name, value in self.given.items() if name != "workers"]
         return not any([*asked, self.max_states, self.max_seconds, self.is_audited])
 
+    def unsearched(self, scopes: Sequence[Scope]) -> dict[str, list[str]]:
+        """Return the names of the scopes, defects and findings that this run has no result for."""
+        done = {scope.name for scope, _ in self.reports}
+        found = {"scopes": [each.name for each in scopes if each.name not in done]}
+        for kind in ("defect", "finding"):
+            caught = getattr(self.expected, f"{kind}s").caught if self.expected else ()
+            names = (each.name for each in self.records() if each.kind == kind)
+            done = {each.record.name for each in caught}
+            found[f"{kind}s"] = [each for each in names if each not in done]
+        return {kind: names for kind, names in found.items() if names}
+
     def share_of(self, scopes: Sequence[Scope]) -> tuple[Scope, ...]:
         """Return the scopes that this run searches: all of them. `SharedRun` overrides this."""
         return tuple(scopes)
@@ -231,9 +242,11 @@ class Run:
 
     def records(self) -> "list[Record]":
         """Return the defects and findings that this run searches."""
+        if not self.has_records:
+            return []
         from malachi_model.checker.pages.recorded import expected_records  # noqa: PLC0415 - slow to import
 
-        return expected_records() if self.has_records else []
+        return expected_records()
 
     def reports_of(
         self, scopes: Sequence[Scope], records: "Sequence[Record]"
@@ -411,7 +424,7 @@ class Run:
                     as_json(scope, report) | self.seen[scope.name].as_json(scope)
                     for scope, report in self.reports
                 ],
-                "unsearched": [scope.name for scope in skipped],
+                "unsearched": [name for each in self.unsearched(skipped).values() for name in each],
                 "verdict": self.verdict,
                 "invariants_applied": self.invariants,
             }
@@ -454,11 +467,13 @@ class Run:
 
     def lines(self, skipped: Sequence[Scope]) -> Iterator[str]:
         """Yield the text report. It ends with the verdict, or with the invariant that broke."""
+        unsearched = self.unsearched(skipped)
+        is_cut_short = self.is_brief and self.expected is None and self.word == "broken"
         if os.environ.get("GITHUB_ACTIONS") == "true":
             # Imported for a CI alone: what it needs takes a quarter of a second.
             from malachi_model.checker.commands.ci import annotations  # noqa: PLC0415 - see above
 
-            yield from annotations(self.reports)
+            yield from annotations(self.reports, {} if is_cut_short and not skipped else unsearched)
         if not self.is_named:
             yield from self.scope_lines()
         has_rows = self.is_named or self.is_verbose
@@ -474,8 +489,10 @@ class Run:
             command = " ".join(["malachi-model check", *names, "--record"])
             yield f"If that is meant, record the sizes: {command}"
         yield from (f"{scope.name}: not searched" for scope in skipped if has_rows)
-        yield from not_searched(() if has_rows else skipped, self.expected)
-        if self.has_records and self.expected is None and self.word == "broken":
+        told = {"scopes"} if has_rows else set()
+        told |= {"defects", "findings"} if is_cut_short else set()
+        yield from not_searched({kind: unsearched[kind] for kind in unsearched if kind not in told})
+        if self.has_records and is_cut_short:
             yield "defects and findings: not searched while an invariant is broken; -v does it"
         for scope, _ in self.reports[:1]:
             yield from (f"not judged: {law}" for law in scope.without)

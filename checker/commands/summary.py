@@ -1,6 +1,6 @@
 """The summary of `check`: which known holes occurred, and what was not searched or decided."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from malachi_model.checker.commands.reports import Searched, listed, why_undetermined
@@ -8,7 +8,6 @@ from malachi_model.checker.protocol.repairs import REPAIRS
 from malachi_model.checker.wording import counted
 from malachi_model.checker.world.behaviours.worlds import parsed
 from malachi_model.checker.world.causes import CAUSES, Cause
-from malachi_model.checker.world.kinds import Scope
 from malachi_model.spec.laws import harm, producing
 
 if TYPE_CHECKING:
@@ -99,10 +98,6 @@ def left_open(searched: Searched) -> Iterator[str]:
     return (listed(f"{reason}: ", names) for reason, names in scopes.items())
 
 
-def not_searched(skipped: Sequence[Scope], expected: "Expected | None") -> Iterator[str]:
+def not_searched(names: Mapping[str, Sequence[str]]) -> Iterator[str]:
     """Yield a line each for the scopes, the defects and the findings that were not searched."""
-    names = {"scopes": [each.name for each in skipped]}
-    if expected is not None:
-        names["defects"] = [*expected.defects.unsearched]
-        names["findings"] = [*expected.findings.unsearched]
-    return (listed(f"{kind} not searched: ", some) for kind, some in names.items() if some)
+    return (listed(f"{kind} not searched: ", some) for kind, some in names.items())

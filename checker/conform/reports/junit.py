@@ -30,6 +30,10 @@ def write(summary: Summary, path: Path) -> None:
         case = TestCase("the adapter starts", classname="adapter")
         case.result = [Error(plain(summary.unstarted), "error/start")]
         suite.add_testcase(case)
+    if summary.interruption:
+        case = TestCase("every scenario is played", classname="run", time=0)
+        case.result = [Skipped(summary.interruption)]
+        suite.add_testcase(case)
     for number, group in enumerate(summary.causes, 1):
         suite.add_property(f"cause {number}", plain(f"{group.title} ({group.counted})"))
     passed = [each for each in summary.weighed if each.is_expected]

@@ -74,7 +74,7 @@ def annotations(summary: Summary) -> Iterator[str]:
         said = "\n".join([*group.lines(summary.rerun), *follow])
         title = f"{group.title} ({group.counted})"
         yield f"::error title={property_of(title)}::{data_of(said)}"
-    for line in untested_lines(summary):
+    for line in filter(None, (summary.interruption, *untested_lines(summary))):
         yield f"::warning title=Not tested::{data_of(line)}"
 
 
