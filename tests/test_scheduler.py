@@ -7,6 +7,7 @@ processes of their own, as the threads of a Dask client would keep later tests f
 import json
 import os
 import re
+import signal
 import socket
 import subprocess
 import sys
@@ -15,7 +16,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from bench.checkouts import Checkout
+from bench.checkouts import COMMAND, Checkout
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from tests.schemas import validator
@@ -31,6 +32,9 @@ def divisor():
     if "ACCIDENTS" not in os.environ:
         return 1
     asked = pathlib.Path(os.environ["ACCIDENTS"])
+    if (asked / "hang").exists():
+        (asked / "hanging").touch()
+        signal.pause()
     if (asked / "process").exists():
         os.kill(os.getpid(), signal.SIGKILL)
     try:
@@ -41,7 +45,15 @@ def divisor():
     signal.pause()
 """
 """A rule calls this. On a worker, a file asks it to kill the worker once, to kill its own process
-every time, or to make the rule raise."""
+every time, to hang, or to make the rule raise."""
+OTHER_PYTHON = """
+import collections, sys
+
+def dask_setup(worker):
+    Version = collections.namedtuple("Version", "major minor micro releaselevel serial")
+    sys.version_info = Version(3, 99, 0, "final", 0)
+"""
+"""A worker that loads this claims to run Python 3.99."""
 LOOPBACK = ("--host", "127.0.0.1", "--no-dashboard", "--dashboard-address", "127.0.0.1:0")
 BROKEN, SPLIT = "client-roll", "open-empty-repaired:acts=2,faults=0"
 
@@ -73,7 +85,7 @@ class Dask:
     def __init__(self, folder, stack):
         self.folder, self.stack, self.workers = folder, stack, []
         named = folder / "scheduler.json"
-        process = stack.enter_context(
+        self.process = process = stack.enter_context(
             started(folder, "scheduler", "--port", "0", "--scheduler-file", str(named))
         )
         while not (named.exists() and named.read_text().endswith("}")):
@@ -150,9 +162,10 @@ def test_workers_play_the_seeds_that_the_caller_would(dask, copy):
 
 def test_a_search_whose_process_is_always_killed_is_missing_and_does_not_hold(dask, copy, golden):
     with dask.with_accident("process") as option:
-        done = copy.run("check", BROKEN, *option)
+        done = copy.run("check", BROKEN, *option, "--junit", "missing.xml")
 
     assert done.returncode == Exit.UNFINISHED
+    assert re.search(f'name="{BROKEN}"[^>]*><skipped', (copy.root / "missing.xml").read_text())
     golden("check", done.stderr, BROKEN)
     assert done.stdout.splitlines()[0] == f"{BROKEN}: not searched"
     assert "holds" not in done.stdout
@@ -181,6 +194,65 @@ def test_workers_find_an_edited_rule_broken_as_the_caller_does_though_one_is_kil
     assert report["scopes"][:2] == local["scopes"][:2]
     assert report["scopes"][2]["parts"] == {"searched": [1, 2], "total": 2}
     assert report["scopes"][2]["trace"] == local["scopes"][2]["trace"]
+
+
+@contextmanager
+def hanging_check(dask, copy, patience):
+    """Start a check, and give its process once its search hangs on a worker."""
+    variables = (
+        os.environ | copy.variables | {"DASK_DISTRIBUTED__COMM__TIMEOUTS__CONNECT": patience}
+    )
+    (sign := dask.folder / "hanging").unlink(missing_ok=True)
+    with (
+        dask.with_accident("hang") as option,
+        subprocess.Popen(
+            [*COMMAND, "check", BROKEN, *option],
+            cwd=copy.root,
+            env=variables,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        ) as process,
+    ):
+        try:
+            while not sign.exists():
+                assert process.poll() is None, process.communicate()
+                time.sleep(0.05)
+            yield process
+        finally:
+            process.kill()
+            dask.process.send_signal(signal.SIGCONT)
+
+
+@pytest.mark.parametrize(("patience", "said"), [("6s", "work is missing"), ("300s", "interrupted")])
+def test_the_wait_for_a_frozen_scheduler_ends_at_its_limit_or_a_signal(patience, said, dask, copy):
+    with hanging_check(dask, copy, patience) as process:
+        dask.process.send_signal(signal.SIGSTOP)
+        if said == "interrupted":
+            time.sleep(1.5)  # by then it waits for an answer
+            process.terminate()
+        out, err = process.communicate(timeout=120)
+
+    assert process.returncode == Exit.UNFINISHED
+    (line,) = err.splitlines()
+    assert said in line
+    assert out.splitlines()[0] == f"{BROKEN}: not searched"
+
+
+def test_a_worker_of_another_python_is_refused_though_it_joins_late(dask, copy):
+    (script := dask.folder / "other_python.py").write_text(OTHER_PYTHON)
+    (own := dask.folder / "late").mkdir()
+    options = ("--nthreads", "1", "--no-nanny", "--preload", str(script))
+
+    with (
+        hanging_check(dask, copy, "300s") as process,
+        started(own, "worker", dask.address, *options) as worker,
+    ):
+        _, err = process.communicate(timeout=120)
+        assert worker.poll() is None
+
+    assert process.returncode == Exit.USAGE
+    assert f"runs Python 3.99, and this command 3.{sys.version_info.minor}:" in err
 
 
 def test_an_address_without_a_scheduler_gets_one_line(copy, monkeypatch, golden):

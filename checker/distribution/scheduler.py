@@ -2,13 +2,15 @@
 
 import logging
 import pickle
-import sys
 import warnings
 from collections.abc import Callable, Generator, Iterator, Sequence
+from concurrent.futures import Future, wait
 from contextlib import contextmanager, suppress
+from functools import partial
 from importlib import import_module
 from io import BytesIO
 from pathlib import Path
+from threading import Thread
 from time import monotonic, sleep
 from typing import Any
 from uuid import uuid4
@@ -34,10 +36,14 @@ ENDS = frozenset({"finished", "error", "cancelled"})
 """
 GONE = "the scheduler is gone"
 CONNECT_SECONDS = 10
+LEAVING_SECONDS = 2
+"""How long to wait for Dask to cancel the remaining work, and again to close the connection."""
+RUN = "exec(text, names := {}) or names['run'](sources, *given)"
+"""The expression that a worker evaluates. `text` is the source code of the module `worker`."""
 SECONDS_BETWEEN_LOOKS = 1
 """The seconds between two checks that the scheduler still has workers."""
 PATIENCE = "distributed.comm.timeouts.connect"
-"""The name of the Dask setting for how long to wait while a scheduler has no workers."""
+"""The name of the Dask setting for how long to wait for a scheduler's answer, or for a worker."""
 
 
 def packed_sources() -> bytes:
@@ -73,15 +79,57 @@ def connected(address: str) -> Iterator["Scheduler"]:
     with _quiet():
         try:
             timeout = min(patience, CONNECT_SECONDS)
-            client = distributed.Client(address.strip(), timeout=timeout, set_as_default=False)
+            connect = partial(distributed.Client, timeout=timeout, set_as_default=False)
+            client = _within(timeout + LEAVING_SECONDS, connect, address.strip())
         except Exception as error:  # noqa: BLE001 - each transport has errors of its own
             said = f"no Dask scheduler answers at {address} ({_one_line(error)})"
             raise CommandError(f"{said}: give the address that `dask scheduler` prints") from None
         try:
             yield Scheduler(client, sources, patience)
         finally:
-            with suppress(OSError):
-                client.close(timeout)
+            _leave(client.close, LEAVING_SECONDS)
+
+
+class NoAnswerError(Exception):
+    """Dask did not answer in time, or a signal ended the wait."""
+
+
+def _within(
+    seconds: float, function: Callable[..., Any], *given: object, is_last: bool = False
+) -> Any:  # noqa: ANN401 - Dask has few types
+    """Call a function of Dask, which may block for ever. Raises NoAnswerError after `seconds`.
+
+    A signal ends the wait too, unless this is one of the last calls, which clean up.
+    """
+    result: Future[Any] = Future()
+
+    def call() -> None:
+        try:
+            result.set_result(function(*given))
+        except BaseException as error:  # noqa: BLE001 - the waiting thread raises it
+            result.set_exception(error)
+
+    Thread(target=call, daemon=True).start()
+    due = monotonic() + seconds
+    while not wait([result], BREATH).done:
+        if REQUEST.is_made and not is_last:
+            raise NoAnswerError("interrupted")
+        if monotonic() > due:
+            raise NoAnswerError(f"no answer for {seconds:g} s")
+    return result.result()
+
+
+def _leave(function: Callable[..., Any], *given: object) -> None:
+    """Call a function of Dask that cleans up. The scheduler may be gone, so failure is ignored."""
+    with suppress(Exception):
+        _within(LEAVING_SECONDS, function, *given, is_last=True)
+
+
+def _refuse_other_python(name: str, version: str) -> None:
+    """Raise CommandError if a machine of the cluster runs another minor version of Python."""
+    if (other := ".".join(version.split(".")[:2])) != worker.PYTHON:
+        said = f"{name} runs Python {other}, and this command {worker.PYTHON}"
+        raise CommandError(f"{said}: Dask needs the same version on all machines")
 
 
 @contextmanager
@@ -107,43 +155,50 @@ class Scheduler:
     def __init__(self, client: Any, sources: bytes, patience: float) -> None:  # noqa: ANN401 - Dask has few types
         self._client, self._patience = client, patience
         self._said: set[str] = set()
+        self._known: set[str] = set()
+        """The addresses of the workers that have told their version of Python."""
+        self._trouble: str | None = None
+        """Why the wait for workers was given up, if it was."""
         self._topic, self._progress = f"malachi-model-{uuid4().hex}", ""
         self._staffed = monotonic()
         """When the scheduler was last seen to have a worker."""
         self.threads = 0
         """The total number of worker threads when the scheduler first had a worker."""
-        while (trouble := self._look()) is None and not self.threads:
+        while self._look() and not self.threads:
             sleep(BREATH)
-        if trouble is not None:
-            raise CommandError(f"nothing was done: {trouble}", Exit.UNFINISHED)
-        self._refuse_other_pythons()
-        client.subscribe_topic(self._topic, self._hear)
+        self._ask(client.subscribe_topic, self._topic, self._hear)
         # Dask computes the result of a task again if it is lost, but not data that is scattered.
-        self._sources = client.submit(bytes, sources, key=f"sources-{self._topic}")
+        self._sources = self._ask(
+            partial(client.submit, key=f"sources-{self._topic}"), bytes, sources
+        )
+        if self._trouble:
+            raise CommandError(f"nothing was done: {self._trouble}", Exit.UNFINISHED)
 
-    def _look(self) -> str | None:
-        """Check that the scheduler has workers; return a reason to give up waiting, or None."""
+    def _ask(self, function: Callable[..., Any], *given: object) -> Any:  # noqa: ANN401 - Dask has few types
+        """Call a function of the client. Return None if it fails, or if an earlier one did."""
         try:
-            threads = sum(self._client.nthreads().values())
+            return None if self._trouble else _within(self._patience, function, *given)
         except Exception as error:  # noqa: BLE001 - Dask raises a bare Exception for a closed client
-            return f"{GONE} ({_one_line(error)})"
-        self.threads = self.threads or threads
+            self._trouble = "interrupted" if REQUEST.is_made else f"{GONE} ({_one_line(error)})"
+            return None
+
+    def _look(self) -> bool:
+        """Return whether to go on waiting. Raises CommandError for a machine of another Python."""
+        threads = self._ask(self._client.nthreads) or {}
+        if threads.keys() - self._known and (versions := self._ask(self._client.get_versions)):
+            self._known.update(versions["workers"])
+            for name, found in {
+                "the scheduler": versions["scheduler"],
+                **versions["workers"],
+            }.items():
+                _refuse_other_python(name, found["host"]["python"])
+        self.threads = self.threads or sum(threads.values())
         if threads:
             self._staffed = monotonic()
-        elif monotonic() - self._staffed > self._patience:
-            return f"the scheduler has had no worker for {self._patience:g} s: start `dask worker`"
-        return None
-
-    def _refuse_other_pythons(self) -> None:
-        """Raise CommandError if a machine of the cluster runs another minor version of Python.
-
-        Such a machine could not load the byte code of the module `worker`, which is sent to it.
-        """
-        versions, own = self._client.get_versions(), [*map(str, sys.version_info[:2])]
-        for name, found in {"the scheduler": versions["scheduler"], **versions["workers"]}.items():
-            if (other := found["host"]["python"].split(".")[:2]) != own:
-                said = f"{name} runs Python {'.'.join(other)}, and this command {'.'.join(own)}"
-                raise CommandError(f"{said}: Dask needs the same version on all machines")
+        elif not self._trouble and monotonic() - self._staffed > self._patience:
+            said = f"the scheduler has had no worker for {self._patience:g} s"
+            self._trouble = f"{said}: start `dask worker`"
+        return not self._trouble
 
     def _hear(self, event: tuple[float, str]) -> None:
         self._progress = event[1]
@@ -157,11 +212,7 @@ class Scheduler:
         as a CommandError. `tell` is called with the latest progress that the workers have reported.
         """
         calls = [pickle.dumps((work, task)) for task in tasks]
-        try:
-            waiting = {at: self._submitted(call, -at) for at, call in enumerate(calls)}
-        except Exception as error:  # noqa: BLE001 - see `_look`
-            self._say(f"work is missing: {GONE} ({_one_line(error)})")
-            return
+        waiting = dict(enumerate(self._ask(self._submitted, calls) or ()))
         try:
             for at in self._ended(waiting, tell):
                 with suppress(TimeoutError):  # the answer died with its worker: Dask makes it again
@@ -170,20 +221,23 @@ class Scheduler:
                     yield from ((at, each) for each in found)
         finally:
             self._progress = ""
-            with suppress(Exception):  # the scheduler may be gone
-                self._client.cancel(list(waiting.values()))
+            _leave(self._client.cancel, list(waiting.values()))
+        if self._trouble and not REQUEST.is_made:
+            self._say(f"work is missing: {self._trouble}")
 
-    def _submitted(self, call: bytes, priority: int) -> Any:  # noqa: ANN401 - Dask has few types
-        """Submit a pickled call to the scheduler, and return its future."""
-        import_module("cloudpickle").register_pickle_by_value(worker)
-        run = worker.run
-        return self._client.submit(
-            lambda *given: run(*given),  # noqa: PLW0108 - Dask would pickle `run` by its name
-            *(self._sources, call, self._topic),
-            key=f"malachi_model-{uuid4().hex}",
-            priority=priority,
-            retries=RETRIES,
-        )
+    def _submitted(self, calls: Sequence[bytes]) -> list[Any]:
+        """Submit pickled calls to the scheduler, the first to run first, and return the futures."""
+        names = {"text": Path(worker.__file__).read_text("utf-8"), "sources": self._sources}
+        return [
+            self._client.submit(
+                eval,
+                *(RUN, names | {"given": (call, self._topic, worker.PYTHON)}),
+                key=f"malachi_model-{uuid4().hex}",
+                priority=-at,
+                retries=RETRIES,
+            )
+            for at, call in enumerate(calls)
+        ]
 
     def _ended(self, waiting: dict[int, Any], tell: Show | None) -> Iterator[int]:
         """Wait for the futures in `waiting`, and yield the index of each as it finishes.
@@ -193,12 +247,11 @@ class Scheduler:
         looked = monotonic()
         while waiting and not REQUEST.is_made:
             ended = [at for at, future in waiting.items() if future.status in ENDS]
-            yield from ended
+            yield from ended[:1]  # each answer may take as long as the patience lasts
             sleep(0 if ended else BREATH)
             if waiting and monotonic() - looked >= SECONDS_BETWEEN_LOOKS:
                 looked = monotonic()
-                if (trouble := self._look()) is not None:
-                    self._say(f"work is missing: {trouble}")
+                if not self._look():
                     return
                 if tell is not None:
                     tell(self._progress)
@@ -209,14 +262,16 @@ class Scheduler:
         Raises the CommandError with which the call failed, if any.
         """
         try:
-            address, outcome, errors = future.result(timeout=self._patience)
-        except Exception as error:  # whatever Dask or a worker's machine raises
-            if isinstance(error, TimeoutError) and future.status != "error":
-                raise
+            seconds = self._patience
+            address, python, outcome, errors = _within(2 * seconds, future.result, seconds)
+        except Exception as error:  # noqa: BLE001 - whatever Dask or a worker's machine raises
+            if isinstance(error, TimeoutError | NoAnswerError) and future.status != "error":
+                raise TimeoutError from None
             is_gone = future.cancelled()
             said = GONE if is_gone else f"{task}: {_one_line(error)}"
             self._say(f"work is missing: {said}")
             return []
+        _refuse_other_python(address, python)
         if outcome is None:
             reason = (errors.strip().splitlines() or ["its process ended"])[-1]
             said = f"the worker {address} cannot run these sources ({reason})"

@@ -1,8 +1,8 @@
 """The task that a Dask worker runs: it unpacks the client's source code and calls a function.
 
-This module is pickled with its code, and imports nothing of the project. So it does not matter
-which release a worker has installed. Each call has a process of its own, which keeps clients with
-different rules apart and frees the memory of a search afterwards.
+This module is sent as text, because byte code would crash another version of Python. It imports
+nothing of the project, so it does not matter which release a worker has installed. Each call has a
+process of its own, which keeps clients with different rules apart and frees the memory afterwards.
 """
 
 import os
@@ -19,15 +19,19 @@ from typing import Any
 from zipfile import ZipFile
 
 CALLS = "malachi_model.checker.distribution.calls"
+PYTHON = ".".join(map(str, sys.version_info[:2]))
 
 
-def run(sources: bytes, call: bytes, topic: str) -> tuple[str, bytes | None, str]:
+def run(sources: bytes, call: bytes, topic: str, python: str) -> tuple[str, str, bytes | None, str]:
     """Run a pickled call in a new process that uses the zipped `sources`.
 
-    Returns the worker's address, the pickled outcome or None, and the error output. Raises
-    ChildProcessError if the process was killed, so that Dask tries again.
+    Returns the worker's address and Python, the pickled outcome or None, and the error output.
+    Nothing runs unless its version of Python is `python`. Raises ChildProcessError if the process
+    was killed, so that Dask tries again.
     """
     worker = import_module("distributed").get_worker()
+    if python != PYTHON:
+        return worker.address, PYTHON, None, ""
     folder = _unpacked(sources, Path(worker.local_directory))
     path = os.pathsep.join(filter(None, (str(folder), os.environ.get("PYTHONPATH"))))
     with (
@@ -46,7 +50,7 @@ def run(sources: bytes, call: bytes, topic: str) -> tuple[str, bytes | None, str
                 f"signal {-process.returncode} ended its process on {worker.address}"
             )
         errors.seek(0)
-        return worker.address, outcome, errors.read().decode(errors="replace")
+        return worker.address, PYTHON, outcome, errors.read().decode(errors="replace")
 
 
 def _outcome(process: Any, call: bytes, worker: Any, topic: str) -> bytes | None:  # noqa: ANN401 - Dask has few types
