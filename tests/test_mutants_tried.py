@@ -16,15 +16,13 @@ from malachi_model.checker.workshop import runs as running
 from malachi_model.checker.workshop.judging import (
     Failures,
     Overtime,
-    Probing,
     by_scope,
     in_a_fork,
-    install_mutant,
-    probe_of,
     within,
 )
 from malachi_model.checker.workshop.mutants import Mutant, mutants_of
 from malachi_model.checker.workshop.operators import pages
+from malachi_model.checker.workshop.patches import Probing, install_mutant, probe_of
 from malachi_model.checker.workshop.runs import (
     ROOT,
     Answer,

@@ -22,7 +22,6 @@ from types import TracebackType
 from typing import Any, Literal, Self
 
 from malachi_model.checker.exits import CommandError
-from malachi_model.checker.workshop.judging import Probe, imports, probe_of
 from malachi_model.checker.workshop.mutants import (
     OUTSIDE,
     Mutant,
@@ -31,6 +30,7 @@ from malachi_model.checker.workshop.mutants import (
     sampled,
     well_typed,
 )
+from malachi_model.checker.workshop.patches import Probe, imports, probe_of
 from malachi_model.checker.world.kinds import Level, Scope
 from malachi_model.checker.world.scopes import SCOPES
 
