@@ -22,10 +22,7 @@ from _pytest.runner import runtestprotocol
 
 from malachi_model.checker.search.explore import Options, search
 from malachi_model.checker.workshop.operators import pages
-from malachi_model.checker.workshop.patches import (
-    Probing,
-    install_mutant,
-)
+from malachi_model.checker.workshop.patches import Probing, install_mutant
 from malachi_model.checker.world.kinds import Scope
 from malachi_model.checker.world.scopes import scope_named
 
