@@ -70,12 +70,26 @@ runs:
         mkdir -p "$RUNNER_TEMP/malachi-reports"
         export MALACHI_LIVE_OUT=$RUNNER_TEMP/malachi-reports
         # Both are written by whoever writes the workflow, and are split as a shell splits them.
-        eval "command=($COMMAND) arguments=($ARGUMENTS)"
+        # Each is on lines of its own, so that it can end with a comment.
+        printf -v words 'command=(\n%s\n)\narguments=(\n%s\n)' "$COMMAND" "$ARGUMENTS"
+        if ! "$BASH" -n <<< "$words" 2> /dev/null; then
+          echo "::error::the inputs 'command' and 'arguments' are split as in a shell: close each quote, and quote ( ) ; & | < >"
+          exit 2
+        fi
+        eval "$words"
+        accepted=${ACCEPT//[][,[:space:]]/ }
+        if [[ $accepted == *[^0-9\ ]* ]]; then
+          echo "::error::the input 'accept' takes exit codes, such as: 3, 4"
+          exit 2
+        fi
         "$RUNNER_TEMP/malachi-model/bin/malachi-model" "${command[@]}" \
           --junit "$RUNNER_TEMP/malachi-reports/junit.xml" \
           --markdown "$GITHUB_STEP_SUMMARY" "${arguments[@]}" || {
             code=$?
-            [[ " $ACCEPT " == *" $code "* ]] || exit "$code"
+            if [[ " $accepted " != *" $code "* ]]; then
+              echo "malachi-model ended with $code, which the input 'accept' does not list"
+              exit "$code"
+            fi
           }
     - if: ${{ always() && steps.verdicts.outcome == 'success' }}
       uses: actions/cache/save@v5
