@@ -1,7 +1,10 @@
 # malachi-model: every target sets up what it needs, and is safe to repeat.
 PYTHON ?= python3
 BIN := .venv/bin
-READY := .venv/.ready
+# Two stages: the command with its own dependencies, and then all tools for development.
+PLAIN := .venv/.ready
+READY := .venv/.tools
+PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # Tests start hundreds of programs: without byte code, each would compile every edited module again.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest --numprocesses 2 --dist worksteal
 
@@ -13,16 +16,20 @@ help: ## show this list
 
 setup: $(READY) ## make .venv with the pinned packages and the command malachi-model in it
 
-$(READY): requirements.lock pyproject.toml
+$(PLAIN): requirements.lock pyproject.toml
 	@test -e $@ || rm -rf .venv # a setup that was cut off begins anew
 	@test -x $(BIN)/python || $(PYTHON) -m venv --clear .venv
 	@rm -f $@
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --requirement requirements.lock
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --editable .
+	$(PIP) --constraint requirements.lock --editable .
 	$(BIN)/python -m compileall -q spec reference checker src/malachi_model/*.py
-	@touch $(READY)
+	@touch $@
 
-check: $(READY) ## search the default scopes: the main job
+$(READY): $(PLAIN)
+	@rm -f $(PLAIN) $@ # so that this too begins anew if it is cut off
+	$(PIP) --requirement requirements.lock
+	@touch $(PLAIN) $@
+
+check: $(PLAIN) ## search the default scopes: the main job
 	$(BIN)/malachi-model check
 
 test: $(READY) ## run the quick tests: every command, chapter and invariant

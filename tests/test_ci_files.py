@@ -114,29 +114,66 @@ def test_the_action_marks_a_broken_invariant_at_its_place(source: Path, tmp_path
     assert re.search(r"^hash=[0-9a-f]{16}$", (tmp_path / "output").read_text(), re.MULTILINE)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("accept", "ended", "code"),
-    [("", 0, 0), ("", 3, 3), ("3", 3, 0), ("3", 1, 1), ("3", 70, 70), ("3 5", 5, 0)],
-)
-def test_the_action_accepts_the_exit_codes_that_it_is_told(
-    accept: str, ended: int, code: int, tmp_path: Path
-) -> None:
-    program = tmp_path / "malachi-model" / "bin" / "malachi-model"
+def last_step(folder, ended=0, **given):
+    """Run the step `Run` with a program that prints its arguments, and exits with `ended`."""
+    program = folder / "malachi-model" / "bin" / "malachi-model"
     program.parent.mkdir(parents=True)
-    program.write_text(f"#!/bin/sh\nexit {ended}\n")
+    program.write_text(f"#!/bin/sh\nprintf '%s\\n' \"$@\"\nexit {ended}\n")
     program.chmod(0o755)
-    summary = str(tmp_path / "summary.md")
-    given = {"COMMAND": "conform run", "ARGUMENTS": "", "ACCEPT": accept}
-    runner = {"RUNNER_TEMP": str(tmp_path), "GITHUB_STEP_SUMMARY": summary}
-
-    done = subprocess.run(
+    inputs = {"COMMAND": "conform run", "ARGUMENTS": "", "ACCEPT": ""} | given
+    runner = {"RUNNER_TEMP": str(folder), "GITHUB_STEP_SUMMARY": "summary.md"}
+    return subprocess.run(
         ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", shell_steps()[-1]["run"]],  # noqa: S607
-        env=os.environ | given | runner,
+        cwd=folder,
+        env=os.environ | inputs | runner,
+        capture_output=True,
+        text=True,
         check=False,
     )
 
+
+@pytest.mark.parametrize(
+    ("accept", "ended", "code"),
+    [
+        *(("", 0, 0), ("", 3, 3), ("3", 3, 0), ("3", 1, 1), ("3", 70, 70), ("3 5", 5, 0)),
+        *(("3, 4", 3, 0), ("3,4", 4, 0), ("3\n4\n", 3, 0), ("[3, 4]", 4, 0), ("13, 34", 3, 3)),
+    ],
+)
+def test_the_action_accepts_the_exit_codes_that_it_is_told(accept, ended, code, tmp_path):
+    done = last_step(tmp_path, ended, ACCEPT=accept)
+
     assert done.returncode == code
+    assert (f"ended with {ended}" in done.stdout) == (code != 0)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        ("--deep # nightly", ["--deep"]),
+        ("# it's (all) off", []),
+        ("roll # first\n'a # b'\n", ["roll", "a # b"]),
+        ("roll \\\n  faults", ["roll", "faults"]),
+    ],
+)
+def test_the_action_splits_its_inputs_as_a_shell_does(arguments, words, tmp_path):
+    done = last_step(tmp_path, COMMAND="check # as before", ARGUMENTS=arguments)
+
+    given = done.stdout.splitlines()
+    assert (done.returncode, given[:2]) == (0, ["check", "--junit"])
+    assert given[given.index("summary.md") + 1 :] == words
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("ARGUMENTS", "'roll"), ("ARGUMENTS", "a (b)"), ("COMMAND", "a; b"), ("ACCEPT", "3-5")],
+)
+def test_the_action_names_an_input_that_it_cannot_read_and_runs_nothing(name, value, tmp_path):
+    done = last_step(tmp_path, **{name: value})
+
+    (line,) = (done.stdout + done.stderr).splitlines()
+    assert done.returncode == 2
+    assert line.startswith("::error::")
+    assert f"'{name.lower()}'" in line
 
 
 @pytest.mark.slow
@@ -204,3 +241,24 @@ def test_what_the_container_file_runs_installs_the_command(tmp_path: Path) -> No
     )
     assert (done.returncode, done.stderr) == (0, "")
     assert "holds: 1 scope, " in done.stdout
+
+
+def test_make_check_installs_the_tools_for_development_only_when_tests_need_them(tmp_path):
+    for name in ("Makefile", "pyproject.toml", "requirements.lock"):
+        shutil.copy(ROOT / name, tmp_path)
+    python = tmp_path / "python"  # notes what it is asked, and makes a .venv of itself
+    python.write_text(
+        '#!/bin/sh\necho "$@" >> asked\n[ "$2" != venv ] ||'
+        ' { mkdir -p .venv/bin; cp "$0" .venv/bin/python; cp "$0" .venv/bin/malachi-model; }\n'
+    )
+    python.chmod(0o755)
+
+    def installed_by(target):
+        (tmp_path / "asked").write_text("")
+        subprocess.run(["make", target, f"PYTHON={python}"], cwd=tmp_path, check=True)  # noqa: S607
+        return re.findall(r"--(\w+) requirements.lock", (tmp_path / "asked").read_text())
+
+    found = [installed_by(each) for each in ("check", "check", "test", "check", "test")]
+    assert found == [["constraint"], [], ["requirement"], [], []]
+    shutil.rmtree(tmp_path / ".venv")
+    assert [installed_by("test"), installed_by("check")] == [["constraint", "requirement"], []]
