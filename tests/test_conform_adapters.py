@@ -215,6 +215,17 @@ def test_init_for_elixir_writes_the_adapter_of_a_checkout(
     assert settings["program"] == list(SKELETONS["elixir"].program)
 
 
+@pytest.mark.parametrize(
+    ("name", "language"),
+    [("node", "javascript"), ("Node.js", "javascript"), ("Python", "python"), ("golang", "go")],
+)
+def test_init_knows_a_language_by_its_other_names(name, language, tmp_path):
+    code = run(["conform", "init", "--lang", name, str(tmp_path)])
+
+    assert code == Exit.OK
+    assert (tmp_path / SKELETONS[language].file).read_text("utf-8") == SKELETONS[language].text()
+
+
 def test_init_writes_over_nothing_and_knows_its_languages(tmp_path: Path) -> None:
     first = run(["conform", "init", "--lang", "python", str(tmp_path)])
 

@@ -62,6 +62,12 @@ SKELETONS: Mapping[str, Skeleton] = MappingProxyType(
         "elixir": Skeleton("adapter.exs", ELIXIR, lambda: shipped("malachi.exs"), FULL + SLOW),
     }
 )
+ALIASES: Mapping[str, str] = MappingProxyType(
+    dict.fromkeys(("py", "python3"), "python")
+    | dict.fromkeys(("js", "node", "nodejs", "node.js"), "javascript")
+    | {"golang": "go"}
+)
+"""Other common names of the languages in `SKELETONS`."""
 
 
 def configuration(skeleton: Skeleton) -> str:

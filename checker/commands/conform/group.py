@@ -31,7 +31,7 @@ from malachi_model.checker.conform.reports.summary import claim_in_words, pasted
 from malachi_model.checker.conform.running import Bench, Played
 from malachi_model.checker.conform.scenarios import shipped, shipped_named
 from malachi_model.checker.conform.serving import reference_adapter, serve, serve_socket
-from malachi_model.checker.conform.skeletons import CONFIG, SKELETONS, configuration
+from malachi_model.checker.conform.skeletons import ALIASES, CONFIG, SKELETONS, configuration
 from malachi_model.checker.conform.steps import Call
 from malachi_model.checker.exits import CommandError, Exit, unknown_name
 from malachi_model.checker.output import say
@@ -194,9 +194,9 @@ def say_where_caught() -> int:
 @click.argument("folder", type=click.Path(path_type=Path, file_okay=False), default=Path())
 def init_command(lang: str, folder: Path) -> None:
     """Write the skeleton of an adapter, and a configuration file, into FOLDER."""
-    if lang not in SKELETONS:
+    skeleton = SKELETONS.get(ALIASES.get(lang.lower(), lang.lower()))
+    if skeleton is None:
         raise unknown_name("skeleton for", lang, SKELETONS, "malachi-model conform init --help")
-    skeleton = SKELETONS[lang]
     found = {skeleton.file: skeleton.text(), CONFIG: configuration(skeleton)}
     try:
         for name in found:
