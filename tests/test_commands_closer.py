@@ -9,6 +9,7 @@ from malachi_model.checker.commands import checking as check_command
 from malachi_model.checker.commands.main import run
 from malachi_model.checker.exits import Exit
 from malachi_model.checker.search.model import Model, Outcome, Step
+from malachi_model.checker.world.causes import CAUSES
 from malachi_model.checker.world.fencecore import fencecore
 from malachi_model.checker.world.kinds import Scope
 from tests.schemas import validator
@@ -166,3 +167,26 @@ def test_a_scope_that_nobody_knows_cannot_be_walked(
 
     assert code == Exit.USAGE
     golden("simulate", capsys.readouterr().err, "'rol'")
+
+
+@pytest.mark.parametrize(
+    ("scope", "holes"),
+    [
+        ("open-split-repaired", set()),
+        (
+            "open-split-repaired:without=keep-latch",
+            {it.name for it in CAUSES if "keep-latch" in it.repairs},
+        ),
+        ("open-split", {it.name for it in CAUSES}),
+    ],
+    ids=["all repairs", "all but one", "none"],
+)
+@pytest.mark.slow
+def test_walks_excuse_only_the_holes_that_the_repairs_leave_open(scope, holes, capsys):
+    code = run(["simulate", scope, "--walks", "3"])
+
+    verdict = capsys.readouterr().out.splitlines()[-1].partition(". This proves")[0]
+    excused = verdict.partition(", but for any of ")[2]
+    assert code == Exit.OK
+    assert verdict.startswith("No walk broke an invariant")
+    assert {*filter(None, excused.split(", "))} == holes

@@ -215,8 +215,8 @@ def findings_in(name: str) -> tuple[str, ...]:
     """Return the names of the findings whose violations a scope tolerates.
 
     Normally `scopes.toml` lists them. An open search, which follows no fixed script, tolerates
-    every hole. A scope with bounds that are not listed tolerates the findings of the listed scopes
-    of the same kind and mode.
+    every hole that its repairs leave open. A scope with bounds that are not listed tolerates the
+    findings of the listed scopes of the same kind and mode.
     """
     entry, world = listed_as(name), world_named(name)
     if (
@@ -224,7 +224,8 @@ def findings_in(name: str) -> tuple[str, ...]:
         and world.script is not None
         and (world.script.acts or (parsed(name).repairs and not is_today(world)))
     ):
-        return tuple(each.name for each in CAUSES)  # a hole cannot open once it is repaired
+        repairs = rules_of(name).repairs
+        return tuple(it.name for it in CAUSES if not (it.repairs and {*it.repairs} <= repairs))
     if "size" in entry or "findings" in entry or world is None:
         return tuple(entry.get("findings", ()))
     alike = (
