@@ -1,10 +1,12 @@
 """Stored verdicts: which changes make them stale, which do not, and what damage does."""
 
+import ast
 import os
 import random
 import sys
 import threading
 from inspect import signature
+from pathlib import Path
 from types import ModuleType
 
 import pytest
@@ -303,7 +305,7 @@ def test_a_key_covers_what_its_value_reaches_whatever_was_asked_for_before():
     assert loaded(text.format(1))[1].key(sys.modules[NAME].two) == second[1]
 
 
-def test_the_key_covers_any_folder_of_the_checker_and_the_installed_packages(tmp_path, monkeypatch):
+def test_the_key_covers_any_folder_of_the_checker_and_the_libraries(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(tmp_path)
     keys = [Verdicts(None).key(None)]
     (tmp_path / "new").mkdir()
@@ -312,6 +314,36 @@ def test_the_key_covers_any_folder_of_the_checker_and_the_installed_packages(tmp
         keys.append(Verdicts(None).key(None))
 
     assert len(set(keys)) == 4
+
+
+def test_the_key_stays_when_an_unrelated_package_is_installed(tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
+    before = Verdicts(None).key(None)
+
+    for name in ("six-1.16.0", "pytest-99", "numpydoc-1.8"):
+        (tmp_path / f"{name}.dist-info").mkdir()
+
+    assert Verdicts(None).key(None) == before
+
+
+@pytest.mark.slow
+def test_the_key_has_every_package_that_the_rules_a_search_or_a_proof_import():
+    root = Path(__file__).parents[1]
+    folders = ("invariants", "protocol", "prove", "search", "system", "world")
+    paths = [root / "spec", root / "reference", *(root / "checker" / each for each in folders)]
+    files = [root / "checker/inputs.py", *(file for each in paths for file in each.rglob("*.py"))]
+    imported = set()
+    for node in (each for file in files for each in ast.walk(ast.parse(file.read_bytes()))):
+        if isinstance(node, ast.Import):
+            imported |= {each.name for each in node.names}
+        elif isinstance(node, ast.ImportFrom):
+            imported.add(node.module)
+
+    foreign = {each.partition(".")[0] for each in imported} - sys.stdlib_module_names
+    packages = {{"z3": "z3_solver"}.get(each, each) for each in foreign - {"malachi_model"}}
+
+    assert "numpy" in packages
+    assert packages <= {*verdicts.LIBRARIES}
 
 
 def test_nothing_is_stored_if_the_checker_was_saved_during_the_run(tmp_path, monkeypatch, golden):

@@ -1,8 +1,8 @@
 """Caches the results of searches and proofs on disk, keyed by all that they depend on.
 
 The key is made of a hash of the model's code and data, the source text of the checker, and the
-versions of Python and of the installed packages. Functions of the watched packages are hashed one
-by one: a result is stored with the hashes of those that ran, and is valid while these are
+versions of Python and of `LIBRARIES`. Functions of the watched packages are hashed one by one:
+a result is stored with the hashes of those that ran, and is valid while these are
 unchanged. A file holds the last few results of one key, so that undoing a change costs nothing. It
 begins with a hash of its name and content; a file that does not match it is ignored.
 """
@@ -33,6 +33,8 @@ CHECKER = Path(__file__).resolve().parents[1]
 FOLDER = "verdicts"
 MOST_VERSIONS = 4
 MOST_FILES = 4_000
+LIBRARIES = ("immutables", "llvmlite", "networkx", "numpy", "orjson", "tomli", "z3_solver")
+"""The packages that searches and proofs use. No other installed package can change a result."""
 
 
 class Verdicts:
@@ -110,7 +112,7 @@ class Verdicts:
 
 
 def _tools(sources: list[str]) -> str:
-    """Return a string that identifies the checker's source, Python and the installed packages."""
+    """Return a string that identifies the checker's source, Python and `LIBRARIES`."""
     found = sha256()
     try:
         for path in sources:
@@ -121,8 +123,9 @@ def _tools(sources: list[str]) -> str:
     for folder in sys.path:
         with suppress(OSError):
             packages.update(name for name in os.listdir(folder) if name.endswith(".dist-info"))  # noqa: PTH208
+    used = sorted(each for each in packages if each.partition("-")[0].lower() in LIBRARIES)
     python = sys.version, sys.flags.optimize, os.environ.get("PYTHONHASHSEED")
-    return f"{found.hexdigest()} {python} {sorted(packages)}"
+    return f"{found.hexdigest()} {python} {used}"
 
 
 def _stand_in(*values: object, **named: object) -> object:
