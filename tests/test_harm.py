@@ -78,6 +78,19 @@ def test_a_seeded_fault_harms_users_unless_the_list_says_why_not(defect):
     assert harm_of(defect) is not None
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("defect", [*filter(why_harmless, DEFECTS)], ids=lambda defect: defect.name)
+def test_a_fault_that_is_listed_as_harmless_harms_nobody(defect):
+    assert harm_of(defect) is None
+
+
+def test_the_command_fails_if_a_harmful_fault_is_listed_as_harmless(monkeypatch, capsys):
+    monkeypatch.setattr("malachi_model.checker.commands.defects.why_harmless", lambda _: "a guess")
+
+    assert run(["defects", "D132", "--harm"]) == Exit.BROKEN
+    assert "D132 harms clients, but harms.toml lists it as harmless" in capsys.readouterr().err
+
+
 @pytest.mark.slow_except(every=2)
 @pytest.mark.parametrize("law", sorted(HARMS))
 def test_a_seeded_fault_breaks_each_invariant_of_harm(law):

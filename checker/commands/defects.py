@@ -8,7 +8,7 @@ import click
 
 from malachi_model.checker.commands.options import Format, format_option, out_option
 from malachi_model.checker.exits import Exit, worst
-from malachi_model.checker.output import say, write_json
+from malachi_model.checker.output import complain, say, write_json
 from malachi_model.checker.pages.recorded import (
     Caught,
     Searched,
@@ -135,6 +135,9 @@ def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
         caught.append(Caught(replace(record_of(shown), options=" --harm"), trace, 0))
     keep_all(caught, folder)
     survivors = [name for name, reason in harmless.items() if not reason]
+    stale = [each.name for each in chosen if why_harmless(each) and each.name not in harmless]
+    for name in stale:
+        complain(f"{name} harms clients, but harms.toml lists it as harmless: remove it there")
     if form == "json":
         rows = Searched(tuple(caught), ()).rows()
         write_json(
@@ -146,4 +149,4 @@ def show_harm(names: Sequence[str], folder: Path | None, form: Format) -> Exit:
         for name, reason in harmless.items():
             say(f"{name} shows no harm: {reason or 'AND NO REASON IS LISTED in harms.toml'}")
         say(f"{counted(len(chosen), 'defect')}, harm shown for {len(caught)}")
-    return Exit.BROKEN if survivors else Exit.OK
+    return Exit.BROKEN if survivors or stale else Exit.OK
