@@ -1,6 +1,5 @@
 """The site: every link leads somewhere, nothing comes from outside, and the search ranks well."""
 
-import fcntl
 import os
 import shutil
 import subprocess
@@ -28,6 +27,7 @@ from malachi_model.checker.pages.site.book import Book, Page
 from malachi_model.checker.pages.site.folder import LIST, replace_site
 from malachi_model.checker.pages.stories import everything
 from malachi_model.spec.clauses import clauses
+from tests.installs import environment, once, run_there
 from tests.releases import DATA
 
 slow = pytest.mark.slow
@@ -186,41 +186,12 @@ def test_the_workflow_passes_actionlint_and_uploads_the_folder_that_it_builds():
     assert build["run"].split() == ["malachi-model", "site", upload["with"]["path"]]
 
 
-def once(tmp_path_factory, name, make):
-    """A folder that `make` fills once, however many processes run the tests."""
-    base = tmp_path_factory.getbasetemp()
-    folder = (base.parent if "PYTEST_XDIST_WORKER" in os.environ else base) / name
-    with folder.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (folder / "done").exists():
-            make(folder)
-            (folder / "done").touch()
-    return folder
-
-
-def run_in(folder, *arguments, **variables):
+def run_in(folder, *arguments):
     """Run Python in a folder, and keep what it prints on standard error there."""
-    command, environment = [sys.executable, *arguments], os.environ | variables
-    done = subprocess.run(
-        command, cwd=folder, env=environment, capture_output=True, text=True, check=False
-    )
+    command = [sys.executable, *arguments]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     (folder / "stderr").write_text(done.stderr)
-
-
-def from_a_wheel(folder):
-    """Build a source archive and from that a wheel, install it, and run `site` there."""
-    folder.mkdir(exist_ok=True)
-    subprocess.run(
-        [sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", folder],
-        cwd=ROOT,
-        check=True,
-    )
-    (archive,) = folder.glob("*.tar.gz")
-    alone = ("--no-deps", "--no-build-isolation", "--no-cache-dir", "--no-compile")
-    run_in(folder, "-m", "pip", "install", *alone, "--target", "installed", archive)
-    path = str(folder / "installed")
-    run_in(folder, "-m", "malachi_model.checker", "site", "site", PYTHONPATH=path)
 
 
 def from_the_checkout(folder):
@@ -240,8 +211,17 @@ build(Path("site"), [explanation_of("D02")], results=[Path("run.jsonl")])
 
 @pytest.fixture(scope="module")
 def whole(tmp_path_factory):
-    """The whole site, as an installed package builds it."""
-    return once(tmp_path_factory, "whole-site", from_a_wheel) / "site"
+    """The whole site, as the wheel builds it with the extra `site` alone."""
+
+    def build(folder):
+        folder.mkdir(exist_ok=True)
+        done = run_there(
+            environment(tmp_path_factory, "site"), folder, "malachi-model", "site", "site"
+        )
+        assert done.returncode == 0, done.stderr
+        (folder / "stderr").write_text(done.stderr)
+
+    return once(tmp_path_factory, "whole-site", build) / "site"
 
 
 @pytest.fixture(scope="module")
@@ -257,7 +237,9 @@ def test_no_link_of_the_manual_or_of_a_generated_page_is_broken(of_checkout):
 
 
 @slow
-def test_an_installed_package_builds_all_but_the_tests_and_says_so(whole, of_checkout):
+def test_an_installed_package_builds_all_but_the_tests_and_says_so(
+    whole, of_checkout, tmp_path_factory
+):
     said = (whole.parent / "stderr").read_text()
 
     assert "tests of each clause are left out" in said
@@ -265,7 +247,7 @@ def test_an_installed_package_builds_all_but_the_tests_and_says_so(whole, of_che
     assert "WARNING" not in said
     assert broken_links(whole) == []
     assert not (whole / "source" / "tests").exists()
-    assert list((whole.parent / "installed").glob("*.md")) == []
+    assert list(environment(tmp_path_factory, "site").glob("lib/*/site-packages/*.md")) == []
     pages = [*map(manual.page_name, manual.files(ROOT)), *(each.name for each in everything())]
     assert [each for each in pages if not (whole / f"{each}.html").is_file()] == []
     for name in (f"{manual.page_name(each)}.html" for each in manual.files(ROOT)):
